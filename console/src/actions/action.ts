@@ -20,12 +20,19 @@ export interface Restore {
 }
 
 export interface ObjectAction {
-  type: "edit" | "scale" | "restart" | "delete" | "drain";
+  type: "edit" | "scale" | "restart" | "delete" | "cordon" | "drain";
   kind: Kind;
   object: KubeObject;
 }
 
-export type Action = Undo | Restore | ObjectAction;
+export interface Create {
+  type: "create";
+  kind: Kind;
+  /** For an object that names none. */
+  namespace: string;
+}
+
+export type Action = Undo | Restore | Create | ObjectAction;
 
 export const openAction = createStore<Action | undefined>(undefined);
 

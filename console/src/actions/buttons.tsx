@@ -1,7 +1,8 @@
 // The buttons of the actions. Each appears only if the user may do it.
-import { ArchiveRestore, Undo2 } from "lucide-react";
+import { ArchiveRestore, Plus, Undo2 } from "lucide-react";
 import { useMay } from "../api/access";
 import type { Difference } from "../api/history";
+import type { Kind } from "../api/kinds";
 import { objectName, type Reference } from "../api/objects";
 import { useScope } from "../model/scope";
 import { Button, type ButtonProps } from "../ui/controls";
@@ -64,6 +65,20 @@ export function RestoreButton({ object, resource, at, children, ...props }: Rest
       onPress={() => openAction.set({ type: "restore", object, at })}
     >
       {children ?? "Restore"}
+    </Button>
+  );
+}
+
+export function CreateButton({ kind }: { kind: Kind }) {
+  const { isLive, namespace = "default" } = useScope();
+  const target = { resource: kind.id, namespace: kind.namespaced ? namespace : undefined };
+  const mayCreate = useMay(
+    isLive && kind.verbs.includes("create") && { ...target, verb: "create" },
+  );
+  if (!mayCreate) return null;
+  return (
+    <Button icon={Plus} onPress={() => openAction.set({ type: "create", kind, namespace })}>
+      Create
     </Button>
   );
 }

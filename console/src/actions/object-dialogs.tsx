@@ -1,4 +1,4 @@
-// Scale, restart, delete, and the forecast of a drain.
+// Scale, restart, delete, cordon, and the forecast of a drain.
 import { keepPreviousData, useQuery } from "@tanstack/react-query";
 import { Minus, Plus } from "lucide-react";
 import { useState } from "react";
@@ -116,6 +116,32 @@ export function DeleteDialog(action: ObjectAction) {
         This also deletes{" "}
         {action.kind.id === "namespaces" ? "everything in it" : "the objects that it owns"}.
         {mayTravel && " While the history has the object, you can restore it."}
+      </p>
+    </Confirmation>
+  );
+}
+
+export function CordonDialog(action: ObjectAction) {
+  const { name, path } = targetOf(action);
+  const unschedulable = !action.object.spec?.unschedulable;
+  const verb = unschedulable ? "Cordon" : "Uncordon";
+  const write = async () => {
+    const body = { spec: { unschedulable: unschedulable || null } };
+    await request(path, { method: "PATCH", query: { fieldManager: FIELD_MANAGER }, body });
+    return `${verb}ed ${name}`;
+  };
+  const command = commandLine(
+    "kubectl",
+    undefined,
+    verb.toLowerCase(),
+    action.object.metadata.name,
+  );
+  return (
+    <Confirmation title={`${verb} ${name}`} command={command} verb={verb} write={write}>
+      <p>
+        {unschedulable
+          ? "The node gets no new pods. Its present pods keep running."
+          : "The node gets new pods again."}
       </p>
     </Confirmation>
   );

@@ -1,9 +1,10 @@
 // Hooks for the objects of a kind: watched in the present, and read once in the past.
 import { useEffect, useState } from "react";
+import { healthOf, type Health } from "../model/health";
 import { useScope } from "../model/scope";
 import { fieldSelector, isTransient, request, type Parameters } from "./client";
 import { resourcePath, type Resource } from "./kinds";
-import type { KubeObject, Metadata } from "./objects";
+import { isKind, type KubeObject, type Metadata } from "./objects";
 import { noticeChange } from "./refresh";
 import { useSession } from "./session";
 import { reflect, type WatchEvent } from "./watch";
@@ -16,14 +17,14 @@ const BATCH_MS = 100;
 
 export interface Column {
   name: string;
-  type: string;
-  description: string;
   priority: number;
 }
 
 export interface Row {
   metadata: Pick<Metadata, "name" | "namespace" | "creationTimestamp" | "labels">;
   cells: unknown[];
+  /** Only the row of a pod has it. */
+  health?: Health;
 }
 
 export interface Collection<T> {
@@ -63,7 +64,8 @@ const TABLE: Format<Row> = {
   decode: ({ rows = [] }) =>
     rows.map(({ cells, object }) => {
       const { name, namespace, creationTimestamp, labels } = object.metadata;
-      return { cells, metadata: { name, namespace, creationTimestamp, labels } };
+      const health = isKind(object, "Pod") ? healthOf(object) : undefined;
+      return { cells, health, metadata: { name, namespace, creationTimestamp, labels } };
     }),
 };
 
@@ -83,7 +85,12 @@ export function keyOf({ metadata }: Pick<Row, "metadata">): string {
 
 /** The rows that `kubectl get` prints. */
 export function useTable(resource: Resource | undefined, selection: Selection = {}) {
-  return useCollection(TABLE, resource, selection);
+  // The cells of a pod do not tell its health: an unready pod is "Running" too.
+  const isPods = resource?.apiVersion === "v1" && resource.plural === "pods";
+  return useCollection(TABLE, resource, {
+    ...selection,
+    includeObject: isPods ? "Object" : undefined,
+  });
 }
 
 export function useObjects<T extends KubeObject>(
@@ -100,7 +107,7 @@ export function nameSelection(namespace: string | undefined, name: string): Sele
 function useCollection<T extends Pick<Row, "metadata">>(
   format: Format<T>,
   resource: (Resource & { verbs?: string[] }) | undefined,
-  { namespace, ...query }: Selection,
+  { namespace, ...query }: Selection & { includeObject?: "Object" },
 ): Collection<T> {
   const { last } = useSession();
   const at = useScope().at ?? last?.revision;

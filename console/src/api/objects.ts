@@ -36,10 +36,13 @@ export interface ContainerStatus {
 }
 
 type Named = { name: string };
+export type Quantities = Record<string, string>;
 
 export interface Container {
   name: string;
   image?: string;
+  restartPolicy?: string;
+  resources?: { requests?: Quantities; limits?: Quantities };
   env?: { valueFrom?: { configMapKeyRef?: Named; secretKeyRef?: Named } }[];
   envFrom?: { configMapRef?: Named; secretRef?: Named }[];
 }
@@ -90,7 +93,8 @@ export interface KubeObject {
     updatedReplicas?: number;
     desiredNumberScheduled?: number;
     numberReady?: number;
-    allocatable?: Record<string, string>;
+    allocatable?: Quantities;
+    capacity?: Quantities;
   };
 }
 

@@ -1,4 +1,4 @@
-// The cache of all answers that are not watched. Nothing is polled, unless it has failed.
+// The cache of all answers that are not watched. Only usage and failed requests are polled.
 import { QueryClient } from "@tanstack/react-query";
 import { isTransient } from "./client";
 

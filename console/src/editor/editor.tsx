@@ -38,12 +38,21 @@ const THEME = EditorView.theme({
   ".cm-collapsedLines:before, .cm-collapsedLines:after": { display: "none" },
 });
 
+interface EditorProps {
+  original: string;
+  /** The original is only an example, so no difference is marked. */
+  isNew?: boolean;
+  onChange(text: string): void;
+}
+
 /** Marks the lines that differ from the original while the user types. */
-export function Editor({ original, onChange }: { original: string; onChange(text: string): void }) {
+export function Editor({ original, isNew, onChange }: EditorProps) {
   const ref = useCodeMirror("YAML", original, original, [
     history(),
     keymap.of([...defaultKeymap, ...historyKeymap]),
-    unifiedMergeView({ original, mergeControls: false, syntaxHighlightDeletions: false }),
+    isNew
+      ? []
+      : unifiedMergeView({ original, mergeControls: false, syntaxHighlightDeletions: false }),
     EditorView.updateListener.of(({ docChanged, state }) => {
       if (docChanged) onChange(state.doc.toString());
     }),

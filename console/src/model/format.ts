@@ -91,7 +91,9 @@ export function asOf(at: string | undefined, line: string): string {
 
 /** Replaces the RFC 3339 times in one of the debugger's sentences with local ones. */
 export function localizeTimes(sentence: string): string {
-  return sentence.replace(/\bat (\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)/g, (whole, text) =>
-    Date.parse(text) ? `on ${dateAndClock(Date.parse(text))}` : whole,
+  return sentence.replace(
+    /\b(at|since|from|to|until) (\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)/g,
+    (whole, word, text) =>
+      Date.parse(text) ? `${word === "at" ? "on" : word} ${dateAndClock(Date.parse(text))}` : whole,
   );
 }

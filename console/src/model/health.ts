@@ -9,6 +9,8 @@ export interface Health {
   text: string;
 }
 
+const NOT_READY: Health = { level: "warn", text: "Not ready" };
+const WORST_FIRST: Level[] = ["bad", "warn", "good", "idle"];
 const WORDS: [Level, RegExp][] = [
   ["bad", /Err|BackOff|Fail|NotReady|OOM|Evicted|Lost|Invalid|Unknown|ExitCode|CannotRun/],
   ["warn", /Pending|Creating|Init|Terminating|Disabled|Gated|Warning|Released|Unschedulable/],
@@ -21,6 +23,15 @@ const NEGATIVE_CONDITION = /Pressure|Unavailable|Fail|Disruption|Degraded|Stalle
 /** The level of a word such as `CrashLoopBackOff`, if it has one. */
 export function levelOf(word: string): Level | undefined {
   return WORDS.find(([, pattern]) => pattern.test(word))?.[0];
+}
+
+export function isProblem(health: Health | undefined): boolean {
+  return health?.level === "bad" || health?.level === "warn";
+}
+
+export function worstFirst<T>(items: T[], read: (item: T) => Health | undefined): T[] {
+  const rank = (item: T) => WORST_FIRST.indexOf(read(item)?.level ?? "idle");
+  return items.toSorted((a, b) => rank(a) - rank(b));
 }
 
 export function healthOf(object: KubeObject): Health | undefined {
@@ -54,7 +65,7 @@ export function replicasOf(object: KubeObject): { ready: number; wanted: number 
 }
 
 export function containerHealth({ state, ready }: ContainerStatus): Health {
-  if (state?.running) return ready ? named("Running") : { level: "warn", text: "Not ready" };
+  if (state?.running) return ready ? named("Running") : NOT_READY;
   if (state?.terminated) {
     const { exitCode, reason = "Error" } = state.terminated;
     return exitCode === 0 ? named("Completed") : { level: "bad", text: `${reason} (${exitCode})` };
@@ -78,7 +89,11 @@ function podHealth(pod: KubeObject): Health {
   const containers = containerStatuses(pod).map(containerHealth);
   const worst = (level: Level) => containers.find((one) => one.level === level);
   if (phase === "Failed") return { level: "bad", text: reason ?? worst("bad")?.text ?? phase };
-  return worst("bad") ?? worst("warn") ?? named(phase);
+
+  // A readiness gate or a lost node makes a pod unready although its containers are ready.
+  const ready = conditionsOf(pod).find(({ type }) => type === "Ready");
+  const isUnready = phase === "Running" && ready?.status !== "True";
+  return worst("bad") ?? worst("warn") ?? (isUnready ? NOT_READY : named(phase));
 }
 
 function workloadHealth(workload: KubeObject): Health {

@@ -3,7 +3,13 @@ import { ChevronRight } from "lucide-react";
 import type { ReactNode } from "react";
 import * as aria from "react-aria-components";
 
-export function Fold({ title, children }: { title: string; children: ReactNode }) {
+interface FoldProps {
+  title: string;
+  icon?: ReactNode;
+  children: ReactNode;
+}
+
+export function Fold({ title, icon, children }: FoldProps) {
   return (
     <aria.Disclosure>
       {({ isExpanded }) => (
@@ -14,6 +20,7 @@ export function Fold({ title, children }: { title: string; children: ReactNode }
               hover:text-text"
           >
             <ChevronRight className={isExpanded ? "rotate-90" : ""} />
+            {icon}
             <span className="truncate">{title}</span>
           </aria.Button>
           <aria.DisclosurePanel>{isExpanded && children}</aria.DisclosurePanel>

@@ -1,8 +1,9 @@
 // The answer of `rutter why`: the state, the suspects, the repair and the chain of causes.
+import { Link } from "@tanstack/react-router";
 import { RestoreButton, UndoButton } from "../actions/buttons";
 import { findKind, useKinds } from "../api/kinds";
 import { parseReference } from "../api/objects";
-import type { Cause, Explanation, Finding, Suspect } from "../api/why";
+import type { Cause, Episode, Explanation, Finding, Suspect } from "../api/why";
 import { localizeTimes } from "../model/format";
 import { Command } from "./command";
 import { Fold } from "./fold";
@@ -11,49 +12,123 @@ import { Ago, Tag } from "./layout";
 import { ObjectLink } from "./links";
 
 const SUSPECTS_MAX = 3;
+const VERDICTS: Partial<Record<string, string>> = {
+  Tie: "A tie: no evidence tells these changes apart.",
+  External: "The source is outside the cluster, so an undo here would not last.",
+  Unknown: "The cause is not known.",
+};
 
-export function Why({ explanation }: { explanation: Explanation }) {
-  const { findings, output, causes, repair, omissions } = explanation;
+interface WhyProps {
+  explanation: Explanation;
+  showsNamespace?: boolean;
+}
 
-  const confirmed = explanation.suspects.filter((suspect) => suspect.confirmed);
-  const suspects = confirmed.length > 0 ? confirmed : explanation.suspects;
+export function Why({ explanation, showsNamespace }: WhyProps) {
+  const { healthy, episode, findings, warnings = [] } = explanation;
+  const namespace = showsNamespace && findings[0]?.namespace;
   return (
     <div className="flex gap-2.5">
-      <HealthIcon level="bad" className="mx-0.75 mt-0.75" />
-      <div className="grid min-w-0 flex-1 gap-x-8 gap-y-3 wrap-anywhere @4xl:grid-cols-2">
-        <div className="space-y-1.5">
-          {findings.map((finding) => (
-            <div key={finding.text} className={finding === findings.at(-1) ? "" : "text-muted"}>
-              <FindingText finding={finding} />
-            </div>
-          ))}
-          {output && (
-            <pre className="rounded-md border bg-inset px-2.5 py-1 whitespace-pre-wrap">
-              {output}
-            </pre>
-          )}
-          {omissions.map((omission) => (
-            <p key={omission} className="text-muted">
-              {omission}
-            </p>
-          ))}
-          {causes.length > 0 && <Causes causes={causes} />}
+      <HealthIcon level={healthy ? "good" : "bad"} className="mx-0.75 mt-0.75" />
+      <div className="min-w-0 flex-1 space-y-2 wrap-anywhere">
+        <div className="flex items-start gap-2 empty:hidden">
+          {episode && <EpisodeText episode={episode} />}
+          {namespace && <Tag className="ml-auto">{namespace}</Tag>}
         </div>
-        <div className="space-y-2 empty:hidden">
-          {suspects.slice(0, SUSPECTS_MAX).map((suspect, index) => (
-            <SuspectItem key={suspect.revision} suspect={suspect} isFirst={index === 0} />
-          ))}
-          {repair && (
-            <p className="text-muted">
-              {localizeTimes(repair.text)}
-              {repair.commands.length > 0 ? ":" : "."}
-            </p>
-          )}
-          {repair?.commands.map((line) => (
-            <Command key={line} line={line} />
-          ))}
-        </div>
+        {healthy && !episode && findings[0] && <FindingText finding={findings[0]} />}
+        {warnings.map((warning) => (
+          <p key={warning} className="flex gap-2">
+            <HealthIcon level="warn" className="mt-0.75" />
+            {localizeTimes(warning)}
+          </p>
+        ))}
+        {!healthy && (
+          <div className="grid gap-x-8 gap-y-3 @4xl:grid-cols-2">
+            <State {...explanation} />
+            <Verdict {...explanation} />
+          </div>
+        )}
       </div>
+    </div>
+  );
+}
+
+function EpisodeText({ episode: { text, since, until, endedBy } }: { episode: Episode }) {
+  // The last revision before the repair has the most evidence.
+  const at = String(
+    until ? Math.max((endedBy ?? until).revision - 1, since.revision) : since.revision,
+  );
+  return (
+    <div className="min-w-0 space-y-1">
+      <p>
+        <span className="mr-2 font-medium">{localizeTimes(text)}</span>
+        <Link
+          to="."
+          search={(old) => ({ ...old, at })}
+          className="inline-block text-xs text-muted underline hover:text-text"
+        >
+          {until ? "Show the failure" : "Show the beginning"}
+        </Link>
+      </p>
+      {endedBy && <ChangeText cause={endedBy} tag="Ended by" />}
+    </div>
+  );
+}
+
+function State({ findings, output, omissions, causes }: Explanation) {
+  return (
+    <div className="space-y-1.5">
+      {findings.map((finding) => (
+        <div key={finding.text} className={finding === findings.at(-1) ? "" : "text-muted"}>
+          <FindingText finding={finding} />
+        </div>
+      ))}
+      {output && (
+        <pre className="rounded-md border bg-inset px-2.5 py-1 whitespace-pre-wrap">{output}</pre>
+      )}
+      {omissions.map((omission) => (
+        <p key={omission} className="text-muted">
+          {omission}
+        </p>
+      ))}
+      {causes.length > 0 && <Causes causes={causes} />}
+    </div>
+  );
+}
+
+function Verdict({ verdict, suspects, repair, checked = [] }: Explanation) {
+  const established = suspects.filter(({ confirmed, tied }) => confirmed || tied);
+  const shown = established.length > 0 ? established : suspects.slice(0, SUSPECTS_MAX);
+  const sentence = verdict && VERDICTS[verdict];
+  return (
+    <div className="space-y-2 empty:hidden">
+      {sentence && <p className="font-medium">{sentence}</p>}
+      {shown.map((suspect) => (
+        <SuspectItem
+          key={suspect.revision}
+          suspect={suspect}
+          isRepair={suspect.confirmed && verdict !== "External"}
+        />
+      ))}
+      {verdict === "Unknown" && checked.length > 0 && (
+        <div className="text-muted">
+          Checked:
+          <ul className="list-disc pl-4">
+            {checked.map((text) => (
+              <li key={text}>{localizeTimes(text)}</li>
+            ))}
+          </ul>
+        </div>
+      )}
+      {repair && (
+        <p className="text-muted">
+          {verdict === "Tie" && <Tag className="mr-1.5 inline-block">Joint undo of a tie</Tag>}
+          {localizeTimes(repair.text)}
+          {repair.commands.length > 0 ? ":" : "."}
+        </p>
+      )}
+      {repair?.commands.map((line) => (
+        <Command key={line} line={line} />
+      ))}
     </div>
   );
 }
@@ -69,16 +144,17 @@ export function FindingText({ finding: { object, namespace, text } }: { finding:
   );
 }
 
-function SuspectItem({ suspect, isFirst }: { suspect: Suspect; isFirst: boolean }) {
-  const { revision, command, confirmed, text } = suspect;
+function SuspectItem({ suspect, isRepair }: { suspect: Suspect; isRepair: boolean }) {
+  const { revision, command, confirmed, tied, reason, text } = suspect;
   const object = parseReference(suspect.object, suspect.namespace);
   const { namespace } = object;
   const resource = findKind(useKinds().data, object.kind)?.id ?? object.kind;
-  const variant = isFirst ? "primary" : "plain";
+  const variant = isRepair ? "primary" : "plain";
   return (
     <div className="flex items-start gap-3">
       <div className="min-w-0 flex-1">
-        <ChangeText cause={suspect} tag={confirmed ? "Cause" : "Suspect"} />
+        <ChangeText cause={suspect} tag={tied ? "Tied" : confirmed ? "Cause" : "Suspect"} />
+        {reason && <p className="mt-0.5 text-muted">{localizeTimes(reason)}</p>}
       </div>
       {command.startsWith("rutter undo") && (
         <UndoButton

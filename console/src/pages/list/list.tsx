@@ -2,11 +2,14 @@
 import { useParams } from "@tanstack/react-router";
 import { SearchX } from "lucide-react";
 import { Suspense, useMemo, useState } from "react";
-import { keyOf, useTable, type Row } from "../../api/collections";
+import { CreateButton } from "../../actions/buttons";
+import { keyOf, useTable, type Collection, type Row } from "../../api/collections";
 import { findKind, useKinds, type Kind } from "../../api/kinds";
+import { useUsage } from "../../api/usage";
 import { iconOf } from "../../frame/navigation";
 import { asOf, commandLine, count, scopedCommand } from "../../model/format";
 import { onDemand } from "../../model/on-demand";
+import { MEASURES, amountText, total } from "../../model/resources";
 import { useParameters, useScope, useSetParameters } from "../../model/scope";
 import { useShortcuts } from "../../model/shortcuts";
 import { useMayTravel } from "../../model/travel";
@@ -16,6 +19,9 @@ import { Scroller, Toolbar } from "../../ui/layout";
 import { Notice, Pending } from "../../ui/notices";
 import { DeletedObjects } from "../deleted";
 import { Rows, focusRows } from "./rows";
+
+/** Metrics come without pages, so a longer list does not ask for them. */
+const MEASURED_OBJECTS_MAX = 2_000;
 
 const SidePanel = onDemand(() => import("./side-panel"));
 
@@ -39,9 +45,9 @@ function KindList({ kind }: { kind: Kind }) {
   const [isWide, setWide] = useState(false);
   const showsDeleted = show === "deleted";
   const mayTravel = useMayTravel(namespace);
-  const table = useTable(kind, { namespace });
+  const table = useMeasuredTable(kind, namespace);
   const rows = useMemo(() => filterRows(table.items, filter), [table.items, filter]);
-  const total = (table.items?.length ?? 0) + table.remaining;
+  const size = (table.items?.length ?? 0) + table.remaining;
   const words = [kind.id, isWide && "-o", isWide && "wide"];
   const command = kind.namespaced ? scopedCommand : commandLine;
   const within = kind.namespaced ? namespace : undefined;
@@ -68,7 +74,7 @@ function KindList({ kind }: { kind: Kind }) {
           <span role="status" className="mr-auto whitespace-nowrap text-muted tabular-nums">
             {rows &&
               !showsDeleted &&
-              `${filter ? `${rows.length} of ` : ""}${count(total, "object")}`}
+              `${filter ? `${rows.length} of ` : ""}${count(size, "object")}`}
           </span>
           {!showsDeleted && table.columns?.some(({ priority }) => priority > 0) && (
             <Switch isSelected={isWide} onChange={setWide}>
@@ -84,6 +90,7 @@ function KindList({ kind }: { kind: Kind }) {
             </Switch>
           )}
           <CopyButton label={`Copy: ${line}`} text={line} />
+          <CreateButton kind={kind} />
         </Toolbar>
         {showsDeleted ? (
           <Scroller label="Deleted objects">
@@ -107,6 +114,28 @@ function KindList({ kind }: { kind: Kind }) {
       <Suspense>{open && <SidePanel kind={kind} objectKey={open} onClose={close} />}</Suspense>
     </div>
   );
+}
+
+/** Adds the columns of `kubectl top` to pods and nodes. */
+function useMeasuredTable(kind: Kind, namespace: string | undefined): Collection<Row> {
+  const table = useTable(kind, { namespace });
+  const { items, columns, remaining } = table;
+  const isShort = items && items.length + remaining <= MEASURED_OBJECTS_MAX;
+  const isMeasured = isShort && ["pods", "nodes"].includes(kind.id);
+  const usage = useUsage(isMeasured ? kind : undefined, { namespace });
+  const measured = useMemo(() => {
+    if (!usage || !items || !columns) return undefined;
+    const added = MEASURES.map(({ title }) => ({ name: title, priority: 0 }));
+    const extend = (row: Row) => {
+      const parts = usage.get(keyOf(row));
+      const cells = MEASURES.map(
+        ({ measure }) => parts && amountText(measure, total(measure, parts)),
+      );
+      return { ...row, cells: [...row.cells, ...cells] };
+    };
+    return { columns: [...columns, ...added], items: items.map(extend) };
+  }, [usage, items, columns]);
+  return { ...table, ...measured };
 }
 
 function Empty({ kind, filter }: { kind: Kind; filter: string }) {

@@ -146,7 +146,9 @@ const RowView = memo(function RowView(props: RowViewProps) {
   const { row, index, columns, layout, liveAge, isActive, isOpen } = props;
   const cell = (column: ShownColumn) => {
     const text = (column.name === "Age" && liveAge) || cellText(row, column);
-    const level = HEALTH_COLUMNS.includes(column.name) ? levelOf(text) : undefined;
+    const level = HEALTH_COLUMNS.includes(column.name)
+      ? (row.health?.level ?? levelOf(text))
+      : undefined;
     const colour = column.name === "Name" ? "font-medium" : !level && "text-muted";
     return (
       <div

@@ -1,6 +1,6 @@
 // The buttons of an object. In the past, and for a deleted object, Restore replaces them.
 import { useNavigate } from "@tanstack/react-router";
-import { ChartNoAxesGantt, Pencil, RotateCw, Scaling, Telescope, Trash2 } from "lucide-react";
+import { Ban, ChartNoAxesGantt, Pencil, RotateCw, Scaling, Telescope, Trash2 } from "lucide-react";
 import { openAction, type ObjectAction } from "../../actions/action";
 import { RestoreButton } from "../../actions/buttons";
 import { useMay } from "../../api/access";
@@ -48,6 +48,7 @@ function Writes({ kind, object }: { kind: Kind; object: KubeObject }) {
   const mayEdit = useMay(kind.verbs.includes("update") && { ...target, verb: "update" });
   const mayScale = useMay(scales && { ...target, verb: "patch", subresource: "scale" });
   const mayRestart = useMay(rolls && { ...target, verb: "patch" });
+  const mayCordon = useMay(isKind(object, "Node") && { ...target, verb: "patch" });
   const mayForecast = useMay(isKind(object, "Node") && forecasts);
   const mayDelete = useMay(kind.verbs.includes("delete") && { ...target, verb: "delete" });
   const open = (type: ObjectAction["type"]) => () => openAction.set({ type, kind, object });
@@ -66,6 +67,11 @@ function Writes({ kind, object }: { kind: Kind; object: KubeObject }) {
       {mayRestart && (
         <Button icon={RotateCw} onPress={open("restart")}>
           Restart
+        </Button>
+      )}
+      {mayCordon && (
+        <Button icon={Ban} onPress={open("cordon")}>
+          {object.spec?.unschedulable ? "Uncordon" : "Cordon"}
         </Button>
       )}
       {mayForecast && (

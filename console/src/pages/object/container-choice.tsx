@@ -4,10 +4,13 @@ import { useState } from "react";
 import { useTable } from "../../api/collections";
 import { PODS, resourcePath } from "../../api/kinds";
 import { podSelector, podTemplate, type KubeObject } from "../../api/objects";
+import { isProblem, worstFirst } from "../../model/health";
 import { Select } from "../../ui/inputs";
 import { Notice, Pending } from "../../ui/notices";
 
 const PODS_MAX = 100;
+/** No pod or container has this name, since names are in lower case. */
+export const ALL = "All";
 
 export interface Target {
   namespace?: string;
@@ -17,17 +20,22 @@ export interface Target {
   path: string;
 }
 
-/** Returns the choice with its controls, or else a notice to show instead. */
-export function useContainerChoice(object: KubeObject) {
+/** Returns the choice with its controls, or else a notice. It starts at the least healthy pod. */
+export function useContainerChoice(object: KubeObject, { offersAll = false } = {}) {
   const { namespace, name } = object.metadata;
   const labelSelector = podSelector(object);
   const { items, error } = useTable(labelSelector ? PODS : undefined, { namespace, labelSelector });
-  const pods = labelSelector ? items?.slice(0, PODS_MAX).map((row) => row.metadata.name) : [name];
+  const rows = items && worstFirst(items, (row) => row.health).slice(0, PODS_MAX);
+  const pods = labelSelector ? rows?.map((row) => row.metadata.name) : [name];
   const { containers = [], initContainers = [] } = podTemplate(object)?.spec ?? {};
   const names = [...containers, ...initContainers].map(({ name }) => name);
+  const podOptions = offersAll && labelSelector && pods?.length ? [ALL, ...pods] : (pods ?? []);
+  const containerOptions = offersAll && names.length > 1 ? [ALL, ...names] : names;
+
   const [chosenPod, setPod] = useState<string>();
-  const [container = names[0] ?? "", setContainer] = useState<string>();
-  const pod = pods?.find((one) => one === chosenPod) ?? pods?.[0];
+  const [container = containerOptions[0] ?? "", setContainer] = useState<string>();
+  const suggested = isProblem(rows?.[0]?.health) ? pods?.[0] : podOptions[0];
+  const pod = podOptions.find((one) => one === chosenPod) ?? suggested;
   // A new pod that sorts earlier must not replace the one that the user looks at.
   if (pod !== chosenPod) setPod(pod);
 
@@ -40,17 +48,34 @@ export function useContainerChoice(object: KubeObject) {
     );
     return { notice };
   }
-  const target: Target = {
-    namespace,
-    pod,
-    container,
-    path: resourcePath(PODS, { namespace, name: pod }),
+
+  const targets = (pod === ALL ? pods : [pod]).flatMap((pod) => {
+    const path = resourcePath(PODS, { namespace, name: pod });
+    const chosen = container === ALL ? names : [container];
+    return chosen.map((container): Target => ({ namespace, pod, container, path }));
+  });
+  const describe = (pod: string) => {
+    const health = rows?.find((row) => row.metadata.name === pod)?.health;
+    return isProblem(health) ? `${pod} (${health?.text})` : pod;
   };
   const controls = (
     <>
-      {labelSelector && <Select label="Pod" value={pod} options={pods} onChange={setPod} />}
-      <Select label="Container" value={container} options={names} onChange={setContainer} />
+      {labelSelector && (
+        <Select
+          label="Pod"
+          value={pod}
+          options={podOptions}
+          describe={describe}
+          onChange={setPod}
+        />
+      )}
+      <Select
+        label="Container"
+        value={container}
+        options={containerOptions}
+        onChange={setContainer}
+      />
     </>
   );
-  return { target, controls };
+  return { targets, choice: { pod, container }, controls };
 }

@@ -1,58 +1,100 @@
-// The tab Logs: follows the output of a container.
-import { ScrollText } from "lucide-react";
-import { useEffect, useLayoutEffect, useRef, useState } from "react";
-import { hasCode, send } from "../../api/client";
-import { SECOND, commandLine } from "../../model/format";
-import { Switch } from "../../ui/inputs";
+// The tab Logs: follows the output of a pod or of a workload's pods, merged by time.
+import { ScrollText, SearchX } from "lucide-react";
+import { memo, useLayoutEffect, useRef, useState } from "react";
+import { hasCode } from "../../api/client";
+import { podSelector } from "../../api/objects";
+import { useOutputs, type Source } from "../../api/output";
+import { clock, commandLine, count, dateAndClock } from "../../model/format";
+import { searchLines, type Line } from "../../model/output";
+import { CopyButton } from "../../ui/command";
+import { FilterField, Switch } from "../../ui/inputs";
 import { Toolbar } from "../../ui/layout";
 import { Notice, Pending } from "../../ui/notices";
-import { useContainerChoice, type Target } from "./container-choice";
+import { ALL, useContainerChoice } from "./container-choice";
 import type { Subject } from "./object";
 
-const TAIL_LINES = 1_000;
-const KEPT_CHARACTERS = 300_000;
-/** The output ends with its container, which may be started again. */
-const REOPEN_MS = 5 * SECOND;
-const TERMINAL_CODES = /\x1b\[[0-9;?]*[a-zA-Z]/g;
+const SOURCES_MAX = 20;
+const SHOWN_LINES_MAX = 1_000;
 
 export default function Logs({ object }: Subject) {
-  const { target, controls, notice } = useContainerChoice(object);
+  const { targets, choice, controls, notice } = useContainerChoice(object, { offersAll: true });
   const [previous, setPrevious] = useState(false);
-  if (!target) return notice;
-  const { namespace, pod, container } = target;
+  const [hasTimes, setTimes] = useState(true);
+  const [search, setSearch] = useState("");
+  if (!targets) return notice;
+
+  const line = commandLine(
+    "kubectl logs",
+    object.metadata.namespace,
+    ...(choice.pod === ALL ? ["-l", podSelector(object), "--prefix"] : [choice.pod]),
+    ...(choice.container === ALL ? ["--all-containers"] : ["-c", choice.container]),
+    hasTimes && "--timestamps",
+    previous ? "-p" : "-f",
+  );
+  const sources = targets.slice(0, SOURCES_MAX).map((target) => ({ ...target, previous }));
   return (
     <>
       <Toolbar>
         {controls}
+        <FilterField label="Search the output" value={search} onChange={setSearch} />
+        <Switch isSelected={hasTimes} onChange={setTimes}>
+          Times
+        </Switch>
         <Switch isSelected={previous} onChange={setPrevious}>
           Previous run
         </Switch>
-        <code className="ml-auto truncate text-muted">
-          {commandLine("kubectl logs", namespace, pod, "-c", container, previous ? "-p" : "-f")}
-        </code>
+        {targets.length > SOURCES_MAX && (
+          <span className="text-muted">
+            {SOURCES_MAX} of {count(targets.length, "container")}
+          </span>
+        )}
+        <span className="ml-auto flex @max-xl:hidden">
+          <CopyButton label={`Copy: ${line}`} text={line} />
+        </span>
       </Toolbar>
-      <Output key={`${pod} ${container} ${previous}`} target={target} previous={previous} />
+      <Output key={JSON.stringify([choice, previous])} {...{ sources, search, hasTimes }} />
     </>
   );
 }
 
-function Output({ target, previous }: { target: Target; previous: boolean }) {
-  const { text, error } = useOutput(target, previous);
+interface Display {
+  search: string;
+  hasTimes: boolean;
+}
+
+function Output({ sources, ...display }: Display & { sources: Source[] }) {
+  const outputs = useOutputs(sources);
+  const all = outputs.flatMap(({ lines }) => lines);
+  const found = searchLines(all, display.search);
+  const errors = outputs.flatMap(({ error }) => error ?? []);
+  // The answer is 400 for a container that has not run.
+  const failure = errors.find((error) => !hasCode(error, 400));
   const scroller = useRef<HTMLDivElement>(null);
   const isAtEnd = useRef(true);
   useLayoutEffect(() => {
     if (isAtEnd.current) scroller.current?.scrollTo(0, scroller.current.scrollHeight);
-  }, [text]);
+  });
 
-  if (text === "" || (!text && hasCode(error, 400))) {
+  if (all.length === 0) {
+    if (failure || outputs.length === 0) return <Pending error={failure} />;
     return (
       <Notice icon={ScrollText} title="No output yet">
-        It appears here as soon as the container writes.{" "}
-        <code className="mt-2 block">{error?.message}</code>
+        It appears here as soon as a container writes.{" "}
+        <code className="mt-2 block">{errors[0]?.message}</code>
       </Notice>
     );
   }
-  if (!text) return <Pending error={error} />;
+  if (found.length === 0) {
+    return (
+      <Notice icon={SearchX} title="No line matches the search">
+        The search covers the last {count(all.length, "line")}. Clear it with Esc.
+      </Notice>
+    );
+  }
+
+  const differing = (["pod", "container"] as const).filter((part) =>
+    sources.some((source) => source[part] !== sources[0]?.[part]),
+  );
   return (
     <div
       ref={scroller}
@@ -64,36 +106,37 @@ function Output({ target, previous }: { target: Target; previous: boolean }) {
       }}
       className="min-h-0 flex-1 overflow-y-auto bg-inset px-4 py-3"
     >
-      <pre className="wrap-anywhere whitespace-pre-wrap">{text.replace(TERMINAL_CODES, "")}</pre>
+      {found.length > SHOWN_LINES_MAX && (
+        <p className="text-muted">Earlier lines are left out. Search, or choose one container.</p>
+      )}
+      {found.slice(-SHOWN_LINES_MAX).map((line) => (
+        <LineView
+          key={line.id}
+          line={line}
+          origin={differing.map((part) => line[part]).join("/")}
+          {...display}
+        />
+      ))}
+      {failure && <p className="text-muted">Some output is missing: {failure.message}</p>}
     </div>
   );
 }
 
-function useOutput({ path, container }: Target, previous: boolean) {
-  const [state, setState] = useState<{ text?: string; error?: Error }>({});
-  useEffect(() => {
-    const controller = new AbortController();
-    const { signal } = controller;
-    const read = async () => {
-      const query = { container, previous, follow: !previous, tailLines: TAIL_LINES };
-      const response = await send(`${path}/log`, { query, accept: "*/*", signal });
-      const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
-      setState((old) => ({ text: old.text ?? "" }));
-      let text = "";
-      for (let part = await reader?.read(); part?.value; part = await reader?.read()) {
-        text = (text + part.value).slice(-KEPT_CHARACTERS);
-        setState({ text });
-      }
-    };
-    const follow = async () => {
-      // An unattended tab asks less and less often for the output of a finished container.
-      for (let pause = REOPEN_MS; !signal.aborted; pause = Math.min(pause * 1.5, 12 * REOPEN_MS)) {
-        await read().catch((error) => setState((old) => ({ ...old, error })));
-        await new Promise((resolve) => setTimeout(resolve, pause));
-      }
-    };
-    void follow();
-    return () => controller.abort();
-  }, [path, container, previous]);
-  return state;
-}
+const LineView = memo(function LineView(props: Display & { line: Line; origin: string }) {
+  const { line, origin, search, hasTimes } = props;
+  const start = line.text.toLowerCase().indexOf(search.toLowerCase());
+  const end = start + search.length;
+  return (
+    <pre className="wrap-anywhere whitespace-pre-wrap">
+      {hasTimes && (
+        <time title={dateAndClock(line.time)} className="text-muted">
+          {clock(line.time)}{" "}
+        </time>
+      )}
+      {origin && <span className="text-accent">{origin} </span>}
+      {line.text.slice(0, start)}
+      {search && <mark className="bg-accent/25 text-text">{line.text.slice(start, end)}</mark>}
+      {line.text.slice(end) || "\n"}
+    </pre>
+  );
+});

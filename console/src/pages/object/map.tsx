@@ -1,4 +1,4 @@
-// The tab Map: owners, owned objects and references.
+// The tab Map: owners, owned objects, references, and what a workload needs.
 import { keepPreviousData, useQuery } from "@tanstack/react-query";
 import { Background, Handle, Position, ReactFlow, type Node, type NodeProps } from "@xyflow/react";
 import "@xyflow/react/dist/base.css";
@@ -8,8 +8,9 @@ import { useMemo } from "react";
 import { hasCode, request } from "../../api/client";
 import { itemsOf } from "../../api/collections";
 import * as kinds from "../../api/kinds";
-import { parseReference, type KubeObject } from "../../api/objects";
+import { objectName, parseReference, podTemplate, type KubeObject } from "../../api/objects";
 import { momentKey } from "../../api/queries";
+import { useExplanation, type Need } from "../../api/why";
 import { iconOf } from "../../frame/navigation";
 import { count } from "../../model/format";
 import { healthOf } from "../../model/health";
@@ -18,7 +19,7 @@ import { HealthIcon } from "../../ui/health";
 import { ObjectLink } from "../../ui/links";
 import { Notice, Pending } from "../../ui/notices";
 import type { Subject } from "./object";
-import { idOf, mapAround, type MapNode } from "./relations";
+import { idOf, mapAround, type MapNode, type Needed } from "./relations";
 
 const RELATED = [
   kinds.INGRESSES,
@@ -38,7 +39,8 @@ const NODE_TYPES = { object: ObjectNode };
 
 type FlowNode = Node<{ node: MapNode; namespace?: string; isSubject: boolean }>;
 
-export default function ObjectMap({ object }: Subject) {
+export default function ObjectMap(subject: Subject) {
+  const { object } = subject;
   const { namespace } = object.metadata;
   const { at } = useScope();
   const { data: others, error } = useQuery({
@@ -46,7 +48,11 @@ export default function ObjectMap({ object }: Subject) {
     queryFn: () => (namespace ? readRelated(namespace, at) : []),
     placeholderData: keepPreviousData,
   });
-  const map = useMemo(() => others && mapAround(object, others), [object, others]);
+  const needs = useNeeded(subject);
+  const map = useMemo(
+    () => others && mapAround(object, others, needs ?? []),
+    [object, others, needs],
+  );
   if (!map) return <Pending error={error} />;
   if (map.relations.length === 0) {
     return (
@@ -80,7 +86,7 @@ export default function ObjectMap({ object }: Subject) {
         edges={edges}
         nodeTypes={NODE_TYPES}
         fitView
-        fitViewOptions={{ maxZoom: 1, padding: 0.05 }}
+        fitViewOptions={{ maxZoom: 1, padding: "16px" }}
         minZoom={0.3}
         nodesDraggable={false}
         nodesConnectable={false}
@@ -90,7 +96,7 @@ export default function ObjectMap({ object }: Subject) {
         <Background gap={16} />
       </ReactFlow>
       <p className="absolute bottom-2 left-4 text-xs text-muted">
-        A solid line leads to an owned object, a dashed one to a reference.
+        A solid line leads to an owned object, a dashed one to a reference or a need.
         {map.omitted > 0 && ` Left out: ${count(map.omitted, "object")}.`}
       </p>
     </div>
@@ -98,7 +104,8 @@ export default function ObjectMap({ object }: Subject) {
 }
 
 function ObjectNode({ data: { node, namespace, isSubject } }: NodeProps<FlowNode>) {
-  const reference = parseReference(node.id, namespace);
+  const [, , otherNamespace] = node.id.split("/");
+  const reference = parseReference(node.id, otherNamespace ?? namespace);
   const kind = kinds.findKind(kinds.useKinds().data, reference.kind);
   const health = node.object && healthOf(node.object);
   const Icon = iconOf(kind?.id);
@@ -106,7 +113,10 @@ function ObjectNode({ data: { node, namespace, isSubject } }: NodeProps<FlowNode
     <>
       <Handle type="target" position={Position.Left} className="invisible" />
       <ObjectLink
-        to={{ ...reference, namespace: kind?.namespaced === false ? undefined : namespace }}
+        to={{
+          ...reference,
+          namespace: kind?.namespaced === false ? undefined : reference.namespace,
+        }}
         search={{ tab: "map" }}
         className={clsx(
           "flex h-full items-center gap-2.5 rounded-md! border bg-raised px-3 hover:no-underline!",
@@ -115,8 +125,10 @@ function ObjectNode({ data: { node, namespace, isSubject } }: NodeProps<FlowNode
       >
         <Icon className="text-muted" />
         <span className="min-w-0 flex-1">
-          <span className="block text-[11px]/4 font-normal text-muted">
+          <span className="block truncate text-[11px]/4 font-normal text-muted">
             {kind?.kind ?? reference.kind}
+            {otherNamespace && ` in ${otherNamespace}`}
+            {isCalled(node) && ` · ${node.role}`}
           </span>
           <span title={reference.name} className="block truncate text-xs">
             {reference.name}
@@ -127,6 +139,37 @@ function ObjectNode({ data: { node, namespace, isSubject } }: NodeProps<FlowNode
       <Handle type="source" position={Position.Right} className="invisible" />
     </>
   );
+}
+
+function isCalled({ role }: Pick<Needed, "role">): boolean {
+  return role === "Dependency" || role === "Backend";
+}
+
+/** Dependencies and backends are read for their selectors and their health. */
+function useNeeded({ reference, object }: Subject): Needed[] | undefined {
+  const { at } = useScope();
+  const { data: known } = kinds.useKinds();
+  const { explanation } = useExplanation(reference.namespace, objectName(reference));
+  // For a Service or an Ingress, the needs are those of a workload behind it.
+  const needs = (podTemplate(object) && explanation?.needs) ?? [];
+
+  const read = async ({ resource, name, role, ...need }: Need): Promise<Needed> => {
+    const kind = kinds.findKind(known, resource);
+    const namespace = need.namespace ?? reference.namespace;
+    const local = kind ? `${kinds.kindName(kind)}/${name}` : need.object;
+    const id = namespace === reference.namespace ? local : `${local}/${namespace}`;
+    if (!kind || !isCalled({ role })) return { id, role };
+
+    // A need that is missing or forbidden is drawn without its health.
+    const path = kinds.resourcePath(kind, { namespace, name, at });
+    return { id, role, object: await request<KubeObject>(path).catch(() => undefined) };
+  };
+  return useQuery({
+    queryKey: [momentKey(at), "needed", reference.namespace, needs],
+    queryFn: () => Promise.all(needs.map(read)),
+    enabled: known !== undefined,
+    placeholderData: keepPreviousData,
+  }).data;
 }
 
 async function readRelated(namespace: string, at: string | undefined): Promise<KubeObject[]> {

@@ -9,7 +9,6 @@ import { useHistory } from "../../api/history";
 import { findKind, useKinds, type Kind } from "../../api/kinds";
 import { POD_CONTROLLERS, isKind, objectName } from "../../api/objects";
 import type { KubeObject, Reference } from "../../api/objects";
-import { useExplanation } from "../../api/why";
 import { iconOf } from "../../frame/navigation";
 import { healthOf } from "../../model/health";
 import { onDemand } from "../../model/on-demand";
@@ -19,9 +18,9 @@ import { HealthBadge } from "../../ui/health";
 import { Ago } from "../../ui/layout";
 import { NO_NAMESPACE } from "../../ui/links";
 import { Notice, Pending } from "../../ui/notices";
-import { Why } from "../../ui/why";
 import { Actions } from "./actions";
 import { Events } from "./events";
+import { FoldedExplanation } from "./explanation";
 import { Summary } from "./summary";
 
 /** What each tab gets. */
@@ -91,7 +90,6 @@ export function ObjectView({ reference, heading: Heading, children }: ObjectView
           {children}
         </div>
       </div>
-      {subject && <Explanation reference={reference} />}
       {subject && <Tabs {...subject} />}
       {!subject && !isMissing && <Pending error={error} />}
       {isMissing && (
@@ -128,21 +126,6 @@ function useSubject(reference: Reference) {
     isMissing: isIncomplete || (isAbsent && !object && isSearched),
     error: error ?? kinds.error,
   };
-}
-
-function Explanation({ reference }: { reference: Reference }) {
-  const { explanation } = useExplanation(reference.namespace, objectName(reference));
-  if (explanation?.healthy !== false) return null;
-  return (
-    <div
-      role="group"
-      aria-label="Why"
-      tabIndex={0}
-      className="mx-4 my-2 max-h-[34vh] shrink-0 overflow-y-auto rounded-md border p-3"
-    >
-      <Why explanation={explanation} />
-    </div>
-  );
 }
 
 function Tabs(subject: Subject) {
@@ -185,6 +168,7 @@ function Tabs(subject: Subject) {
       </aria.TabList>
       {tabs.map(([title, Tab]) => (
         <aria.TabPanel key={title} id={title} className="flex min-h-0 flex-1 flex-col">
+          {title !== "Summary" && <FoldedExplanation reference={reference} />}
           <Suspense fallback={<Pending />}>
             <Tab {...subject} />
           </Suspense>

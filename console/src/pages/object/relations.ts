@@ -1,4 +1,4 @@
-// Finds what an object belongs to, what it owns, and what it refers to.
+// Finds what an object belongs to, what it owns, what it refers to, and what it needs.
 import { kindName } from "../../api/kinds";
 import {
   isKind,
@@ -7,13 +7,14 @@ import {
   type KubeObject,
   type Reference,
 } from "../../api/objects";
+import type { Need } from "../../api/why";
 import { referenceTo } from "../../api/workloads";
 
 /** More objects than this in one column are counted. */
 const COLUMN_NODES_MAX = 12;
 
 export interface Relation {
-  /** `KIND/NAME` */
+  /** `KIND/NAME`, followed by `/NAMESPACE` outside the namespace of the subject. */
   source: string;
   target: string;
   isOwnership: boolean;
@@ -23,22 +24,32 @@ export interface MapNode {
   id: string;
   /** Absent if the object is known only by a reference to it. */
   object?: KubeObject;
+  role?: Need["role"];
   column: number;
 }
+
+export type Needed = Omit<MapNode, "column">;
 
 export function idOf(object: KubeObject): string {
   return objectName(referenceTo(object));
 }
 
 /** Returns the objects that lead to the subject or follow from it, in columns. */
-export function mapAround(subject: KubeObject, others: KubeObject[]) {
+export function mapAround(subject: KubeObject, others: KubeObject[], needs: Needed[]) {
   const isRetired = (object: KubeObject) =>
     isKind(object, "ReplicaSet") && !object.spec?.replicas && !object.status?.replicas;
   const objects = new Map(
     [...others.filter((one) => !isRetired(one)), subject].map((one) => [idOf(one), one]),
   );
   const all = [...objects.values()];
-  const relations = all.flatMap((object) => relationsOf(object, object === subject, all));
+  const needed = new Map(needs.map((need) => [need.id, need]));
+  // A backend has its own map, which shows its pods and its configuration.
+  const isOfBackend = ({ source }: Relation) =>
+    source !== idOf(subject) && needed.get(source)?.role === "Backend";
+  const relations = [
+    ...all.flatMap((object) => relationsOf(object, object === subject, all)),
+    ...needs.flatMap((need) => relationsTo(need, idOf(subject), needs)),
+  ].filter((relation) => !isOfBackend(relation));
 
   const columns = new Map([[idOf(subject), 0]]);
   for (const [from, to, step] of [
@@ -58,7 +69,8 @@ export function mapAround(subject: KubeObject, others: KubeObject[]) {
   const nodes: MapNode[] = [...columns].map(([id, column]) => ({
     id,
     column,
-    object: objects.get(id),
+    object: objects.get(id) ?? needed.get(id)?.object,
+    role: needed.get(id)?.role,
   }));
   const grouped = [...Map.groupBy(nodes, (node) => node.column).values()].map((members) =>
     members.slice(0, COLUMN_NODES_MAX),
@@ -69,6 +81,15 @@ export function mapAround(subject: KubeObject, others: KubeObject[]) {
     relations.filter(isShown).map((one) => [`${one.source} ${one.target}`, one]),
   );
   return { columns: grouped, relations: [...unique.values()], omitted: nodes.length - shown.size };
+}
+
+function relationsTo({ id, role, object }: Needed, subject: string, needs: Needed[]): Relation[] {
+  if (role === "Service") return [{ source: id, target: subject, isOwnership: false }];
+  const services = needs.filter(
+    (one) => one.role === "Dependency" && one.object && object && selects(one.object, object),
+  );
+  const sources = services.length > 0 ? services.map((one) => one.id) : [subject];
+  return sources.map((source) => ({ source, target: id, isOwnership: false }));
 }
 
 function relationsOf(object: KubeObject, isSubject: boolean, all: KubeObject[]): Relation[] {
@@ -88,10 +109,11 @@ function relationsOf(object: KubeObject, isSubject: boolean, all: KubeObject[]):
 
 function referencesOf(object: KubeObject, all: KubeObject[]): Reference[] {
   const named = (kind: string, name?: string) => (name ? [{ kind, name }] : []);
+  const isTop = ({ metadata }: KubeObject) => !metadata.ownerReferences?.length;
   const { spec } = object;
   if (isKind(object, "PersistentVolumeClaim")) return named("persistentvolume", spec?.volumeName);
   if (isKind(object, "Service"))
-    return all.filter((other) => selects(object, other)).map(referenceTo);
+    return all.filter((other) => isTop(other) && selects(object, other)).map(referenceTo);
   if (isKind(object, "Ingress")) {
     const backends =
       spec?.rules?.flatMap((rule) => rule.http?.paths.map((path) => path.backend)) ?? [];
@@ -130,6 +152,6 @@ function referencesOf(object: KubeObject, all: KubeObject[]): Reference[] {
 function selects(service: KubeObject, workload: KubeObject): boolean {
   const wanted = Object.entries(service.spec?.selector ?? {});
   const labels = podTemplate(workload)?.metadata?.labels;
-  const isTop = !workload.metadata.ownerReferences?.length;
-  return isTop && wanted.length > 0 && wanted.every(([key, value]) => labels?.[key] === value);
+  const isLocal = service.metadata.namespace === workload.metadata.namespace;
+  return isLocal && wanted.length > 0 && wanted.every(([key, value]) => labels?.[key] === value);
 }

@@ -24,9 +24,10 @@ interface Connection {
 }
 
 export default function Shell({ object }: Subject) {
-  const { target, controls, notice } = useContainerChoice(object);
+  const { targets, controls, notice } = useContainerChoice(object);
   const [text, setText] = useState("sh");
   const [connection, setConnection] = useState<Connection>();
+  const target = targets?.[0];
   if (!target) return notice;
 
   const { namespace, pod, container } = target;

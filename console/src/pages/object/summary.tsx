@@ -1,15 +1,22 @@
-// The tab Summary: the columns of the object's row, its containers, pods, conditions and data.
+// The tab Summary: the explanation, the object's row, resources, containers, pods, conditions and data.
 import type { ReactNode } from "react";
 import { nameSelection, useTable, type Selection } from "../../api/collections";
 import { PODS, kindName } from "../../api/kinds";
 import { LAST_APPLIED, conditionsOf, isKind, podSelector, podTemplate } from "../../api/objects";
 import type { KubeObject } from "../../api/objects";
 import { count, dateAndClock, valueText } from "../../model/format";
-import { conditionHealth, containerHealth, containerStatuses, levelOf } from "../../model/health";
+import {
+  conditionHealth,
+  containerHealth,
+  containerStatuses,
+  worstFirst,
+} from "../../model/health";
 import { HealthIcon, HealthLabel } from "../../ui/health";
 import { Ago, Card, Scroller } from "../../ui/layout";
 import { ObjectLink } from "../../ui/links";
+import { FullExplanation } from "./explanation";
 import type { Subject } from "./object";
+import { Resources } from "./resources";
 
 const PODS_MAX = 20;
 const VALUE_CHARACTERS_MAX = 2_000;
@@ -18,17 +25,18 @@ type Pair = [string, ReactNode];
 
 export function Summary(subject: Subject) {
   const { object, isDeleted } = subject;
-  const { namespace, name, labels = {}, annotations = {} } = object.metadata;
+  const { labels = {}, annotations = {} } = object.metadata;
   // Tools copy the values of a Secret into its annotations.
   const isSecret = isKind(object, "Secret");
   const values = (map: Record<string, string>, isHidden: boolean): Pair[] =>
     Object.entries(map)
       .filter(([key]) => key !== LAST_APPLIED)
       .map(([key, value]) => [key, isHidden ? "(hidden)" : shorten(value)]);
-  const labelSelector = podSelector(object);
+  const pods = isDeleted ? undefined : podsOf(object);
 
   return (
     <Scroller label="Summary">
+      <FullExplanation reference={subject.reference} />
       <div className="grid items-start gap-4 p-4 @4xl:grid-cols-2">
         <div className="min-w-0 space-y-4">
           <Details {...subject} />
@@ -36,12 +44,11 @@ export function Summary(subject: Subject) {
           <Pairs title="Annotations" pairs={values(annotations, isSecret)} />
         </div>
         <div className="min-w-0 space-y-4">
-          {labelSelector && !isDeleted && (
-            <Pods namespace={namespace} labelSelector={labelSelector} />
-          )}
+          {pods && <Resources object={object} pods={pods} />}
+          {pods && !isKind(object, "Pod", "Node") && <Pods {...pods} />}
           <Containers object={object} />
           <Conditions object={object} />
-          {isKind(object, "Node") && <Pods fieldSelector={`spec.nodeName=${name}`} />}
+          {pods && isKind(object, "Node") && <Pods {...pods} />}
           {isKind(object, "ConfigMap", "Secret") && (
             <Pairs title="Data" pairs={values(object.data ?? {}, isSecret)} />
           )}
@@ -49,6 +56,14 @@ export function Summary(subject: Subject) {
       </div>
     </Scroller>
   );
+}
+
+function podsOf(object: KubeObject): Selection | undefined {
+  const { namespace, name } = object.metadata;
+  if (isKind(object, "Pod")) return nameSelection(namespace, name);
+  if (isKind(object, "Node")) return { fieldSelector: `spec.nodeName=${name}` };
+  const labelSelector = podSelector(object);
+  return labelSelector ? { namespace, labelSelector } : undefined;
 }
 
 function Details({ kind, object: { metadata } }: Subject) {
@@ -96,6 +111,7 @@ function Pairs({ title, pairs }: { title: string; pairs: Pair[] }) {
 function Pods(selection: Selection) {
   const { items, columns = [] } = useTable(PODS, selection);
   if (!items?.length) return null;
+  const shown = worstFirst(items, (row) => row.health).slice(0, PODS_MAX);
   const cellOf = (cells: unknown[], wanted: string) =>
     String(cells[columns.findIndex(({ name }) => name === wanted)]);
   return (
@@ -104,20 +120,15 @@ function Pods(selection: Selection) {
       detail={items.length > PODS_MAX ? `${PODS_MAX} of ${items.length}` : items.length}
     >
       <ul className="py-1">
-        {items.slice(0, PODS_MAX).map(({ metadata: { namespace, name }, cells }) => {
-          const status = cellOf(cells, "Status");
-          return (
-            <li key={`${namespace}/${name}`} className="flex h-8 items-center gap-4 px-3">
-              <ObjectLink to={{ kind: "pod", namespace, name }} className="flex-1 truncate">
-                {name}
-              </ObjectLink>
-              <span className="text-muted tabular-nums">{cellOf(cells, "Ready")}</span>
-              <span className="w-36">
-                <HealthLabel level={levelOf(status) ?? "idle"} text={status} />
-              </span>
-            </li>
-          );
-        })}
+        {shown.map(({ metadata: { namespace, name }, cells, health }) => (
+          <li key={`${namespace}/${name}`} className="flex h-8 items-center gap-4 px-3">
+            <ObjectLink to={{ kind: "pod", namespace, name }} className="flex-1 truncate">
+              {name}
+            </ObjectLink>
+            <span className="text-muted tabular-nums">{cellOf(cells, "Ready")}</span>
+            <span className="w-36">{health && <HealthLabel {...health} />}</span>
+          </li>
+        ))}
       </ul>
     </Card>
   );

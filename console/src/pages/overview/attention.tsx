@@ -23,13 +23,15 @@ interface AttentionProps {
 }
 
 export function Attention({ objects, status }: AttentionProps) {
-  const { namespace } = useScope();
+  const { namespace, at } = useScope();
   const { isAvailable, explanation, error } = useExplanation(namespace);
   const findings = isAvailable === false ? objects?.flatMap(toFinding) : explanation?.others;
   const first = explanation?.healthy === false ? explanation : undefined;
   const problems = status?.problems ?? [];
   const total = (findings?.length ?? 0) + problems.length + (first ? 1 : 0);
-  const command = <code className="text-muted">{scopedCommand("rutter why", namespace)}</code>;
+  const command = (
+    <code className="text-muted">{scopedCommand("rutter why", namespace, at && "--at", at)}</code>
+  );
 
   return (
     <Card title="Needs attention" detail={total > 0 && total} actions={isAvailable && command}>
@@ -47,7 +49,7 @@ export function Attention({ objects, status }: AttentionProps) {
         ))}
         {first && (
           <li className="p-3">
-            <Why explanation={first} />
+            <Why explanation={first} showsNamespace={!namespace} />
           </li>
         )}
         {findings?.slice(0, FINDINGS_MAX).map((finding) => (

@@ -5,14 +5,13 @@ import { request } from "../../api/client";
 import type { KubeObject } from "../../api/objects";
 import { PRESENT } from "../../api/queries";
 import { referenceTo } from "../../api/workloads";
-import { healthOf, replicasOf, type Level } from "../../model/health";
+import { healthOf, isProblem, replicasOf, worstFirst } from "../../model/health";
 import { useScope } from "../../model/scope";
 import { HealthIcon, HealthLabel } from "../../ui/health";
 import { Card, Tag } from "../../ui/layout";
 import { ObjectLink } from "../../ui/links";
 
 const LISTED_MAX = 8;
-const WORST_FIRST: Level[] = ["bad", "warn", "good", "idle"];
 
 /** The answer of `rutter status`. */
 export interface ClusterStatus {
@@ -39,7 +38,7 @@ interface FiguresProps {
 }
 
 export function Figures({ workloads, nodes, status }: FiguresProps) {
-  const isHealthy = (object: KubeObject) => ["good", "idle"].includes(levelOf(object));
+  const isHealthy = (object: KubeObject) => !isProblem(healthOf(object));
   const replicas = workloads?.map(replicasOf) ?? [];
   const ready = replicas.reduce((sum, { ready, wanted }) => sum + Math.min(ready, wanted), 0);
   const wanted = replicas.reduce((sum, { wanted }) => sum + wanted, 0);
@@ -87,8 +86,7 @@ function Figure({ title, part = 0, whole }: { title: string; part?: number; whol
 /** Lists the least healthy objects. */
 export function HealthList({ title, objects }: { title: string; objects: KubeObject[] }) {
   const { namespace } = useScope();
-  const rank = (object: KubeObject) => WORST_FIRST.indexOf(levelOf(object));
-  const shown = objects.toSorted((a, b) => rank(a) - rank(b)).slice(0, LISTED_MAX);
+  const shown = worstFirst(objects, healthOf).slice(0, LISTED_MAX);
   const detail =
     shown.length < objects.length ? `${shown.length} of ${objects.length}` : shown.length;
   return (
@@ -144,8 +142,4 @@ function Line({ end, children }: { end: ReactNode; children: ReactNode }) {
       <div className="min-w-24">{end}</div>
     </li>
   );
-}
-
-function levelOf(object: KubeObject): Level {
-  return healthOf(object)?.level ?? "idle";
 }

@@ -1,20 +1,22 @@
-// The timeline of a workload, with the nodes and the faults of a simulated run.
+// The timeline of a workload, with what it needs, the nodes and the faults of a simulated run.
 import { keepPreviousData, useQuery } from "@tanstack/react-query";
 import { ChartNoAxesGantt } from "lucide-react";
 import { useMemo, useState } from "react";
-import { objectName, type KubeObject } from "../../api/objects";
+import { useKinds } from "../../api/kinds";
+import { objectName, type KubeObject, type Reference } from "../../api/objects";
 import { PRESENT } from "../../api/queries";
 import { useSession } from "../../api/session";
+import { useExplanation } from "../../api/why";
 import { referenceTo, useWorkloads } from "../../api/workloads";
 import { useActivity } from "../../frame/time-bar";
-import { healthOf } from "../../model/health";
+import { healthOf, isProblem } from "../../model/health";
 import { useParameters, useScope, useSetParameters } from "../../model/scope";
-import { usePeriod } from "../../model/travel";
+import { usePeriod, type Period } from "../../model/travel";
 import { Select } from "../../ui/inputs";
 import { Toolbar } from "../../ui/layout";
 import { Notice, Pending } from "../../ui/notices";
 import { Chart } from "./chart";
-import { markTracks, readTracks } from "./tracks";
+import { episodeTrack, markTracks, readNeeds, readTracks } from "./tracks";
 
 export function Timeline() {
   const scope = useScope();
@@ -24,17 +26,24 @@ export function Timeline() {
   const { workloads, error: listError } = useWorkloads(scope.namespace);
   const chosen = useChoice(workloads);
   const [namespace, kind = "", name = ""] = chosen?.split("/") ?? [];
+  const workload = chosen ? { namespace, kind, name } : undefined;
+  const { episode, needs, needsError } = useNeeds(workload, period);
   const { data, error } = useQuery({
     queryKey: [PRESENT, "tracks", chosen, period.terms],
-    queryFn: ({ signal }) =>
-      readTracks(chosen ? { namespace, kind, name } : undefined, { ...period.terms, signal }),
+    queryFn: ({ signal }) => readTracks(workload, { ...period.terms, signal }),
     enabled: Boolean(chosen ?? workloads),
     placeholderData: keepPreviousData,
   });
   const activity = useActivity(namespace ?? scope.namespace, period.terms);
   const tracks = useMemo(
-    () => [...markTracks(marks), ...(data?.tracks ?? []), ...(data?.nodes ?? [])],
-    [marks, data],
+    () => [
+      ...markTracks(marks),
+      ...(episode ? [episodeTrack(episode)] : []),
+      ...(data?.tracks ?? []),
+      ...(needs ?? []),
+      ...(data?.nodes ?? []),
+    ],
+    [marks, episode, data, needs],
   );
 
   const options = [...new Set([...(workloads ?? []).map(idOf), ...(chosen ? [chosen] : [])])];
@@ -55,6 +64,9 @@ export function Timeline() {
         <Chart key={chosen} tracks={tracks} changes={activity?.changes ?? []} period={period}>
           {picker}
           {!data && <span className="text-muted">Reading the history…</span>}
+          {needsError && (
+            <span className="text-muted">Needs are missing: {needsError.message}</span>
+          )}
           {data?.isPartial && (
             <span className="text-muted">
               Only the newest changes are shown. Choose a shorter period below.
@@ -77,12 +89,26 @@ export function Timeline() {
   );
 }
 
+function useNeeds(workload: Reference | undefined, { terms }: Period) {
+  const { data: kinds } = useKinds();
+  const namespace = workload?.namespace;
+  const object = workload && objectName(workload);
+  const { explanation } = useExplanation(namespace, object, workload !== undefined);
+  const { episode, needs = [] } = explanation ?? {};
+  const { data, error } = useQuery({
+    queryKey: [PRESENT, "needs", namespace, needs, terms],
+    queryFn: ({ signal }) => readNeeds(needs, kinds ?? [], { ...terms, namespace, signal }),
+    enabled: kinds !== undefined,
+    placeholderData: keepPreviousData,
+  });
+  return { episode, needs: data, needsError: error };
+}
+
 /** Without a choice in the URL, an unhealthy workload is shown, and stays when it recovers. */
 function useChoice(workloads: KubeObject[] | undefined): string | undefined {
   const { workload } = useParameters();
   const [suggested, setSuggested] = useState<string>();
-  const isUnhealthy = (object: KubeObject) =>
-    ["bad", "warn"].includes(healthOf(object)?.level ?? "");
+  const isUnhealthy = (object: KubeObject) => isProblem(healthOf(object));
   const best =
     workloads?.find((one) => idOf(one) === suggested) ??
     workloads?.find(isUnhealthy) ??

@@ -1,13 +1,16 @@
-// Turns the versions of a workload and of what it owns into a tree of tracks.
+// Turns the versions of a workload, of what it owns and of what it needs into a tree of tracks.
 import { fieldSelector, hasCode, request } from "../../api/client";
 import { itemsOf } from "../../api/collections";
 import { readHistory, readMoment, type Question } from "../../api/history";
 import { JOBS, NODES, PODS, REPLICA_SETS, resourcePath, type Resource } from "../../api/kinds";
 import { CRON_JOBS, DAEMON_SETS, DEPLOYMENTS, STATEFUL_SETS } from "../../api/kinds";
-import { conditionsOf, isKind, objectName, podSelector } from "../../api/objects";
+import { findKind, type Kind } from "../../api/kinds";
+import { conditionsOf, isKind, objectName, parseReference, podSelector } from "../../api/objects";
 import type { KubeEvent, KubeObject, Reference } from "../../api/objects";
 import type { Mark } from "../../api/session";
+import type { Episode, Need } from "../../api/why";
 import { referenceTo } from "../../api/workloads";
+import { localizeTimes } from "../../model/format";
 import { conditionHealth, containerHealth, containerStatuses, healthOf } from "../../model/health";
 import type { Health } from "../../model/health";
 import type { Period } from "../../model/travel";
@@ -16,6 +19,7 @@ import type { Period } from "../../model/travel";
 const PAGES_MAX = 4;
 /** Of the objects of one owner, the newest are shown. */
 const CHILDREN_MAX = 60;
+const NEEDS_MAX = 30;
 const WORKLOADS = [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, CRON_JOBS, JOBS, REPLICA_SETS, PODS];
 
 export interface Segment extends Health {
@@ -49,6 +53,8 @@ interface Sample {
   time: number;
   object: KubeObject;
   isDeleted: boolean;
+  /** The author and the summary. Absent at the start of the period. */
+  change?: string;
 }
 
 interface Samples {
@@ -70,6 +76,58 @@ export async function readTracks(workload: Reference | undefined, terms: Reading
     .slice(0, CHILDREN_MAX)
     .map((life) => toTrack(life, [], []));
   return { tracks: own?.tracks ?? [], nodes: nodeTracks, isPartial: Boolean(own?.isPartial) };
+}
+
+/** Reads one track for each need. An object without health has a bar for each version. */
+export function readNeeds(
+  needs: Need[],
+  kinds: Kind[],
+  terms: Question & Reading,
+): Promise<Track[]> {
+  const read = async ({ resource, object, name, role, ...need }: Need): Promise<Track> => {
+    const namespace = need.namespace ?? undefined;
+    const kind = findKind(kinds, resource);
+    const question = { ...terms, namespace, name, object };
+    const samples = kind ? (await readSamples(kind, question)).samples : [];
+    const hasHealth = samples.some(({ object }) => healthOf(object));
+    const isEdit = ({ object }: Sample, index: number) =>
+      JSON.stringify(object.spec) !== JSON.stringify(samples[index - 1]?.object.spec);
+    const points = (hasHealth ? samples.filter(isEdit) : samples).flatMap(({ time, change }) =>
+      change ? [{ time, text: change, isWarning: false }] : [],
+    );
+    return {
+      id: `${role} ${namespace} ${object}`,
+      type: role,
+      name: namespace && namespace !== terms.namespace ? `${object} in ${namespace}` : object,
+      reference: parseReference(object, namespace),
+      segments: hasHealth ? toSegments(samples, healthOf) : versionSegments(samples),
+      points,
+      children: [],
+    };
+  };
+  return Promise.all(needs.slice(0, NEEDS_MAX).map(read));
+}
+
+export function episodeTrack({ since, until, text }: Episode): Track {
+  const period = { start: since.time, end: until?.time };
+  const segments: Segment[] = [{ ...period, level: "bad", text: localizeTimes(text) }];
+  return {
+    id: "episode",
+    type: "Episode",
+    name: "Last failure",
+    segments,
+    points: [],
+    children: [],
+  };
+}
+
+function versionSegments(samples: Sample[]): Segment[] {
+  return samples.map(({ time, isDeleted, change = "Unchanged" }, index) => ({
+    level: isDeleted ? "warn" : "idle",
+    text: change,
+    start: time,
+    end: samples[index + 1]?.time,
+  }));
 }
 
 async function readWorkload(workload: Reference, terms: Reading) {
@@ -107,11 +165,14 @@ async function readWorkload(workload: Reference, terms: Reading) {
 }
 
 /** Reads the objects at the start of the period, and their later versions. */
-async function readSamples(resource: Resource, question: Question & Reading): Promise<Samples> {
-  const later = await readVersions({ ...question, object: resource.plural }).catch(orNothing);
+async function readSamples(
+  resource: Resource,
+  { name, ...question }: Question & Reading & { name?: string },
+): Promise<Samples> {
+  const later = await readVersions({ object: resource.plural, ...question }).catch(orNothing);
   // With a gap after the start, the objects would seem to have stayed as they were.
   if (later.isPartial) return later;
-  const start = await readStart(resource, question, later.samples).catch(orNothing);
+  const start = await readStart(resource, { ...question, name }, later.samples).catch(orNothing);
   return { ...later, samples: [...start.samples, ...later.samples] };
 }
 
@@ -148,10 +209,11 @@ async function readVersions({
     { ...question, all: true },
     { pagesMax: PAGES_MAX, signal },
   );
-  const samples = items.toReversed().map(({ time, content, action }) => ({
+  const samples = items.toReversed().map(({ time, content, action, who, summary }) => ({
     time: Date.parse(time),
     object: content,
     isDeleted: action === "Deleted",
+    change: `${who}: ${summary}`,
   }));
   return { samples, isPartial: next !== undefined };
 }
@@ -240,7 +302,7 @@ function partsOf(life: Life): Track[] {
   ];
 }
 
-function toSegments(life: Life, read: (object: KubeObject) => Health | undefined): Segment[] {
+function toSegments(life: Sample[], read: (object: KubeObject) => Health | undefined): Segment[] {
   const segments: Segment[] = [];
   for (const { time, object, isDeleted } of life) {
     const health = isDeleted ? undefined : read(object);

@@ -1,2 +1,0 @@
-import{Jr as e,Ni as t,Ot as o,Qi as r,nt as i,xi as a}from"./index-CGI_stbf.js";import{n}from"./editor-DRt_Jpx_.js";var s=r();function c(r){let{object:c,since:l,until:u,action:d,withStatus:f}=r,p=async t=>{let o={namespace:c.namespace,object:i(c),all:f},{items:r}=await e(`blames`,{...o,until:t});return r.flatMap(({lines:e})=>e.map(({text:e})=>e)).join(`
-`)},{data:m,error:h}=t({queryKey:[a(u),`texts`,r],queryFn:()=>Promise.all([d===`Created`?``:p(l),d===`Deleted`?``:p(u)])});return m?s.jsx(n,{before:m[0],after:m[1]}):s.jsx(o,{error:h})}export{c as default};
