@@ -15,7 +15,9 @@ test("a bad release is found and undone by keyboard alone", async ({ page }) => 
   kubectl("-n release rollout restart deployment/web");
   await expect(attention).toContainText('PORT is "eighty", which is not a port');
   await expect(attention).toContainText("data.PORT: 8080 → eighty");
-  await pressByKeyboard(page, button(attention, /^Undo the suspect: .*bob changed configmap/));
+  const undo = button(attention, /^Undo the suspect: .*bob changed configmap/);
+  await expect.soft(undo, "a confirmed cause has the filled button").toContainClass("bg-solid");
+  await pressByKeyboard(page, undo);
 
   const dialog = page.getByRole("dialog");
   await expect(dialog.getByRole("deletion")).toHaveText("eighty");
@@ -32,6 +34,12 @@ test("a bad release is found and undone by keyboard alone", async ({ page }) => 
   await expect(dialog).toBeHidden();
   await chooseInPalette(page, "Overview");
   await expect(attention).toContainText("No object reports a problem");
+
+  await open(page, "/objects/deployment/release/web");
+  const failure = page.getByRole("link", { name: "Show the failure" });
+  await expect(failure).toBeVisible();
+  await failure.press("Enter");
+  await expect(page.getByRole("group", { name: "Why" })).toContainText("data.PORT: 8080 → eighty");
 });
 
 test("a deleted namespace is restored by keyboard alone", async ({ page }) => {

@@ -1,6 +1,6 @@
 // The page of an object: its tabs and its actions.
 import type { Page } from "@playwright/test";
-import { button, expect, open, test } from "./browser";
+import { button, cellsOf, expect, open, test } from "./browser";
 import { IMAGE, configMap, deployment } from "./manifests";
 import { apply, createNamespace, kubectl } from "./programs";
 
@@ -58,6 +58,57 @@ test("edit, scale, restart and delete show their command lines and write", async
   expect(read("deployment/web", ".metadata.name")).toBe("");
   await expect(button(page, "Restore deployment/web")).toBeVisible();
   await expect(button(page, "Edit")).toBeHidden();
+});
+
+test("a node is created from YAML, and cordoned", async ({ page }) => {
+  await open(page, "/kinds/nodes");
+  await button(page, "Create").click();
+  await page.locator(".cm-line", { hasText: "name: example" }).click();
+  await page.keyboard.type("s");
+  try {
+    await confirm(page, "Create", "kubectl create -n default -f -");
+    await open(page, "/objects/node/-/examples");
+    await button(page, "Cordon").click();
+    await confirm(page, "Cordon", "kubectl cordon examples");
+    await expect(button(page, "Uncordon")).toBeVisible();
+  } finally {
+    kubectl("delete node examples --ignore-not-found");
+  }
+});
+
+test("pods and nodes show their use of CPU and memory", async ({ page }) => {
+  const memory = page.getByRole("group", { name: "Memory" });
+  await open(page, "/kinds/pods?ns=shop");
+  await expect(page.getByRole("row", { name: /^web-/ })).toContainText(/\dm[\d.]+Mi/);
+  await open(page, "/objects/node/-/n1");
+  await expect(memory).toContainText(/Used\d.*Allocatable\d.*Capacity\d/);
+});
+
+test("an unready pod is amber and opens first in Logs, which merges and searches", async ({
+  page,
+}) => {
+  kubectl("create namespace merged");
+  const gated = deployment("web", { readinessGates: [{ conditionType: "example.com/open" }] });
+  apply("merged", configMap("settings", { PORT: "8080" }), {
+    ...gated,
+    spec: { ...gated.spec, replicas: 2 },
+  });
+  await open(page, "/kinds/pods?ns=merged");
+  const running = page.getByRole("gridcell", { name: "Running" });
+  await expect(running.locator("svg.text-warn")).toHaveCount(2);
+  const [ready = "", unready = ""] = (await cellsOf(page)).slice(1).map(([name]) => name);
+  const status = { conditions: [{ type: "example.com/open", status: "True" }] };
+  kubectl(`-n merged patch pod ${ready} --subresource=status -p`, JSON.stringify({ status }));
+  await expect(running.locator("svg.text-good")).toHaveCount(1);
+
+  await open(page, "/objects/deployment/merged/web?tab=logs");
+  const lines = page.getByRole("log", { name: "Output" }).locator("pre", { hasText: "hello" });
+  await expect(lines).toHaveText([new RegExp(`^[\\d:]{8} hello from pod ${unready}`)]);
+  await button(page, /\(Not ready\)/).press("Enter");
+  await page.getByRole("option", { name: "All", exact: true }).click();
+  await expect(lines).toHaveCount(2);
+  await page.getByRole("searchbox").fill(ready.toUpperCase());
+  await expect(lines).toHaveText([new RegExp(`${ready} hello from pod ${ready}`)]);
 });
 
 test("the forecast of a drain names the pods that would wait, and writes nothing", async ({
@@ -119,6 +170,8 @@ test("blame, history, map, Events and timeline lead to each other", async ({ pag
   await expect(page.getByRole("link", { name: /^Pod web-/ })).toBeVisible();
   await page.getByRole("tab", { name: "Events" }).click();
   await expect(page.getByRole("tabpanel")).toContainText("ScalingReplicaSet");
+  await expect(page.getByRole("link", { name: /^pod\/ ?web-/ }).first()).toBeVisible();
+  await expect(page.getByRole("tabpanel")).not.toContainText("stuck");
 
   await button(page, "Show the timeline").click();
   const pod = page.getByRole("treegrid").getByRole("row", { name: /^Pod web-/ });

@@ -1,0 +1,30 @@
+// Functions that need no browser.
+import { expect, test } from "@playwright/test";
+import { continueLines, parseLines, searchLines, type Line } from "../src/model/output";
+import { amountText, parseQuantity } from "../src/model/resources";
+
+test("quantities are read in each notation", () => {
+  for (const [measure, quantity, text] of [
+    ["cpu", "2", "2000m"],
+    ["cpu", "250m", "250m"],
+    ["cpu", "12000000n", "12m"],
+    ["memory", "512Ki", "0.5Mi"],
+    ["memory", "129M", "123Mi"],
+    ["memory", "129e6", "123Mi"],
+    ["memory", "1536Mi", "1.5Gi"],
+  ] as const) {
+    expect(amountText(measure, parseQuantity(quantity))).toBe(text);
+  }
+});
+
+test("lines are merged by time, and a reopened log repeats none", () => {
+  const log = (pod: string, ...seconds: number[]) => {
+    const lines = seconds.map((at) => `2026-01-01T00:00:0${at}.123456789Z \x1b[1m${pod}${at}\n`);
+    return parseLines(lines.join(""), { pod, container: "main" });
+  };
+  const texts = (lines: Line[]) => lines.map(({ text }) => text).join(" ");
+  const both = [...log("a", 1, 3), ...log("b", 2)];
+  expect(texts(searchLines(both, ""))).toBe("a1 b2 a3");
+  expect(texts(searchLines(both, "A"))).toBe("a1 a3");
+  expect(texts(continueLines(log("a", 1, 2), log("a", 2, 3)))).toBe("a1 a2 a3");
+});
