@@ -1,4 +1,4 @@
-// The tab Summary: the explanation, the object's row, resources, containers, pods, conditions and data.
+// The tab Summary: an object's explanation, row, resources, containers, pods, conditions and data.
 import type { ReactNode } from "react";
 import { nameSelection, useTable, type Selection } from "../../api/collections";
 import { PODS, kindName } from "../../api/kinds";

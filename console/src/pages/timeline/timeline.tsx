@@ -27,13 +27,14 @@ export function Timeline() {
   const chosen = useChoice(workloads);
   const [namespace, kind = "", name = ""] = chosen?.split("/") ?? [];
   const workload = chosen ? { namespace, kind, name } : undefined;
-  const { episode, needs, needsError } = useNeeds(workload, period);
   const { data, error } = useQuery({
     queryKey: [PRESENT, "tracks", chosen, period.terms],
     queryFn: ({ signal }) => readTracks(workload, { ...period.terms, signal }),
     enabled: Boolean(chosen ?? workloads),
     placeholderData: keepPreviousData,
   });
+  // The requests for the needs would delay the workload's own tracks.
+  const { episode, needs, needsError } = useNeeds(data && workload, period);
   const activity = useActivity(namespace ?? scope.namespace, period.terms);
   const tracks = useMemo(
     () => [
