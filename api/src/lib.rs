@@ -19,6 +19,7 @@ pub mod network_policy;
 pub mod openapi;
 pub mod parts;
 pub mod patch;
+pub mod pod_range;
 pub mod quantity;
 pub mod quota;
 pub mod rbac;

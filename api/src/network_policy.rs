@@ -1,5 +1,8 @@
 //! The meaning of NetworkPolicies. The leader reads from them which pods a node must know, and the
 //! node which connections it allows. Both apply the same limits.
+pub mod builder;
+pub mod table;
+
 use crate::selector::LabelSelector;
 use crate::typed::RestartPolicy;
 use crate::typed::core_v1::{ContainerPort, Pod};

@@ -49,15 +49,7 @@ async fn an_applied_object_needs_its_kind_and_unique_list_keys() {
                 r#"entries for key [name=\"A\"]"#,
             ),
         ),
-        (
-            WEB,
-            web(&without),
-            500,
-            concat!(
-                r#".env: element 0: associative list with keys has an element that omits all "#,
-                r#"key fields [\"name\"]"#,
-            ),
-        ),
+        (WEB, web(&without), 422, "env[0].name: Required value"),
         (WEB, web(&one), 201, ""),
         (WEB, web(&twice), 500, "duplicate entries"),
         (

@@ -10,7 +10,7 @@ pub(crate) const EXIT_USAGE: u8 = 2;
 pub(crate) const EXIT_REMOVED: u8 = 3;
 /// The exit code of a member whose data is lost or corrupt. It must be replaced.
 pub(crate) const EXIT_DATA_LOST: u8 = 4;
-/// The exit code of `rutter status` for a cluster that answers, but has a problem.
+/// The exit code of `rutter status` and `rutter why` if they find a problem.
 pub(crate) const EXIT_DEGRADED: u8 = 5;
 
 /// How results and failures are printed.
@@ -63,6 +63,8 @@ impl Failure {
     /// Prints it to standard error: one line of text, or one JSON object.
     pub(crate) fn print(&self, program: &str, output: Output) {
         match output {
+            // The command's result has said it.
+            _ if self.what.is_empty() => {}
             Output::Text | Output::Yaml => eprintln!("{program}: {self}"),
             Output::Json => eprintln!("{}", json!({"error": self.what, "next": self.next})),
         }

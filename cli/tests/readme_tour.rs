@@ -66,7 +66,8 @@ impl Terminal {
         writeln!(input, "{{ {line}\n}} </dev/null &>terminal.out; echo $?").expect("bash reads");
         let code = self.exit_codes.next().transpose().expect("bash answers");
         let output = text(&std::fs::read(&self.output).expect("the output"));
-        assert_eq!(code.as_deref(), Some("0"), "{line}\n{output}");
+        let finds_problem = line.starts_with("rutter why") && code.as_deref() == Some("5");
+        assert!(code.as_deref() == Some("0") || finds_problem, "{line}: {code:?}\n{output}");
         output
     }
 }

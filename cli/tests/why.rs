@@ -4,6 +4,9 @@ use serde_json::{Value, json};
 use std::process::Command;
 use testing::{eventually, seen};
 
+/// The exit code of an answer with a problem.
+const UNHEALTHY: i32 = 5;
+
 fn create(cluster: &Cluster, objects: &[Value]) {
     let path = cluster.path("objects.json");
     std::fs::write(
@@ -33,13 +36,14 @@ fn assert_why(cluster: &Cluster, arguments: &str, code: i32, phrases: &[&str]) -
     assert_prints(cluster, &format!("why {arguments}"), code, phrases)
 }
 
-fn assert_prints(cluster: &Cluster, arguments: &str, code: i32, phrases: &[&str]) -> String {
+fn run(cluster: &Cluster, arguments: &str) -> std::process::Output {
     let mut command = Command::new(rutter());
-    let output = command
-        .args(arguments.split_whitespace())
-        .env("KUBECONFIG", cluster.kubeconfig())
-        .output()
-        .expect("runs");
+    command.args(arguments.split_whitespace()).env("KUBECONFIG", cluster.kubeconfig());
+    command.output().expect("runs")
+}
+
+fn assert_prints(cluster: &Cluster, arguments: &str, code: i32, phrases: &[&str]) -> String {
+    let output = run(cluster, arguments);
     let printed = text(&output.stdout) + &text(&output.stderr);
     println!("$ rutter {arguments}\n{printed}");
     assert_eq!(output.status.code(), Some(code));
@@ -86,19 +90,18 @@ fn bound_and_pending_pods_are_explained_to_authorized_users() {
     assert_why(
         &cluster,
         "pod/web",
-        0,
+        UNHEALTHY,
         &["bound by the built-in scheduler", "Feasible nodes (2 of 3", "Insufficient cpu  small"],
     );
-    assert_eq!(cluster.rutter(&["why", "web"])["scheduling"]["node"], "large");
     assert_why(
         &cluster,
         "pod/huge",
-        0,
+        UNHEALTHY,
         &["0/3 nodes are available", "NodeUnschedulable", "What would have to change"],
     );
-    assert_why(&cluster, "pod/gated", 0, &["for a node", "example.com/approval"]);
-    assert_why(&cluster, "pod/pinned", 0, &["created with spec.nodeName"]);
-    assert_why(&cluster, "pod/foreign", 0, &["for a node", "custom"]);
+    assert_why(&cluster, "pod/gated", UNHEALTHY, &["for a node", "example.com/approval"]);
+    assert_why(&cluster, "pod/pinned", UNHEALTHY, &["created with spec.nodeName"]);
+    assert_why(&cluster, "pod/foreign", UNHEALTHY, &["for a node", "custom"]);
     create(
         &cluster,
         &[json!({
@@ -107,20 +110,20 @@ fn bound_and_pending_pods_are_explained_to_authorized_users() {
             "target": {"name": "small"},
         })],
     );
-    assert_why(&cluster, "pod/foreign", 0, &["has the scheduler custom, and was bound by"]);
+    assert_why(&cluster, "pod/foreign", UNHEALTHY, &["has the scheduler custom, and was bound by"]);
     assert_why(
         &cluster,
         "pod/web -n kube-system",
         1,
         &["pod/web", "kube-system", "oldest kept moment"],
     );
-    assert_why(&cluster, "pod web -o json", 0, &[r#""node":"large""#]);
-    assert_why(&cluster, "node large", 0, &["is cordoned", "spec.unschedulable"]);
+    assert_why(&cluster, "pod web -o json", UNHEALTHY, &[r#""node":"large""#]);
+    assert_why(&cluster, "node large", UNHEALTHY, &["is cordoned", "spec.unschedulable"]);
 
     create(&cluster, &[pod("train", "10", json!({}))]);
     await_field(&cluster, "train", ".status.conditions[0].reason", "Unschedulable");
-    let phrases = ["uncordon large", "changed node/large", "confirmed", "To repair it"];
-    let explanation = assert_why(&cluster, "train", 0, &phrases);
+    let phrases = ["uncordon large", "changed node/large", "The cause:", "To repair it"];
+    let explanation = assert_why(&cluster, "train", UNHEALTHY, &phrases);
     tenants_learn_only_what_they_may_read(&cluster);
     repair(&cluster, &explanation);
     await_field(&cluster, "train", ".spec.nodeName", "large");
@@ -191,7 +194,7 @@ fn a_pod_of_higher_priority_replaces_a_running_pod_and_both_are_explained() {
         0,
         &["was bound by the built-in scheduler", "Feasible nodes (1 of 1"],
     );
-    assert_why(&cluster, "pod/low", 0, &["PreemptionByScheduler"]);
+    assert_why(&cluster, "pod/low", UNHEALTHY, &["PreemptionByScheduler"]);
     cluster.kubectl(&[
         "patch",
         "pod",
@@ -206,13 +209,14 @@ fn a_pod_of_higher_priority_replaces_a_running_pod_and_both_are_explained() {
     assert_why(
         &cluster,
         "pod/low",
-        0,
+        UNHEALTHY,
         &["no longer exists", "scheduler deleted pod/low", "created pod/high"],
     );
     create(&cluster, &[pod("low", "1m", json!({"terminationGracePeriodSeconds": 1}))]);
     await_field(&cluster, "low", ".status.phase", "Running");
     cluster.kubectl(&["delete", "pod", "low"]);
-    let explanation = assert_why(&cluster, "pod/low", 0, &["rutter restore -n default pod/low"]);
+    let explanation =
+        assert_why(&cluster, "pod/low", UNHEALTHY, &["rutter restore -n default pod/low"]);
     assert!(!explanation.contains("Preempt"), "that was an earlier pod");
 
     a_crash_is_repaired_with_the_command_of_its_explanation(&cluster);
@@ -222,7 +226,7 @@ fn a_pod_of_higher_priority_replaces_a_running_pod_and_both_are_explained() {
     assert!(!all.contains("skipped") && !all.contains("made 0 "));
     assert_prints(&cluster, &format!("{verify} --since now"), 0, &["made 0 decisions"]);
     let stopped = format!("pod/low --dir {}", cluster.home().display());
-    assert_why(&cluster, &stopped, 0, &["no longer exists"]);
+    assert_why(&cluster, &stopped, UNHEALTHY, &["no longer exists"]);
 }
 
 fn a_crash_is_repaired_with_the_command_of_its_explanation(cluster: &Cluster) {
@@ -244,18 +248,17 @@ fn a_crash_is_repaired_with_the_command_of_its_explanation(cluster: &Cluster) {
     cluster.kubectl(&["patch", "cm/web", "--as=bob", group, "-p", r#"{"data":{"PORT":"web"}}"#]);
     cluster.kubectl(&["rollout", "restart", "deployment/web", "--as=alice", group]);
     eventually("the new pod has crashed", || {
-        let answer = cluster.rutter(&["why"]);
-        answer["output"].as_str().filter(|text| text.contains("not a port")).map(|_| ())
+        text(&run(cluster, "why").stdout).contains("not a port")
     });
     let phrases = [
         "container c exits with 1",
         r#"| PORT is "web""#,
         "alice changed deployment/web",
-        "The last good pod",
+        "The last good run",
         "bob changed configmap/web",
         "data.PORT: 18080 -> web",
     ];
-    let explanation = assert_why(cluster, "deployment/web", 0, &phrases);
+    let explanation = assert_why(cluster, "deployment/web", UNHEALTHY, &phrases);
     assert!(!explanation.contains("probably"));
     repair(cluster, &explanation);
     assert_eq!(cluster.kubectl(&["get", "cm/web", "-o=jsonpath={.data.PORT}"]), "18080");

@@ -14,6 +14,6 @@ pub(crate) mod owner_references;
 pub(crate) mod pods;
 pub mod quota;
 pub(crate) mod retry_rejected;
-pub(crate) mod selectors;
+pub mod selectors;
 pub(crate) mod service_endpoints;
 pub mod writes;

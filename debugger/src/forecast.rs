@@ -9,8 +9,11 @@ mod tests;
 
 pub use answer::{Forecast, ReadyPods, WaitingPods, Workload};
 
-use crate::limits::{FORECAST_BYTES_MAX, FORECAST_HORIZON, FORECAST_STEPS_MAX};
+use crate::limits::{
+    FORECAST_BYTES_MAX, FORECAST_HORIZON, FORECAST_STEPS_MAX, FORECAST_WARNINGS_MAX,
+};
 use crate::past::Past;
+use crate::why::outlook::{Outlook, Problems};
 use crate::{describe, reference};
 use ::model::command::{Outcome, Write};
 use ::model::object::Object;
@@ -18,7 +21,7 @@ use api::status::Status;
 use api::typed::admissionregistration_v1::{
     MutatingAdmissionPolicyBinding, ValidatingAdmissionPolicyBinding,
 };
-use api::typed::core_v1::Node;
+use api::typed::core_v1::{Node, Pod};
 use controllers::framework::writes::replace;
 use drain::{ACTOR, Drain};
 use external::{External, Role};
@@ -71,7 +74,14 @@ pub fn forecast(past: Past<'_>, request: Request<'_>) -> Result<Forecast, Status
         _ => None,
     };
     let mut observer = Observer::new(past, model.now());
-    let complete = run(&mut model, drain.as_mut(), &mut observer, is_late);
+    let mut outlook = Outlook::new(past);
+    let complete = run(&mut model, drain.as_mut(), &mut observer, &mut outlook, is_late);
+    let problems = if complete {
+        outlook.compare(model.view(), &observer.namespaces, namespace)
+    } else {
+        Problems::default()
+    };
+    let first = |lines: Vec<String>| lines.into_iter().take(FORECAST_WARNINGS_MAX).collect();
 
     let node = match spec {
         ForecastSpec::Drain(node) | ForecastSpec::Lose(node) => Some(node.as_str()),
@@ -81,6 +91,9 @@ pub fn forecast(past: Past<'_>, request: Request<'_>) -> Result<Forecast, Status
         revision: past.present.revision(),
         complete,
         skipped: skipped(past),
+        new_problems: first(problems.begin),
+        ended_problems: first(problems.end),
+        unknown: first(Vec::from_iter(outlook.unknown)),
         ..observer.finish(model.view(), node, drain.as_ref())
     };
     forecast.sentences = sentences::of(&forecast, &condition, namespace, node);
@@ -166,6 +179,7 @@ fn run(
     model: &mut Model,
     mut drain: Option<&mut Drain>,
     observer: &mut Observer<'_>,
+    outlook: &mut Outlook<'_>,
     is_late: &dyn Fn() -> bool,
 ) -> bool {
     let end = model.now() + FORECAST_HORIZON;
@@ -179,6 +193,11 @@ fn run(
             return false;
         }
 
+        if let Some(failure) = next_failure(model, outlook) {
+            model.skip();
+            model.write(ACTOR, ACTOR, vec![failure]);
+            continue;
+        }
         if model.step() || drain.as_mut().is_some_and(|drain| drain.evict(model, is_late)) {
             continue;
         }
@@ -188,6 +207,16 @@ fn run(
         }
     }
     false
+}
+
+/// If the model would now start a pod that must fail, gives it the status of the real one.
+fn next_failure(model: &Model, outlook: &mut Outlook<'_>) -> Option<Write> {
+    let (None, key) = model.queued().next()? else { return None };
+    let pod = model.view().get_key(key).filter(|pod| pod.facet.deleting.is_none())?;
+    let real = outlook.failure_of(model.view(), pod)?;
+    let mut value = pod.value();
+    Pod::FIELD.status().set(&mut value, Pod::FIELD.status().decode(&real));
+    replace(pod, &value).ok()?
 }
 
 fn skipped(past: Past<'_>) -> Vec<External> {

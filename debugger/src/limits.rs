@@ -52,7 +52,7 @@ pub const WHY_BYTES_MAX: usize = 384 << 20;
 /// What a look at an object's facet counts as, including the check of the caller's rights.
 pub const WHY_LOOKUP_BYTES: usize = 512;
 /// What a query of the history counts as, without its results.
-pub const WHY_QUERY_BYTES: usize = 512 << 10;
+pub const WHY_QUERY_BYTES: usize = 128 << 10;
 /// What a repeated decision counts as, without its writes.
 pub const WHY_DECISION_BYTES: usize = 256 << 10;
 /// What each pod and node of the cluster counts as when a scheduler starts.
@@ -71,28 +71,44 @@ pub const WHY_VERSIONS_MAX: usize = 200;
 pub const WHY_CAUSES_MAX: usize = 8;
 /// The revisions before a decision, and before its trigger, that are tried as its reason.
 pub const WHY_RECENT_REVISIONS: u64 = 64;
-/// The clients' changes of one object that may become suspects.
-pub const WHY_OWN_CHANGES_MAX: usize = 16;
-/// The clients' changes that are searched in a namespace, and in the whole cluster.
+/// The clients' changes that are searched for one object or resource.
 pub const WHY_CHANGES_MAX: usize = 256;
-/// The changes of unrelated objects that may become suspects.
-pub const WHY_CANDIDATES_MAX: usize = 64;
 /// The fields of one change that are compared.
 pub const WHY_FIELDS_MAX: usize = 64;
 /// The suspects that are tried on a copy of the cluster.
-pub const WHY_TRIALS_MAX: usize = 8;
+pub const WHY_TRIALS_MAX: usize = 24;
 /// The decisions and writes of one trial.
 pub const WHY_TRIAL_STEPS_MAX: usize = 4_000;
 /// The suspects in an answer.
 pub const WHY_SUSPECTS_MAX: usize = 5;
-/// The deleted pods of a namespace among which the last good pod is searched.
-pub const WHY_DELETED_PODS_MAX: usize = 128;
-/// The ready pods of a workload, and the deleted ones, whose versions are read.
+/// The deleted pods of a workload among which the last good pod is searched.
+pub const WHY_DELETED_PODS_MAX: usize = 16;
+/// The ready pods of a workload, and the failing ones, whose versions are read.
 pub const WHY_SIBLINGS_MAX: usize = 4;
 /// A container that is ready for this long has started correctly. Its back-off ends then too.
 pub const WHY_STABLE_RUN: Duration = Duration::from_mins(10);
 /// A container has recovered when it has run this much longer than before its failure.
 pub const WHY_SURVIVED_RUN: Duration = Duration::from_secs(5);
+/// A good run was ready for twice as long as a failing one, and this much longer.
+pub const WHY_LONGER_RUN: Duration = Duration::from_secs(3);
+/// A wait of this length is a problem even if nothing reports an error.
+pub const WHY_SLOW_START: Duration = Duration::from_mins(2);
+/// A status may show a failure this much later than a client meets it.
+pub const WHY_REPORT_DELAY: Duration = Duration::from_secs(30);
+/// An operator passes on a change within this time.
+pub const WHY_OPERATOR_DELAY: Duration = Duration::from_mins(10);
+/// A change of this age counts as recent.
+pub const WHY_RECENT_CHANGE: Duration = Duration::from_hours(24);
+/// Writers fight over a field if they have set it back this many times.
+pub const WHY_FIGHT_WRITES: usize = 3;
+/// The length of a line of workloads that need each other.
+pub const WHY_NEEDS_DEPTH_MAX: usize = 5;
+/// The changes of a namespace among which the beginning of a problem is searched.
+pub const WHY_REWOUND_CHANGES_MAX: usize = 2_000;
+/// A shorter state neither ends an episode nor is one.
+pub const WHY_LASTING_STATE: Duration = Duration::from_secs(1);
+/// The newest states that are all judged. Of the next so many, every second one is, and so on.
+pub const WHY_DENSE_STATES: usize = 32;
 /// The messages, and the configuration, in which names and values are searched.
 pub const WHY_EVIDENCE_BYTES_MAX: usize = 32 << 10;
 /// The length of a finding.

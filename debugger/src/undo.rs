@@ -14,7 +14,7 @@ mod version;
 mod volumes;
 
 pub use conflicts::of_apply as conflicts_of_apply;
+pub(crate) use kinds::{gitops_tool, is_derived, is_initial};
 pub use kinds::{gives_access, needs_token};
-pub(crate) use kinds::{is_derived, is_initial};
 pub use reversal::plan;
 pub use selection::Caller;

@@ -1,32 +1,50 @@
 //! Explains the state of an object, and names the command that repairs it.
 //!
-//! `rules` examines the state. `chain` follows the decisions that led to it back to a person.
-//! `suspects` finds the changes that may have caused it, and `trial` tests them on a copy of the
-//! cluster. `repair` chooses the command.
+//! `rules` examines a state, and `episodes` finds out since when it is so. `search` looks for the
+//! cause: `failure` compares the inputs of a container's runs, `needs` has what a pod calls, and
+//! `decided` tries changes on a copy of the cluster. `source` leads on from a program's write.
+//! `chain` follows the controllers' decisions back to a person.
 pub mod answer;
+mod blame;
+mod calls;
+mod case;
 mod chain;
+mod commands;
+mod decided;
 mod diagnosis;
+mod edit;
 mod effect;
+mod episodes;
+mod evidence;
+mod failure;
 mod finalizers;
-mod harmless;
+mod inputs;
 mod inquiry;
-mod last_good;
+mod needs;
+pub(crate) mod outlook;
 mod overview;
 mod problem;
-mod relation;
 mod repair;
+mod report;
+mod rights;
 mod rules;
+mod runs;
 mod scheduling;
-mod suspects;
+mod search;
+mod source;
 mod text;
 mod trial;
 
-use crate::limits::{WHY_SUMMARY_BYTES_MAX, WHY_SUSPECTS_MAX, WHY_VERSIONS_MAX};
+use crate::limits::{
+    WHY_EVIDENCE_BYTES_MAX, WHY_REFERENCES_MAX, WHY_SUMMARY_BYTES_MAX, WHY_VERSIONS_MAX,
+};
 use crate::past::Past;
-use crate::{operation, reference};
-use answer::{Cause, Certainty, Explanation, Finding, LastGood, Question, Repair, Suspect};
+use crate::{moment, operation, reference};
+use answer::{Cause, Certainty, Explanation, Finding, Question, Repair, Verdict};
+use api::selector::LabelSelector;
 use api::status::Status;
-use api::typed::core_v1::{Namespace, Node, Pod, Service};
+use api::typed::core_v1::{Namespace, Node, PersistentVolumeClaim, Pod, Service};
+use api::typed::networking_v1::Ingress;
 use diagnosis::Diagnosis;
 use effect::{Effect, summarize};
 use inquiry::{Account, Inquiry, WORKLOADS};
@@ -34,9 +52,9 @@ use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
 use problem::Problem;
+use rules::Check;
 use std::sync::Arc;
-use store::history::query::RecordedChange;
-use suspects::Search;
+use store::history::query::{RecordedChange, Scope};
 use text::{command, shorten};
 
 type Chain = Vec<(RecordedChange, Certainty)>;
@@ -51,28 +69,48 @@ pub fn explain(
     namespace: &str,
     question: &Question,
 ) -> Result<Explanation, Status> {
+    let Some(at) = &question.at else { return explain_present(past, namespace, question) };
+    let revision = moment::resolve(past, namespace, at)?;
+    let present = &past.view_at(revision, &[Scope::default()])?;
+    // The state lasted until the next revision.
+    let now = moment::time_of(past, Revision(revision.0 + 1))?.unwrap_or(past.now);
+    let then = explain_present(Past { present, now, ..past }, namespace, question)?;
+    Ok(Explanation { repair: None, container: None, ..then })
+}
+
+fn explain_present(
+    past: Past<'_>,
+    namespace: &str,
+    question: &Question,
+) -> Result<Explanation, Status> {
     let account = Account::default();
-    let inquiry = Inquiry { past, account: &account };
+    let inquiry = Inquiry::new(past, &account);
     let output = question.output.as_deref().unwrap_or_default();
+    let output = &evidence::errors(text::prefix(output, WHY_EVIDENCE_BYTES_MAX));
+    let selector = LabelSelector::parse(question.selector.as_deref().unwrap_or_default());
+    let selector =
+        &selector.map_err(|error| Status::bad_request(format!("invalid selector: {error}")))?;
     let mut explanation = match (&question.object, question.revision) {
         (Some(_), Some(_)) => {
             return Err(Status::bad_request("both an object and a revision are given; give one"));
         }
-        (Some(text), None) => of_object(inquiry, &reference::find(past, namespace, text)?, output),
+        (Some(text), None) => {
+            of_object(inquiry, &find(inquiry, namespace, text)?, selector, output)
+        }
         (None, Some(revision)) => of_revision(inquiry, revision)?,
         (None, None) if question.all_namespaces => {
             let reads_pods = inquiry.could_read(&Key::new(Pod::RESOURCE, "", ""));
             if !reads_pods || !inquiry.could_read(&Key::new(Node::RESOURCE, "", "")) {
                 inquiry.omit("Your view is limited: only objects that you may read were examined.");
             }
-            of_all(inquiry, None, output)
+            of_all(inquiry, None, selector, output)
         }
         (None, None) => {
             let key = Key::new(Namespace::RESOURCE, "", namespace);
             match reference::last_version(past, &key)? {
-                Some(object) => of_object(inquiry, &object, output),
+                Some(object) => of_object(inquiry, &object, selector, output),
                 None if inquiry.is_missing(&key) => return Err(reference::not_found(past, &key)),
-                None => of_all(inquiry, Some(namespace), output),
+                None => of_all(inquiry, Some(namespace), selector, output),
             }
         }
     };
@@ -84,38 +122,77 @@ pub fn explain(
     Ok(explanation)
 }
 
+/// A name without a kind is that of a workload, or else of another usual kind.
+fn find(inquiry: Inquiry<'_>, namespace: &str, text: &str) -> Result<Arc<Object>, Status> {
+    if text.contains('/') {
+        return reference::find(inquiry.past, namespace, text);
+    }
+    let others =
+        [Pod::RESOURCE, Service::RESOURCE, Ingress::RESOURCE, PersistentVolumeClaim::RESOURCE];
+    let keys = WORKLOADS.iter().chain(&others).map(|resource| Key::new(resource, namespace, text));
+    let mut keys = keys.chain([Key::new(Node::RESOURCE, "", text)]);
+    let present = keys.clone().find_map(|key| inquiry.get(&key));
+    let found = present
+        .or_else(|| keys.find_map(|key| reference::last_version(inquiry.past, &key).ok()?));
+    found.map_or_else(|| reference::find(inquiry.past, namespace, &format!("pod/{text}")), Ok)
+}
+
+fn healthy() -> Explanation {
+    Explanation { healthy: true, verdict: Verdict::Healthy, ..Explanation::default() }
+}
+
 fn of_revision(inquiry: Inquiry<'_>, revision: Revision) -> Result<Explanation, Status> {
     let chain = chain::follow(inquiry, operation::change_at(inquiry.past, revision)?);
     let repair = root(&chain).map(|root| take_back_root(inquiry, root));
-    Ok(Explanation { healthy: true, causes: causes(inquiry, &chain), repair, ..Default::default() })
+    Ok(Explanation { causes: causes(inquiry, &chain), repair, ..healthy() })
 }
 
-fn of_object(inquiry: Inquiry<'_>, object: &Arc<Object>, output: &str) -> Explanation {
+fn of_object(
+    inquiry: Inquiry<'_>,
+    object: &Arc<Object>,
+    selector: &LabelSelector,
+    output: &str,
+) -> Explanation {
     let key = &object.key;
     if inquiry.get(key).is_none() {
         of_deleted(inquiry, object)
     } else if &*key.resource == Namespace::RESOURCE && object.facet.deleting.is_none() {
-        of_all(inquiry, Some(&key.name), output)
+        of_all(inquiry, Some(&key.name), selector, output)
     } else {
-        of_diagnosis(rules::diagnose(inquiry, object), None, output)
+        of_diagnosis(rules::diagnose(inquiry, object), output)
     }
 }
 
 /// Explains the first unhealthy object, and lists the others.
-fn of_all(inquiry: Inquiry<'_>, namespace: Option<&str>, output: &str) -> Explanation {
-    let mut unhealthy = overview::unhealthy(inquiry, namespace).into_iter();
+fn of_all(
+    inquiry: Inquiry<'_>,
+    namespace: Option<&str>,
+    selector: &LabelSelector,
+    output: &str,
+) -> Explanation {
+    let mut unhealthy = overview::unhealthy(inquiry, namespace, selector).into_iter();
     let Some(first) = unhealthy.next() else {
-        return of_diagnosis(Diagnosis::new(inquiry), namespace, output);
+        // Ready pods may have lost a connection.
+        let workloads = overview::applications(inquiry, namespace)
+            .filter(|it| WORKLOADS.contains(&&*it.key.resource) && selector.matches(&it.facet));
+        let is_broken =
+            |check: &Check| check.diagnose(inquiry).is_some_and(|it| it.problem.is_some());
+        let lacking = workloads.take(WHY_REFERENCES_MAX).filter(|workload| {
+            inquiry
+                .pods_of(workload)
+                .first()
+                .is_some_and(|pod| needs::certain_checks(inquiry, pod).iter().any(is_broken))
+        });
+        let mut answers = lacking.map(|it| of_diagnosis(rules::diagnose(inquiry, it), output));
+        return answers.find(|answer| !answer.healthy).unwrap_or_else(healthy);
     };
+    let answer = of_diagnosis(first, output);
     let summary = |other: Diagnosis<'_>| {
         let first = other.findings.first()?;
-        let last = other.findings.last()?;
+        let last = other.findings.last().filter(|last| !answer.findings.contains(last))?;
         Some(Finding { text: shorten(&last.text, WHY_SUMMARY_BYTES_MAX), ..first.clone() })
     };
-    Explanation {
-        others: unhealthy.filter_map(summary).collect(),
-        ..of_diagnosis(first, None, output)
-    }
+    Explanation { others: unhealthy.filter_map(summary).collect(), ..answer }
 }
 
 fn of_deleted(inquiry: Inquiry<'_>, object: &Arc<Object>) -> Explanation {
@@ -138,18 +215,31 @@ fn of_deleted(inquiry: Inquiry<'_>, object: &Arc<Object>) -> Explanation {
     }
     let findings = diagnosis.findings;
     let causes = causes(inquiry, &chain);
-    Explanation { findings, causes, repair: Some(repair), ..Explanation::default() }
+    let episode = causes.first().map(|Cause { change, .. }| answer::Episode {
+        since: answer::Moment { revision: change.revision, time: change.time },
+        until: None,
+        example: change.revision,
+        count: 1,
+        ended_by: None,
+        text: format!(
+            "Deleted since revision {} ({} ago).",
+            change.revision,
+            inquiry.since(change.time)
+        ),
+    });
+    let verdict = if episode.is_some() { Verdict::Confirmed } else { Verdict::Unknown };
+    Explanation {
+        verdict,
+        episode,
+        findings,
+        causes,
+        repair: Some(repair),
+        ..Explanation::default()
+    }
 }
 
-/// `namespace` matters only if no object was examined.
-fn of_diagnosis(
-    mut diagnosis: Diagnosis<'_>,
-    namespace: Option<&str>,
-    output: &str,
-) -> Explanation {
+fn of_diagnosis(mut diagnosis: Diagnosis<'_>, errors: &str) -> Explanation {
     let inquiry = diagnosis.inquiry;
-    finalizers::trace(&mut diagnosis);
-    diagnosis.quote(output);
     let chain = first_cause(&diagnosis).map(|first| chain::follow(inquiry, first));
     let mut chain = chain.unwrap_or_default();
 
@@ -166,69 +256,21 @@ fn of_diagnosis(
         _ => None,
     };
 
-    let search = search(&diagnosis, namespace, root(&chain).cloned());
-    let suspects = search.run();
     if matches!(diagnosis.problem, Some(Problem::Eviction | Problem::Storage))
         && let Some(object) = pod.as_ref().or(diagnosis.path.first())
     {
         chain::extend_to_person(inquiry, &mut chain, object);
     }
+
+    let check = Check::Object(diagnosis.path[0].key.clone());
+    let answer = report::of(search::investigate(check, diagnosis, errors, &[]));
     // The scheduler proposes to label any node, but the confirmed suspect names the right one.
     if let Some(scheduling) = &mut scheduling
-        && suspects.ranked.first().is_some_and(|best| best.is_confirmed)
+        && answer.verdict == Verdict::Confirmed
     {
         scheduling.placement.remedies.retain(|remedy| !remedy.starts_with("label "));
     }
-    let last_good = search.cutoff().and(search.last_good.as_ref()).map(|event| LastGood {
-        pod: event.object.key.name.to_string(),
-        revision: event.revision,
-        time: event.time,
-    });
-    let shown = suspects.ranked.iter().take(WHY_SUSPECTS_MAX).map(|candidate| Suspect {
-        change: effect::summarize_suspect(inquiry, &candidate.change, candidate.old.as_ref()),
-        confirmed: candidate.is_confirmed,
-        command: repair::take_back(inquiry, candidate),
-    });
-    Explanation {
-        healthy: diagnosis.problem.is_none(),
-        scheduling,
-        causes: causes(inquiry, &chain),
-        last_good,
-        suspects: shown.collect(),
-        repair: repair::choose(&search, &suspects),
-        container: diagnosis.container.clone(),
-        findings: diagnosis.findings.clone(),
-        ..Explanation::default()
-    }
-}
-
-fn search<'a>(
-    diagnosis: &'a Diagnosis<'a>,
-    namespace: Option<&'a str>,
-    root: Option<RecordedChange>,
-) -> Search<'a> {
-    let inquiry = diagnosis.inquiry;
-    let path = &diagnosis.path;
-    let is_application = |object: &&Arc<Object>| {
-        let resource = &*object.key.resource;
-        matches!(resource, Pod::RESOURCE | Service::RESOURCE) || WORKLOADS.contains(&resource)
-    };
-    let subject = path.iter().rfind(is_application).or(path.first());
-    let subject = subject.map(|object| inquiry.top_owner(object));
-    let failing = relation::failing_pod(diagnosis);
-    let has_pods = |subject: &&Arc<Object>| {
-        diagnosis.problem.is_some()
-            && (failing.is_some() || WORKLOADS.contains(&&*subject.key.resource))
-    };
-    let last_good = subject.as_ref().filter(has_pods);
-    let last_good = last_good.and_then(|workload| last_good::find(inquiry, workload, failing));
-
-    let homes = path.iter().map(|object| &*object.key.namespace).filter(|name| !name.is_empty());
-    let namespaces =
-        if path.is_empty() { namespace.map(|name| vec![name]) } else { Some(homes.collect()) };
-    let creation = failing.and_then(|pod| chain::creation(inquiry, pod));
-    let pod_creation = creation.map(|change| change.event.revision);
-    Search { diagnosis, namespaces, subject, last_good, pod_creation, root }
+    Explanation { scheduling, causes: causes(inquiry, &chain), ..answer }
 }
 
 /// The change that has brought the last examined object into its state, if one change has.
@@ -311,7 +353,7 @@ fn bring_back(inquiry: Inquiry<'_>, key: &Key) -> Repair {
             "It can be restored when this deletion has finished. To see what delays that"
         }
         Some(_) => "It exists again. To examine it",
-        None => return repair::of_deletion(inquiry, key),
+        None => return commands::of_deletion(inquiry, key),
     };
     let commands = vec![command("rutter why", &key.namespace, &inquiry.name(key), &[])];
     Repair { text: text.into(), commands }

@@ -4,10 +4,10 @@ pub mod config;
 pub mod zone;
 
 use crate::network::NetworkFuture;
-use crate::network::address::Cidr;
 use crate::network::nft::NftError;
 use crate::service_objects::ServiceMap;
 use crate::system_error::SystemError;
+use api::pod_range::Cidr;
 use serde_json::Value;
 use std::io;
 use std::net::Ipv4Addr;

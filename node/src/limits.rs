@@ -177,9 +177,6 @@ pub const ROUTES_SETTLE_MAX: Duration = Duration::from_secs(1);
 pub const ROUTES_PER_CHANGE_MIN: usize = 16;
 /// The interval at which routes to other nodes are checked and a few peers are pinged.
 pub const ROUTES_EVERY: Duration = Duration::from_secs(30);
-/// The addresses, named ports and pairs of a pod and a policy that the NetworkPolicies of one
-/// namespace may expand to.
-pub const POLICY_ELEMENTS_MAX: usize = 200_000;
 /// Policies over a limit that the Node's condition names.
 pub const POLICIES_NAMED_MAX: usize = 3;
 /// The interval between checks whether another program has deleted the rules of NetworkPolicies.

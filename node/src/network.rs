@@ -1,5 +1,4 @@
 //! The pod network interface, which gives each pod of a node a network namespace and an IP address.
-pub mod address;
 pub mod cni;
 pub(crate) mod conditions;
 pub(crate) mod error;

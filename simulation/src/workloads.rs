@@ -13,6 +13,7 @@ mod history;
 mod hogs;
 mod host_ports;
 mod hostile;
+mod incidents;
 pub(crate) mod ingress;
 mod jobs;
 mod leases;
@@ -44,7 +45,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 32] = [
+pub const ALL: [&Workload; 33] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -77,14 +78,20 @@ pub const ALL: [&Workload; 32] = [
     &undo::WORKLOAD,
     &bindings::WORKLOAD,
     &hostile::WORKLOAD,
+    &incidents::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.
 pub const ALWAYS: &str = "rollouts";
 
 /// The workloads that only a scenario file adds to a cluster with nodes.
-pub(crate) const NEVER_DRAWN: [&str; 4] =
-    [log::WORKLOAD.name, forecasts::WORKLOAD.name, bindings::WORKLOAD.name, hostile::WORKLOAD.name];
+pub(crate) const NEVER_DRAWN: [&str; 5] = [
+    log::WORKLOAD.name,
+    forecasts::WORKLOAD.name,
+    bindings::WORKLOAD.name,
+    hostile::WORKLOAD.name,
+    incidents::WORKLOAD.name,
+];
 
 /// Looks up a workload by its current or its old name.
 ///

@@ -28,6 +28,7 @@ mod elections;
 mod fault_metrics;
 mod faults;
 mod forecasts;
+mod incidents;
 mod injected_bugs;
 mod log;
 mod log_size;

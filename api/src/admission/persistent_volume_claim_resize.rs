@@ -1,9 +1,10 @@
 //! The admission plug-in PersistentVolumeClaimResize: a claim may grow only if it is bound and its
 //! StorageClass allows expansion.
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
+use crate::kinds::core::persistent_volume_claim::class_name;
 use crate::quantity::Quantity;
 use crate::status::Status;
-use crate::volume_binding::objects::{CLASSES, class_name};
+use crate::volume_binding::objects::CLASSES;
 use serde_json::Value;
 
 pub const PLUGIN: Plugin =

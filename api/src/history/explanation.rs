@@ -24,11 +24,13 @@ fn schema() -> Value {
                 "properties": {
                     "object": field("string", "KIND/NAME, such as pod/web-0. It may be deleted."),
                     "revision": field("integer", "A change whose causes are wanted."),
+                    "at": field("string", "A moment of the past, such as a revision or -15m."),
+                    "selector": field("string", "Search only the objects with these labels."),
                     "allNamespaces": field("boolean", "Search all namespaces, and the nodes."),
                     "output": field(
                         "string",
                         "The last output of the container that an earlier answer has named. \
-                         Suspects that it mentions come first.",
+                         Its errors tell suspects apart.",
                     ),
                 },
             },
@@ -36,7 +38,8 @@ fn schema() -> Value {
                 "type": "object",
                 "description": "The answer. `findings` describes the state. `causes` is the chain \
                     of changes that led to it, each Recorded, Proved or Probable. `suspects` are \
-                    clients' changes that may have caused a problem, the most likely first. \
+                    clients' changes that may have caused a problem. `verdict` is Healthy, \
+                    Confirmed, Tie, External or Unknown. `episode` says since when. \
                     `repair.commands` says what to run. `omissions` says what is left out.",
                 "x-kubernetes-preserve-unknown-fields": true,
             },

@@ -1,7 +1,7 @@
 //! Decoded claims, volumes and classes: which volume fits a claim, and the writes that bind the
 //! two.
 use crate::kinds::core::persistent_volume::{CLAIM_FIELD, RECLAIM_NODE, bound_claim};
-use crate::kinds::core::persistent_volume_claim::CLASS_BETA;
+use crate::kinds::core::persistent_volume_claim::{CLASS_BETA, class_name};
 use crate::kinds::storage::storage_class::{LOCAL_PATH_PROVISIONER, RANCHER_PROVISIONER};
 use crate::parts::{self, Choice, Part};
 use crate::quantity::Quantity;
@@ -49,15 +49,6 @@ pub fn is_enabled(reader: &dyn ObjectReader) -> bool {
 pub fn may_use_claims(pod: &Object) -> bool {
     // This is the common part of `persistentVolumeClaim` and `volumeClaimTemplate`.
     std::str::from_utf8(&pod.bytes).is_ok_and(|json| json.contains("olumeClaim"))
-}
-
-/// Returns the class of a claim or a volume. The former annotation has precedence, as in
-/// Kubernetes.
-#[must_use]
-pub fn class_name(object: &Value) -> &str {
-    object["metadata"]["annotations"][CLASS_BETA]
-        .as_str()
-        .unwrap_or_else(|| text(object, "/spec/storageClassName"))
 }
 
 /// Whether a claim leaves the choice of its class to the cluster. An empty name asks for no class.

@@ -2,23 +2,26 @@
 mod scheduling;
 
 use crate::escape::escape;
-use crate::failure::{Failure, Output};
+use crate::failure::{EXIT_DEGRADED, Failure, Output};
 use crate::flags::object::ObjectArgument;
 use crate::flags::scope::{ScopeFlags, ScopedConnection};
+use crate::flags::when::When;
 use crate::{local_time, output};
 use api::history::API_VERSION;
 use debugger::why::answer::{
-    Cause, Certainty, ChangeSummary, Container, Explanation, Question, Suspect,
+    Cause, Certainty, ChangeSummary, Container, Explanation, Question, Suspect, Verdict,
 };
 use hyper::Method;
 use model::revision::{Millis, Revision};
 use serde::Deserialize;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The lines and bytes of a container's output that are fetched.
-const OUTPUT_LINES: usize = 3;
-const OUTPUT_BYTES_MAX: usize = 2_048;
+const OUTPUT_LINES: usize = 20;
+const OUTPUT_BYTES_MAX: usize = 16 << 10;
+const SHOWN_LINES: usize = 3;
 /// The container's node may not answer.
 const OUTPUT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -29,17 +32,27 @@ pub(crate) struct Why {
     /// Without an object: search all namespaces, and the nodes.
     #[arg(short = 'A', long, conflicts_with = "words")]
     all_namespaces: bool,
+    /// Without an object: search only those with these labels.
+    #[arg(short = 'l', long, conflicts_with = "words")]
+    selector: Option<String>,
+    /// Explain this moment: a revision, an age, a time or a mark.
+    #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
+    at: Option<When>,
     #[command(flatten)]
     scope: ScopeFlags,
 }
 
 pub(crate) async fn run(why: &Why, format: Output) -> Result<(), Failure> {
-    let mut question = Question { all_namespaces: why.all_namespaces, ..Question::default() };
+    let mut question = Question {
+        all_namespaces: why.all_namespaces,
+        selector: why.selector.clone(),
+        at: why.at.as_ref().map(|when| when.0.clone()),
+        ..Question::default()
+    };
     if let Some(word) = why.object.text() {
         match word.parse() {
             Ok(revision) => question.revision = Some(Revision(revision)),
-            Err(_) if word.contains('/') => question.object = Some(word),
-            Err(_) => question.object = Some(format!("pod/{word}")),
+            Err(_) => question.object = Some(word),
         }
     }
     let mut server = why.scope.connect().await?;
@@ -49,24 +62,48 @@ pub(crate) async fn run(why: &Why, format: Output) -> Result<(), Failure> {
         question.output = last_output(&mut server, container).await;
     }
     // The output can tell which of several suspects is the cause.
-    if question.output.is_some() && answer.suspects.len() > 1 {
+    if question.output.is_some() {
         let again = ask(&mut server, &question).await?;
-        // Otherwise the output is that of another container.
-        if again.container == answer.container {
-            answer = again;
+        if again.container != answer.container {
+            question.output = None;
         }
+        answer = again;
     }
 
     let mut value = json!(answer);
     value["output"] = json!(question.output);
-    let title = match answer.findings.first().and_then(|first| first.namespace.as_ref()) {
-        Some(namespace) if why.all_namespaces => line("", &format!("In namespace {namespace}:")),
+    let title = match answer.findings.first().map(|first| &first.namespace) {
+        Some(Some(namespace)) if why.all_namespaces => {
+            line("", &format!("In namespace {namespace}:"))
+        }
+        None if why.all_namespaces => "No object reports a problem.\n".into(),
+        None if question.revision.is_none() => {
+            let others = unhealthy_namespaces(&mut server, &question).await;
+            value["unhealthyNamespaces"] = json!(others);
+            let home = question.object.as_deref().and_then(|name| name.rsplit('/').next());
+            let own = format!(
+                "No object in the namespace {} reports a problem.",
+                home.unwrap_or(&server.namespace)
+            );
+            let hint = format!(
+                "Other namespaces with a problem: {}. See `rutter why -A`.\n",
+                others.len()
+            );
+            line("", &own) + if others.is_empty() { "" } else { &hint }
+        }
         _ => String::new(),
     };
     output::print(format, &value, |_| {
         format!("{title}{}", text(&answer, question.output.as_deref()))
     });
-    Ok(())
+    if answer.healthy { Ok(()) } else { Err(Failure::new("", "").with_code(EXIT_DEGRADED)) }
+}
+
+/// It is only a hint, so an error leaves it out.
+async fn unhealthy_namespaces(server: &mut ScopedConnection, own: &Question) -> BTreeSet<String> {
+    let question = Question { all_namespaces: true, object: None, ..own.clone() };
+    let all = ask(server, &question).await.unwrap_or_default();
+    all.findings.into_iter().take(1).chain(all.others).filter_map(|it| it.namespace).collect()
 }
 
 async fn ask(server: &mut ScopedConnection, question: &Question) -> Result<Explanation, Failure> {
@@ -93,24 +130,37 @@ async fn last_output(server: &mut ScopedConnection, container: &Container) -> Op
 
 fn text(answer: &Explanation, container_output: Option<&str>) -> String {
     let mut state: String = answer.findings.iter().map(|one| line("", &one.text)).collect();
-    state.extend(container_output.iter().flat_map(|it| it.lines()).map(|it| line("  | ", it)));
-    if state.is_empty() && answer.causes.is_empty() {
-        state = "No object reports a problem.\n".into();
-    }
+    let lines: Vec<_> = container_output.unwrap_or_default().lines().collect();
+    state
+        .extend(lines[lines.len().saturating_sub(SHOWN_LINES)..].iter().map(|it| line("  | ", it)));
 
     let mut sections = vec![state];
+    match &answer.episode {
+        Some(episode) if episode.until.is_some() => {
+            let end = episode.ended_by.as_ref().map(|end| change("It ended after ", end));
+            let hint = format!("To explain it, add --at {}.\n", episode.example);
+            sections.push(line("", &episode.text) + &end.unwrap_or_default() + &hint);
+        }
+        Some(episode) => sections[0].insert_str(0, &line("", &episode.text)),
+        None => {}
+    }
     sections.extend(answer.scheduling.iter().flat_map(scheduling::sections));
     let is_suspect = |only: &Cause| {
-        shown_suspects(answer).any(|suspect| suspect.change.revision == only.change.revision)
+        answer.suspects.iter().any(|suspect| suspect.change.revision == only.change.revision)
     };
     if !matches!(&answer.causes[..], [only] if is_suspect(only)) {
         sections.push(answer.causes.iter().enumerate().map(cause).collect());
     }
     sections.push(suspects(answer));
-    sections.push(answer.omissions.iter().map(|omission| line("", omission)).collect());
+    if answer.verdict == Verdict::Unknown {
+        let checked: String = answer.checked.iter().map(|it| line("  ", it)).collect();
+        sections.push(format!("No change is known to have caused it.\n{checked}"));
+    }
+    sections.push(answer.warnings.iter().chain(&answer.omissions).map(|it| line("", it)).collect());
     if let Some(repair) = &answer.repair {
         let commands: String = repair.commands.iter().map(|it| line("  ", it)).collect();
-        sections.push(format!("{}:\n{commands}", escape(&repair.text)));
+        let end = if commands.is_empty() { '.' } else { ':' };
+        sections.push(format!("{}{end}\n{commands}", escape(&repair.text)));
     }
     if !answer.others.is_empty() {
         let rows = answer.others.iter().map(|other| {
@@ -133,39 +183,31 @@ fn cause((position, cause): (usize, &Cause)) -> String {
     change(link, &cause.change)
 }
 
-/// A confirmed suspect hides the unconfirmed ones. The JSON has them.
-fn shown_suspects(answer: &Explanation) -> impl Iterator<Item = &Suspect> {
-    let is_confirmed = answer.suspects.iter().any(|suspect| suspect.confirmed);
-    answer.suspects.iter().filter(move |suspect| suspect.confirmed == is_confirmed)
-}
-
 fn suspects(answer: &Explanation) -> String {
+    let title = match answer.verdict {
+        _ if answer.suspects.is_empty() => return String::new(),
+        Verdict::Healthy => "Recent changes that have reached it:",
+        Verdict::Confirmed | Verdict::External => "The cause:",
+        Verdict::Tie => "One of these is the cause:",
+        Verdict::Unknown => "These changes may matter, but nothing shows that:",
+    };
     let since = answer.last_good.as_ref().map(|good| {
         let pod = escape(&good.pod);
         let time = time(good.time);
-        format!("The last good pod, {pod}, started at {time} (revision {}).", good.revision)
+        format!("The last good run, in {pod}, started at {time} (revision {}). ", good.revision)
     });
-    let title = match (since, answer.suspects.is_empty()) {
-        (None, true) => return String::new(),
-        (Some(since), true) => return format!("{since} No change since then is a suspect.\n"),
-        (Some(since), false) => format!("{since} Suspects:"),
-        (None, false) if answer.healthy => "Recent changes that are still in effect:".into(),
-        (None, false) => "Suspects:".into(),
-    };
     let suspect = |(position, suspect): (usize, &Suspect)| {
-        let mut text = change("  ", &suspect.change);
-        if suspect.confirmed {
-            text += "      confirmed: without this change, a copy of the cluster has no problem\n";
-        }
-        let commands = answer.repair.iter().flat_map(|repair| &repair.commands);
-        let is_repair = position == 0 && { commands }.any(|command| *command == suspect.command);
-        // Without a repair, the changes of a healthy object are harmless.
-        if !is_repair && answer.repair.is_some() {
-            text += &line("      to take it back: ", &suspect.command);
+        let link = if position > 0 && suspect.confirmed { "  together with: " } else { "  " };
+        let mut text = change(link, &suspect.change) + &line("      ", &suspect.reason);
+        let is_listed =
+            answer.repair.as_ref().is_some_and(|it| it.commands.contains(&suspect.command));
+        if !is_listed && !suspect.command.is_empty() && (suspect.tied || suspect.confirmed) {
+            text += &line("      to take back only this: ", &suspect.command);
         }
         text
     };
-    format!("{title}\n{}", shown_suspects(answer).enumerate().map(suspect).collect::<String>())
+    let all: String = answer.suspects.iter().enumerate().map(suspect).collect();
+    format!("{}{title}\n{all}", since.unwrap_or_default())
 }
 
 fn change(prefix: &str, change: &ChangeSummary) -> String {

@@ -38,7 +38,8 @@ pub(crate) fn of_labels(labels: Map<'_, &str>) -> Option<LabelSelector> {
 
 /// Returns the objects of `resource` in the namespace that match, ordered by name. It uses the
 /// view's index for the requirements that name one value.
-pub(crate) fn selected<'a>(
+#[must_use]
+pub fn selected<'a>(
     view: &'a View,
     resource: &str,
     namespace: &str,

@@ -18,6 +18,11 @@ pub struct Forecast {
     pub omitted: usize,
     /// The Warning Events that controllers would record, each after the name of its object.
     pub warnings: Vec<String>,
+    /// What `rutter why` would find afterwards and not now, and the reverse.
+    pub new_problems: Vec<String>,
+    pub ended_problems: Vec<String>,
+    /// What the copy cannot show, because it runs no containers.
+    pub unknown: Vec<String>,
     /// The servers and policies that were not asked.
     pub skipped: Vec<External>,
     pub sentences: Vec<String>,

@@ -25,6 +25,8 @@ use store::view::View;
 pub(super) struct Observer<'a> {
     past: Past<'a>,
     start: Millis,
+    /// The namespaces in which something has changed.
+    pub(super) namespaces: BTreeSet<Arc<str>>,
     /// By namespace and name.
     workloads: BTreeMap<(Arc<str>, String), Observed>,
     /// By the Event's object and reason.
@@ -43,12 +45,21 @@ struct Observed {
 
 impl<'a> Observer<'a> {
     pub(super) fn new(past: Past<'a>, start: Millis) -> Self {
-        Self { past, start, workloads: BTreeMap::new(), warnings: BTreeMap::new() }
+        Self {
+            past,
+            start,
+            namespaces: BTreeSet::new(),
+            workloads: BTreeMap::new(),
+            warnings: BTreeMap::new(),
+        }
     }
 
     /// `view` includes the event.
     pub(super) fn note(&mut self, event: &WatchEvent, view: &View) {
         let object = &event.object;
+        if !object.key.namespace.is_empty() {
+            self.namespaces.insert(object.key.namespace.clone());
+        }
         match &*object.key.resource {
             Pod::RESOURCE if self.past.access.may_read(object) => self.note_pod(event, view),
             Event::RESOURCE if event.event_type != EventType::Deleted => self.note_event(object),

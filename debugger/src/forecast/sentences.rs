@@ -27,6 +27,13 @@ pub(super) fn of(
     }
     lines.extend(forecast.warnings.iter().map(|warning| format!("  {warning}")));
 
+    for (title, all) in [
+        ("A problem would begin", &forecast.new_problems),
+        ("A problem would end", &forecast.ended_problems),
+        ("Not known", &forecast.unknown),
+    ] {
+        lines.extend(all.iter().map(|text| format!("{title}: {}.", text.trim_end_matches('.'))));
+    }
     if !forecast.complete {
         lines.push("This is only the beginning: the forecast has reached its limit.".into());
     }

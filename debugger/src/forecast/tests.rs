@@ -66,7 +66,9 @@ fn a_drain_moves_pods_within_their_budget_and_names_a_local_volume() {
         "Nothing is changed. If n1 were drained now:\n  statefulset/db: 1 pod would stop on n1; \
          db-0 would stay pending (its volume is on n1); 0 would be ready instead of 1\n  \
          deployment/web: 5 pods would move to n2; 4 of 5 would be ready meanwhile, which its \
-         budget allows"
+         budget allows\nA problem would begin: statefulset/db fails: pod/db-0 has waited 0s for a \
+         node: 0/2 nodes are available: 1 node(s) didn't match PersistentVolume's node affinity, 1 \
+         node(s) were unschedulable."
     );
 }
 
@@ -78,7 +80,7 @@ fn a_budget_without_allowance_blocks_a_drain() {
     let text = text(&cluster, &ForecastSpec::Drain("n1".into()));
     let blocked = "deployment/web: 5 pods would block the drain (The disruption budget web needs \
                    5 healthy pods and has 5 currently)";
-    assert!(text.ends_with(blocked), "{text}");
+    assert!(text.contains(blocked), "{text}");
 }
 
 #[test]
@@ -87,7 +89,8 @@ fn the_pods_of_a_lost_node_are_replaced_after_their_toleration_except_stateful_o
         text(&cluster(), &ForecastSpec::Lose("n1".into())),
         "Nothing is changed. If n1 were lost now:\n  statefulset/db: 1 pod would stop on n1 after \
          5 min; 1 would not be replaced; 0 would be ready instead of 1\n  deployment/web: 5 pods \
-         would move to n2 after 5 min; 0 of 5 would be ready meanwhile"
+         would move to n2 after 5 min; 0 of 5 would be ready meanwhile\nA problem would begin: \
+         statefulset/db fails: node/n1 has Ready=Unknown: The node is lost."
     );
 }
 
@@ -111,6 +114,54 @@ fn scaling_meets_the_size_of_the_nodes_and_the_quota() {
     let text = text(&cluster, &scale("deploy/web", 20));
     assert!(text.contains("7 would be ready instead of 5"), "{text}");
     assert!(text.contains("exceeded quota: few"), "{text}");
+}
+
+#[test]
+fn a_forecast_lists_the_problems_that_begin_and_end() {
+    let mut cluster = cluster();
+    let mut service = objects::service("default", "web");
+    let key = model::object::key::Key::new("services", "default", "web");
+    for (now, then, verb) in [("web", "wbe", "begin"), ("wbe", "web", "end")] {
+        service["spec"]["selector"]["app"] = now.into();
+        cluster.apply("alice", "kubectl", service.clone());
+        cluster.settle();
+        let old = cluster.view().get_key(&key).expect("it exists");
+        let mut new = old.value();
+        new["spec"]["selector"]["app"] = then.into();
+        let writes =
+            Vec::from_iter(controllers::framework::writes::replace(old, &new).expect("it fits"));
+        let spec = &ForecastSpec::Apply(vec![new]);
+        let request = Request { namespace: "default", spec, writes, is_late: &|| false };
+        let text = forecast(cluster.past(), request).expect("it is answered").sentences.concat();
+        assert!(text.contains(&format!("A problem would {verb}: service/web")), "{text}");
+    }
+}
+
+#[test]
+fn a_new_pod_fails_if_a_real_one_with_its_inputs_does_and_untried_inputs_are_named() {
+    let mut cluster = TestCluster::new(1);
+    let settings = |mode| {
+        let metadata = json!({"name": "web"});
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"M": mode}})
+    };
+    let mut web = objects::deployment("default", "web", 1);
+    web["spec"]["template"]["spec"]["containers"][0]["envFrom"] =
+        json!([{"configMapRef": {"name": "web"}}]);
+    for object in [settings("good"), web, settings("bad")] {
+        cluster.apply("alice", "kubectl", object);
+        cluster.advance(std::time::Duration::from_mins(1));
+    }
+    let text = text(&cluster, &scale("deploy/web", 2));
+    assert!(
+        text.contains("no ready pod runs with this value of data.M of configmap/web"),
+        "{text}"
+    );
+
+    let pod = cluster.view().list("pods", Some("default")).next().expect("a pod").key.clone();
+    cluster.crash_pod(&pod, 1);
+    cluster.settle();
+    let forecast = ask(cluster.past(), &scale("deploy/web", 2)).expect("it is answered");
+    assert_eq!(forecast.workloads[0].ready.afterwards, 0);
 }
 
 /// May read only the namespace `default`.

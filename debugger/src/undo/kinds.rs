@@ -237,7 +237,7 @@ pub(super) fn prepare_creation(present: &View, source: &Object, value: &mut Valu
 }
 
 /// Returns the tool that will undo a change of this object.
-pub(super) fn gitops_tool(object: &Object) -> Option<&'static str> {
+pub(crate) fn gitops_tool(object: &Object) -> Option<&'static str> {
     let annotations = object.value_at(&["metadata", "annotations"]);
     let has = |name: &str| object.facet.label(name).is_some() || annotations.get(name).is_some();
     GITOPS_MARKS.into_iter().find(|(name, _)| has(name)).map(|(_, tool)| tool)

@@ -13,7 +13,9 @@ pub struct Question {
     pub revision: Option<Revision>,
     /// Whether all namespaces are searched for unhealthy objects.
     pub all_namespaces: bool,
-    /// The last lines of `Explanation::container`. Suspects that they mention come first.
+    /// Only objects with these labels are searched.
+    pub selector: Option<String>,
+    /// The last lines of `Explanation::container`. Their errors tell suspects apart.
     pub output: Option<String>,
     /// The moment to explain. Default: now.
     pub at: Option<String>,
@@ -24,6 +26,9 @@ pub struct Question {
 pub struct Explanation {
     /// False if a finding is a problem.
     pub healthy: bool,
+    pub verdict: Verdict,
+    /// The present problem, or the last one of a healthy object.
+    pub episode: Option<Episode>,
     /// The state of the object, and then of the objects that it waits for.
     pub findings: Vec<Finding>,
     /// The container whose output may tell more.
@@ -34,13 +39,78 @@ pub struct Explanation {
     pub causes: Vec<Cause>,
     /// When a pod of the same workload last started and stayed ready.
     pub last_good: Option<LastGood>,
-    /// The most likely first.
+    /// The confirmed or tied ones first.
     pub suspects: Vec<Suspect>,
+    /// What the search has examined.
+    pub checked: Vec<String>,
+    /// Undos that would not last, fights over a field, and inputs that are not read yet.
+    pub warnings: Vec<String>,
+    pub needs: Vec<Need>,
     /// Further unhealthy objects. This answer does not explain them.
     pub others: Vec<Finding>,
     /// What the answer lacks, and why.
     pub omissions: Vec<String>,
     pub repair: Option<Repair>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Verdict {
+    Healthy,
+    /// The evidence leaves one cause.
+    Confirmed,
+    /// No evidence tells the tied suspects apart.
+    Tie,
+    /// The source is outside the log, and an undo would not last.
+    External,
+    #[default]
+    Unknown,
+}
+
+/// A period with a problem.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Episode {
+    pub since: Moment,
+    pub until: Option<Moment>,
+    /// A revision at which the problem can be explained.
+    pub example: Revision,
+    /// The recent episodes of this kind.
+    pub count: usize,
+    pub ended_by: Option<ChangeSummary>,
+    pub text: String,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Moment {
+    pub revision: Revision,
+    /// In milliseconds since the epoch.
+    pub time: Millis,
+}
+
+/// An object that the examined workload needs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Need {
+    /// Such as `deployments.apps`.
+    pub resource: String,
+    pub namespace: String,
+    pub name: String,
+    /// Such as `deployment/api`.
+    pub object: String,
+    pub role: NeedRole,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NeedRole {
+    Configuration,
+    /// It selects the workload's pods.
+    Service,
+    /// A Service that they call.
+    Dependency,
+    /// The workload behind a dependency.
+    Backend,
+    Policy,
+    Storage,
+    Access,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,9 +194,12 @@ pub struct LastGood {
 pub struct Suspect {
     #[serde(flatten)]
     pub change: ChangeSummary,
-    /// The problem ends on a copy of the cluster in which this change is taken back.
+    /// A trial on a copy of the cluster shows it, or no other input differs.
     pub confirmed: bool,
-    /// The command that takes it back.
+    pub tied: bool,
+    /// The evidence, in sentences.
+    pub reason: String,
+    /// The command that takes it back. Empty if that would not last.
     pub command: String,
 }
 

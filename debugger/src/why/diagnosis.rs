@@ -1,9 +1,10 @@
 //! What the rules find out about an object from one view.
 use crate::limits::{WHY_EVIDENCE_BYTES_MAX, WHY_SENTENCE_BYTES_MAX};
 use crate::why::answer::{Container, Finding, Repair};
-use crate::why::inquiry::Inquiry;
+use crate::why::inquiry::{Inquiry, WORKLOADS};
 use crate::why::problem::Problem;
 use crate::why::text::{command, condense, prefix, shorten};
+use api::typed::core_v1::Pod;
 use model::object::Object;
 use model::object::key::Key;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,10 +13,6 @@ use std::sync::Arc;
 /// How an object is connected with a problem. A later variant is a closer connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Relation {
-    /// It is in the same namespace.
-    Neighbour,
-    /// The pod's configuration has its name, as that of a database's Service.
-    Mentioned,
     /// The failing object refers to it, or is subject to it.
     Used,
     /// The failing object, or one of its owners.
@@ -30,19 +27,19 @@ pub(super) struct Diagnosis<'a> {
     pub(super) findings: Vec<Finding>,
     /// The problem of the last object of `path` that has one.
     pub(super) problem: Option<Problem>,
+    /// The same state occurs for a while in a start or a deletion that succeeds.
+    pub(super) is_waiting: bool,
     /// The examined object, and the objects that it waits for.
     pub(super) path: Vec<Arc<Object>>,
     pub(super) related: BTreeMap<Key, Relation>,
     /// A needed object that does not exist.
     pub(super) missing: Option<Key>,
-    /// The service accounts whose rights matter.
+    /// The service accounts that must remove a finalizer.
     pub(super) accounts: BTreeSet<Key>,
     /// The objects whose deletion waits, each with a finalizer that Rutter does not remove.
     pub(super) blocked: Vec<(Arc<Object>, String)>,
     /// The messages about the problem.
     pub(super) evidence: String,
-    /// The pod's arguments, variables and ConfigMaps.
-    pub(super) configuration: String,
     pub(super) container: Option<Container>,
     /// The repair if no change is a likely cause.
     pub(super) advice: Option<Repair>,
@@ -60,7 +57,7 @@ impl<'a> Diagnosis<'a> {
             accounts: BTreeSet::new(),
             blocked: Vec::new(),
             evidence: String::new(),
-            configuration: String::new(),
+            is_waiting: false,
             container: None,
             advice: None,
         }
@@ -78,6 +75,40 @@ impl<'a> Diagnosis<'a> {
     pub(super) fn report(&mut self, key: &Key, problem: Problem, predicate: impl AsRef<str>) {
         self.state(key, predicate);
         self.problem = Some(problem);
+        self.is_waiting = false;
+    }
+
+    pub(super) fn report_wait(&mut self, key: &Key, problem: Problem, predicate: impl AsRef<str>) {
+        self.report(key, problem, predicate);
+        self.is_waiting = true;
+    }
+
+    pub(super) fn failing_pod(&self) -> Option<&Arc<Object>> {
+        self.problem.and(self.path.iter().rfind(|object| &*object.key.resource == Pod::RESOURCE))
+    }
+
+    /// The examined workloads and bare pods. Those on the path come first.
+    pub(super) fn workloads(&self) -> Vec<Arc<Object>> {
+        let keys = self.path.iter().map(|object| &object.key).chain(self.related.keys());
+        let own = keys
+            .filter(|key| &*key.resource == Pod::RESOURCE || WORKLOADS.contains(&&*key.resource));
+        let tops = own.filter_map(|key| Some(self.inquiry.workload_of(&self.inquiry.get(key)?)));
+        let mut seen = BTreeSet::new();
+        tops.filter(|workload| seen.insert(workload.uid)).collect()
+    }
+
+    /// The examined pod, or the newest one of the first workload.
+    pub(super) fn newest_pod(&self) -> Option<Arc<Object>> {
+        let workload = self.workloads().into_iter().next()?;
+        let bare = [self.path.first()?, &workload]
+            .into_iter()
+            .find(|it| &*it.key.resource == Pod::RESOURCE);
+        bare.cloned().or_else(|| {
+            self.inquiry
+                .pods_of(&workload)
+                .into_iter()
+                .max_by_key(|pod| (pod.facet.deleting.is_none(), pod.created))
+        })
     }
 
     /// Keeps a message of a controller or a node as evidence, and returns it as the end of a
@@ -85,10 +116,6 @@ impl<'a> Diagnosis<'a> {
     pub(super) fn quote(&mut self, message: &str) -> String {
         append(&mut self.evidence, message);
         if message.is_empty() { String::new() } else { format!(": {}", condense(message)) }
-    }
-
-    pub(super) fn add_configuration(&mut self, text: &str) {
-        append(&mut self.configuration, text);
     }
 
     pub(super) fn relate(&mut self, key: Key, relation: Relation) {
@@ -123,7 +150,6 @@ impl<'a> Diagnosis<'a> {
             self.relate(key.clone(), *relation);
         }
         self.accounts.extend(other.accounts.iter().cloned());
-        self.add_configuration(&other.configuration);
     }
 
     /// Continues with the diagnosis of an unhealthy object that this one waits for.
@@ -134,6 +160,7 @@ impl<'a> Diagnosis<'a> {
         self.path.extend(next.path);
         self.blocked.extend(next.blocked);
         self.problem = next.problem;
+        self.is_waiting = next.is_waiting;
         self.missing = next.missing.or(self.missing.take());
         self.container = next.container.or(self.container.take());
         self.advice = next.advice.or(self.advice.take());

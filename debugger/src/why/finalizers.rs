@@ -2,10 +2,11 @@
 use crate::describe::short_user;
 use crate::limits::{WHY_BRANCHES_MAX, WHY_VERSIONS_MAX};
 use crate::why::diagnosis::Diagnosis;
-use crate::why::inquiry::WORKLOADS;
-use crate::why::{chain, relation, rules};
+use crate::why::inquiry::{Inquiry, WORKLOADS, pod_template};
+use crate::why::problem::Problem;
+use crate::why::{chain, edit, rules};
 use api::typed::AnyObject;
-use api::typed::core_v1::ServiceAccount;
+use api::typed::core_v1::{PodTemplateSpec, ServiceAccount};
 use model::object::Object;
 use model::object::key::Key;
 use store::history::query::{Authors, ChangeQuery, Scope};
@@ -38,13 +39,28 @@ pub(super) fn trace(diagnosis: &mut Diagnosis<'_>) {
     let account = Key::new(ServiceAccount::RESOURCE, namespace, name);
     let workloads = WORKLOADS.iter().flat_map(|resource| inquiry.list(resource, Some(namespace)));
     let workloads = workloads.filter(|workload| {
-        workload.facet.controller().is_none()
-            && relation::account_of(diagnosis, workload) == account
+        workload.facet.controller().is_none() && account_of(inquiry, workload) == account
     });
-    let examined = workloads.take(WHY_BRANCHES_MAX).map(|one| rules::diagnose(inquiry, one));
-    let unhealthy = { examined }.find(|workload| workload.problem.is_some());
-    if let Some(unhealthy) = unhealthy {
+    let examined: Vec<_> =
+        workloads.take(WHY_BRANCHES_MAX).map(|one| rules::diagnose(inquiry, one)).collect();
+    if examined.is_empty() {
+        let scopes = WORKLOADS.map(|resource| Scope::resource(resource, Some(namespace)));
+        let edits = edit::in_effect(inquiry, scopes, revision);
+        if let Some(deletion) = edits.iter().find(|it| account_of(inquiry, it.object()) == account)
+        {
+            diagnosis.require(deletion.key().clone(), Problem::Deletion);
+        }
+    } else if let Some(unhealthy) = examined.into_iter().find(|one| one.problem.is_some()) {
         diagnosis.continue_with(unhealthy);
     }
     diagnosis.accounts.insert(account);
+}
+
+/// The service account as which the pods of a workload run.
+fn account_of(inquiry: Inquiry<'_>, workload: &Object) -> Key {
+    let value = inquiry.decode(workload);
+    let template = pod_template(inquiry.past.kinds, &workload.key, &value);
+    let name = PodTemplateSpec::new(template).spec().service_account_name();
+    let name = if name.is_empty() { "default" } else { name };
+    Key::new(ServiceAccount::RESOURCE, &workload.key.namespace, name)
 }

@@ -5,20 +5,24 @@ use crate::limits::{WHY_BYTES_MAX, WHY_DEPTH_MAX, WHY_LOOKUP_BYTES, WHY_QUERY_BY
 use crate::past::Past;
 use crate::scan::{Scan, bytes_of};
 use api::kinds::registry::KindRegistry;
+use api::selector::LabelSelector;
 use api::typed::AnyObject;
 use api::typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use api::typed::batch_v1::{CronJob, Job};
 use api::typed::core_v1::{Event, Pod, ReplicationController};
 use api::typed::meta_v1::{Condition, OwnerReference};
+use controllers::framework::selectors::selected;
 use model::object::facet::Facet;
 use model::object::key::Key;
 use model::object::{Body, Object, Uid};
 use model::revision::{Millis, Revision};
+use reconciler::cluster_model::pods::phase;
 use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::history::query::{ChangeQuery, RecordedChange, Scope};
+use store::view::View;
 
 /// The resources that have a pod template.
 pub(super) const WORKLOADS: [&str; 7] = [
@@ -39,12 +43,73 @@ pub(super) struct Account {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Inquiry<'a> {
+pub(crate) struct Inquiry<'a> {
     pub(super) past: Past<'a>,
     pub(super) account: &'a Account,
+    /// The last revision that is read.
+    pub(super) revision: Revision,
 }
 
 impl<'a> Inquiry<'a> {
+    pub(super) fn new(past: Past<'a>, account: &'a Account) -> Self {
+        Self { past, account, revision: past.present.revision() }
+    }
+
+    /// The same inquiry about a copy of the cluster.
+    pub(super) fn on(self, present: &'a View, now: Millis) -> Self {
+        Self { past: Past { present, now, ..self.past }, revision: present.revision(), ..self }
+    }
+
+    /// The object as it was at `revision`, or at the beginning of the retained history.
+    pub(super) fn object_at(self, key: &Key, revision: Revision) -> Option<Arc<Object>> {
+        let present = self.get(key);
+        if revision >= self.revision || present.as_ref().is_some_and(|it| it.revision <= revision) {
+            return present;
+        }
+        self.spend(WHY_QUERY_BYTES);
+        let found = self.past.object_at(key, revision.max(self.past.history.oldest()));
+        // A version that cannot be read shows no difference.
+        found.unwrap_or(present).filter(|found| self.past.access.may_read(found))
+    }
+
+    /// False if a query of this scope would only read what the caller may not see.
+    pub(super) fn could_read_in(self, scope: &Scope) -> bool {
+        let Some(resource) = &scope.resource else { return true };
+        let [namespace, name] =
+            [&scope.namespace, &scope.name].map(|it| it.as_deref().unwrap_or_default());
+        let key = Key::new(resource, namespace, name);
+        self.get(&key).is_some() || self.could_read(&key)
+    }
+
+    /// The pods that a selector matches, except those that terminate or have ended.
+    pub(super) fn selected_pods(
+        self,
+        namespace: &str,
+        selector: &LabelSelector,
+    ) -> Vec<Arc<Object>> {
+        let pods = selected(self.past.present, Pod::RESOURCE, namespace, selector).into_iter();
+        self.readable(pods)
+            .filter(|pod| pod.facet.deleting.is_none() && !phase(pod).is_terminal())
+            .cloned()
+            .collect()
+    }
+
+    /// The highest owner that has a pod template, or else the object itself.
+    pub(super) fn workload_of(self, object: &Arc<Object>) -> Arc<Object> {
+        let owners = self.with_owners(object);
+        owners.iter().rfind(|it| WORKLOADS.contains(&&*it.key.resource)).unwrap_or(object).clone()
+    }
+
+    /// The matching changes that are `wanted`, and the newest revision that was not examined.
+    pub(super) fn search(
+        self,
+        query: ChangeQuery,
+        wanted: &dyn Fn(&RecordedChange) -> bool,
+    ) -> (Vec<RecordedChange>, Option<Revision>) {
+        let mut scan = Scan::filtered(self.past, self.bounded(query), wanted);
+        (scan.by_ref().map_while(|change| self.paid(change)).collect(), scan.rest())
+    }
+
     /// Counts work, in bytes of objects. Returns false if the work must not be done.
     pub(super) fn spend(self, bytes: usize) -> bool {
         let is_allowed = !self.is_exhausted();
@@ -166,6 +231,7 @@ impl<'a> Inquiry<'a> {
         let warnings = warnings.filter(|event| {
             let field = |name| event.facet.field(name).unwrap_or_default();
             (field("type"), field("involvedObject.uid")) == ("Warning", &uid)
+                && event.created <= self.past.now
                 && (reasons.is_empty() || reasons.contains(&field("reason")))
         });
         let newest = self.decode(warnings.max_by_key(|event| event.revision)?);
@@ -174,14 +240,19 @@ impl<'a> Inquiry<'a> {
 
     /// The matching changes, newest first. If the log cannot be read, the answer says so.
     pub(super) fn changes(self, query: ChangeQuery) -> impl Iterator<Item = RecordedChange> + 'a {
-        let scan = self.spend(WHY_QUERY_BYTES).then(|| Scan::new(self.past, query));
-        scan.into_iter().flatten().map_while(move |change| match change {
-            Ok(change) => self.spend(bytes_of(&change)).then_some(change),
-            Err(error) => {
-                self.omit(format!("A part of the history is left out: {}.", error.message));
-                None
-            }
-        })
+        Scan::new(self.past, self.bounded(query)).map_while(move |change| self.paid(change))
+    }
+
+    fn bounded(self, query: ChangeQuery) -> ChangeQuery {
+        let limit = if self.spend(WHY_QUERY_BYTES) { query.limit } else { 0 };
+        ChangeQuery { through: query.through.min(self.revision), limit, ..query }
+    }
+
+    fn paid(self, change: Result<RecordedChange, api::status::Status>) -> Option<RecordedChange> {
+        if let Err(error) = &change {
+            self.omit(format!("A part of the history is left out: {}.", error.message));
+        }
+        change.ok().filter(|change| self.spend(bytes_of(change)))
     }
 
     /// At most `limit` changes of the objects with this key, from `through` backwards.
@@ -202,7 +273,7 @@ impl<'a> Inquiry<'a> {
         affordable.filter(move |object| self.past.access.may_read(object))
     }
 
-    fn controller(self, object: &Object) -> Option<Arc<Object>> {
+    pub(super) fn controller(self, object: &Object) -> Option<Arc<Object>> {
         let uid = object.facet.controller()?.uid;
         let references = self.decode_at(object, &AnyObject::FIELD.metadata().owner_references());
         let mut references = references.as_array()?.iter().map(OwnerReference::new);

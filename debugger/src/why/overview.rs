@@ -4,24 +4,23 @@ use crate::why::diagnosis::Diagnosis;
 use crate::why::inquiry::{Inquiry, WORKLOADS};
 use crate::why::problem::Problem;
 use crate::why::rules;
+use api::selector::LabelSelector;
 use api::typed::core_v1::{Namespace, Node, PersistentVolumeClaim, Pod, Service};
 use api::typed::networking_v1::Ingress;
+use model::object::Object;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// Returns one diagnosis for each problem. Problems that somebody may have wanted, such as a
 /// workload without pods, come last.
-pub(super) fn unhealthy<'a>(inquiry: Inquiry<'a>, namespace: Option<&str>) -> Vec<Diagnosis<'a>> {
-    let applications = [Ingress::RESOURCE, Service::RESOURCE].into_iter().chain(WORKLOADS);
-    let resources = applications.chain([Pod::RESOURCE, PersistentVolumeClaim::RESOURCE]);
-    let resources = resources.chain([Node::RESOURCE, Namespace::RESOURCE]);
-    let objects = resources.flat_map(|resource| inquiry.list(resource, namespace));
-    // The rule of a built-in controller descends to its objects.
-    let objects = objects.filter(|object| {
-        object.facet.controller().is_none() || {
-            let owner = inquiry.top_owner(object);
-            owner.uid == object.uid || !WORKLOADS.contains(&&*owner.key.resource)
-        }
-    });
+pub(super) fn unhealthy<'a>(
+    inquiry: Inquiry<'a>,
+    namespace: Option<&str>,
+    selector: &LabelSelector,
+) -> Vec<Diagnosis<'a>> {
+    let others = [Node::RESOURCE, Namespace::RESOURCE].into_iter();
+    let objects =
+        applications(inquiry, namespace).chain(others.flat_map(|it| inquiry.list(it, namespace)));
     let own = namespace.map(|name| inquiry.past.present.resources().map(move |all| (all, name)));
     let all = own.into_iter().flatten().flat_map(|(all, name)| inquiry.list(all, Some(name)));
     let terminating =
@@ -30,7 +29,7 @@ pub(super) fn unhealthy<'a>(inquiry: Inquiry<'a>, namespace: Option<&str>) -> Ve
     let mut explained = BTreeSet::new();
     let mut found = Vec::new();
     for object in objects.chain(terminating) {
-        if explained.contains(&object.key) {
+        if explained.contains(&object.key) || !selector.matches(&object.facet) {
             continue;
         }
         let diagnosis = rules::diagnose(inquiry, object);
@@ -48,4 +47,15 @@ pub(super) fn unhealthy<'a>(inquiry: Inquiry<'a>, namespace: Option<&str>) -> Ve
         matches!(one.problem, Some(Problem::Stopped | Problem::Cordon | Problem::Eviction))
     });
     found
+}
+
+/// The objects with which an examination begins. The rule of a workload descends to its objects.
+pub(super) fn applications<'a>(
+    inquiry: Inquiry<'a>,
+    namespace: Option<&str>,
+) -> impl Iterator<Item = &'a Arc<Object>> {
+    let resources = [Ingress::RESOURCE, Service::RESOURCE].into_iter().chain(WORKLOADS);
+    let resources = resources.chain([Pod::RESOURCE, PersistentVolumeClaim::RESOURCE]);
+    let objects = resources.flat_map(move |resource| inquiry.list(resource, namespace));
+    objects.filter(move |object| inquiry.workload_of(object).uid == object.uid)
 }

@@ -1,6 +1,7 @@
-//! The classes of problems, and the fields and kinds whose changes typically cause each.
+//! The classes of problems, and the kinds that decide each.
+use crate::why::inquiry::WORKLOADS;
 use api::admission::configuration::RESOURCES as ADMISSION;
-use api::typed::core_v1::{Node, PersistentVolume, ResourceQuota};
+use api::typed::core_v1::{Node, PersistentVolume, Pod, ResourceQuota};
 use api::typed::networking_v1::{IngressClass, NetworkPolicy};
 use api::typed::scheduling_v1::PriorityClass;
 use api::typed::storage_v1::{CSIDriver, StorageClass};
@@ -23,6 +24,8 @@ pub(super) enum Problem {
     Eviction,
     /// A Service or an Ingress leads to no pod.
     Routing,
+    /// A workload may not reach a Service or the name server.
+    Connection,
     Storage,
     /// A node is not ready, or short of a resource.
     Node,
@@ -35,68 +38,51 @@ pub(super) enum Problem {
 }
 
 impl Problem {
-    /// Parts of the paths of the fields that typically cause it.
-    pub(super) fn fields(self) -> &'static [&'static str] {
-        match self {
-            Self::Stopped => &["replicas", "paused", "suspend", "parallelism"],
-            Self::Creation => {
-                &["hard", "limits", "pod-security", "replicas", "resources", "security", "Name"]
-            }
-            Self::Admission => &["webhooks", "validations", "match", "labels"],
-            Self::Scheduling => &[
-                "unschedulable",
-                "taints",
-                "labels",
-                "resources",
-                "nodeSelector",
-                "ffinity",
-                "tolerations",
-                "topologySpread",
-                "schedul",
-                "hostPort",
-                "claimName",
-                "eplicas",
-            ],
-            Self::Image => &["image", "dockerconfig"],
-            Self::Start => &["data", "env", "volume", "securityContext", "command", "runtime"],
-            Self::Memory => &["memory"],
-            Self::Probe => &["Probe", "ports", "readinessGates"],
-            Self::Crash => &["data", "env", "command", "args", "image", "volume", "security"],
-            Self::Eviction => &["resources", "sizeLimit", "Deadline", "taints"],
-            Self::Routing => &["selector", "ports", "labels", "rules", "Backend", "Class"],
-            Self::Storage => &["storageClass", "is-default-class", "claimRef", "claimName"],
-            Self::Cordon => &["unschedulable", "taints"],
-            Self::Deletion => &["finalizers"],
-            Self::Node | Self::Other => &[],
-        }
-    }
-
     /// The resources whose objects can cause it, although the failing object does not name them.
-    pub(super) fn policies(self) -> &'static [&'static str] {
-        match self {
+    pub(super) fn deciding_resources(self) -> Vec<&'static str> {
+        let own: &[&str] = match self {
             Self::Creation => &[ResourceQuota::RESOURCE, LIMIT_RANGES],
-            Self::Admission => &ADMISSION,
             Self::Scheduling => &[Node::RESOURCE, PriorityClass::RESOURCE, LIMIT_RANGES],
-            Self::Memory => &[LIMIT_RANGES],
-            Self::Crash | Self::Probe => &[NetworkPolicy::RESOURCE],
-            Self::Routing => &[IngressClass::RESOURCE],
+            Self::Routing | Self::Connection => &[NetworkPolicy::RESOURCE, IngressClass::RESOURCE],
             Self::Storage => {
-                &[StorageClass::RESOURCE, PersistentVolume::RESOURCE, CSIDriver::RESOURCE]
+                return vec![
+                    StorageClass::RESOURCE,
+                    PersistentVolume::RESOURCE,
+                    CSIDriver::RESOURCE,
+                ];
             }
-            _ => &[],
-        }
+            _ => return Vec::new(),
+        };
+        [own, &WORKLOADS, &[Pod::RESOURCE]].concat()
     }
 
-    /// Whether the controllers and the scheduler alone decide it, so that a copy of the cluster
-    /// without containers and webhooks has the same problem.
+    /// Whether a copy of the cluster, which runs no containers, has the same problem.
     pub(super) fn shows_in_model(self) -> bool {
-        use Problem::{Cordon, Creation, Routing, Scheduling, Stopped, Storage};
-        matches!(self, Stopped | Creation | Scheduling | Routing | Storage | Cordon)
+        use Problem::{
+            Admission, Connection, Cordon, Creation, Routing, Scheduling, Stopped, Storage,
+        };
+        matches!(
+            self,
+            Stopped | Creation | Admission | Scheduling | Routing | Connection | Storage | Cordon
+        )
     }
 
-    /// Whether the content of an existing pod can cause it.
-    pub(super) fn is_of_pod(self) -> bool {
-        self.is_of_container() || matches!(self, Self::Scheduling | Self::Eviction)
+    /// Whether it shows only when a pod is made.
+    pub(super) fn is_of_new_pod(self) -> bool {
+        matches!(
+            self,
+            Self::Creation | Self::Admission | Self::Scheduling | Self::Storage | Self::Other
+        )
+    }
+
+    /// Whether one failure can show as both, at different moments.
+    pub(super) fn resembles(self, other: Self) -> bool {
+        let runs = |problem| matches!(problem, Self::Crash | Self::Probe | Self::Memory);
+        let waits = |problem| matches!(problem, Self::Scheduling | Self::Storage);
+        self == other
+            || [self, other].contains(&Self::Other)
+            || (runs(self) && runs(other))
+            || (waits(self) && waits(other))
     }
 
     /// Whether it arises on a node, when a container starts or runs.

@@ -5,6 +5,7 @@
 mod api_service;
 mod claim;
 mod conditions;
+mod connection;
 mod deletion;
 mod node;
 mod pod;
@@ -14,6 +15,7 @@ mod workload;
 use crate::limits::{WHY_BRANCHES_MAX, WHY_DEPTH_MAX};
 use crate::why::diagnosis::{Diagnosis, Relation};
 use crate::why::inquiry::Inquiry;
+use crate::why::problem::Problem;
 use api::typed::apiregistration_v1::APIService;
 use api::typed::apps_v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
@@ -24,6 +26,33 @@ use model::object::Object;
 use model::object::key::Key;
 use std::sync::Arc;
 
+pub(super) use connection::{Connection, backends, isolating_policies};
+
+/// A question that can be asked of any view.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Check {
+    Object(Key),
+    Connection(Connection),
+}
+
+impl Check {
+    /// `None` if the object or the client does not exist.
+    pub(super) fn diagnose<'a>(&self, inquiry: Inquiry<'a>) -> Option<Diagnosis<'a>> {
+        match self {
+            Self::Object(key) => Some(diagnose(inquiry, &inquiry.get(key)?)),
+            Self::Connection(wanted) => {
+                Some(diagnose_connection(inquiry, &inquiry.get(&wanted.client)?, wanted))
+            }
+        }
+    }
+
+    /// The Service that a connection leads to.
+    pub(super) fn service(&self) -> Option<&Key> {
+        let Self::Connection(Connection { service, .. }) = self else { return None };
+        service.as_ref()
+    }
+}
+
 pub(super) fn diagnose<'a>(inquiry: Inquiry<'a>, object: &Arc<Object>) -> Diagnosis<'a> {
     descend(inquiry, object, &mut Vec::new())
 }
@@ -33,6 +62,46 @@ pub(super) fn add_last_state(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>
     if &*object.key.resource == Pod::RESOURCE {
         pod::report_disruption(diagnosis, object);
     }
+}
+
+fn diagnose_connection<'a>(
+    inquiry: Inquiry<'a>,
+    client: &Arc<Object>,
+    wanted: &Connection,
+) -> Diagnosis<'a> {
+    let mut diagnosis = Diagnosis::new(inquiry);
+    diagnosis.relate(client.key.clone(), Relation::Own);
+    let Some(key) = &wanted.service else {
+        diagnosis.relate(api::parts::key(), Relation::Used);
+        let parts = inquiry.get(&api::parts::key());
+        let servers = Key::new(Service::RESOURCE, "kube-system", "kube-dns");
+        if api::parts::Part::Dns.choice(parts.as_ref()) == api::parts::Choice::Off
+            && backends(inquiry, &servers).is_empty()
+        {
+            diagnosis.report(
+                &servers,
+                Problem::Connection,
+                "has no ready pod, and the part dns is off",
+            );
+        }
+        connection::examine_lookup(&mut diagnosis, client);
+        return diagnosis;
+    };
+    let Some(service) = diagnosis.require(key.clone(), Problem::Routing) else { return diagnosis };
+
+    let own = diagnose(inquiry, &service);
+    diagnosis.add_relations(&own);
+    // One failing pod does not break a Service that has another.
+    let mut ready = backends(inquiry, key);
+    ready.retain(|pod| own.failing_pod() != Some(pod));
+    match (ready.iter().max_by_key(|pod| pod.created), own.problem) {
+        (None, Some(_)) | (_, Some(Problem::Routing)) => diagnosis.continue_with(own),
+        (Some(backend), _) => {
+            connection::examine(&mut diagnosis, client, (&service, wanted.port), backend)
+        }
+        (None, None) => {}
+    }
+    diagnosis
 }
 
 /// `above` has the objects that wait for this one.

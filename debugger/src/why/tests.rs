@@ -1,5 +1,8 @@
 //! Incidents in a shop, and the commands with which their explanations end.
-use super::answer::{Certainty, Explanation, Question};
+mod episodes;
+mod sources;
+
+use super::answer::{Certainty, Explanation, Question, Verdict};
 use super::explain;
 use crate::past::ReadAccess;
 use crate::testing::{TestCluster, objects};
@@ -44,12 +47,14 @@ impl Shop {
             "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "reader"},
             "subjects": [{"kind": "ServiceAccount", "namespace": "shop", "name": "clerk"}],
         });
+        let rule = json!({"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]});
         let settings = json!({"data": {"MODE": "good", "LEVEL": "info", "DB": "db.shop:80"}});
         let mut shop = Self { cluster: TestCluster::new(2) };
         for object in [
             objects::namespace("shop"),
             object("v1", "ServiceAccount", "clerk", json!({})),
             object("rbac.authorization.k8s.io/v1", "RoleBinding", "reads", binding),
+            object("rbac.authorization.k8s.io/v1", "Role", "reader", json!({"rules": [rule]})),
             object("v1", "ConfigMap", "settings", settings),
             object("v1", "ConfigMap", "unused", json!({"data": {"a": "1"}})),
             object("v1", "Secret", "login", json!({"data": {"password": "b2xk"}})),
@@ -206,7 +211,7 @@ fn a_crash_leads_to_the_restart_and_suspects_the_config_map() {
     assert_eq!(answer.causes[2].change.revision, restart);
     let [suspect] = &answer.suspects[..] else { panic!("only one change is a suspect") };
     assert_eq!(suspect.change.fields, ["data.MODE: good -> fast"]);
-    assert!(!suspect.confirmed && !answer.healthy);
+    assert!(suspect.confirmed && !answer.healthy);
 
     shop.set("cm/settings", "/data/MODE", "good");
     let answer = shop.assert_repair(&["deploy/web"], &[&format!("kubectl delete -n shop {pod}")]);
@@ -272,7 +277,10 @@ fn the_output_chooses_among_suspects_and_the_first_change_of_a_field_is_undone()
     shop.restart();
     shop.crash();
 
-    let answer = shop.assert_undo(&["deploy/web"], password);
+    let undos = [password.to_string(), format!("{first} --force")];
+    let undos = undos.map(|words| format!("rutter undo -n shop {words}"));
+    let answer = shop.assert_repair(&["deploy/web"], &[&undos[0], &undos[1]]);
+    assert_eq!(answer.verdict, Verdict::Tie);
     assert!(!serde_json::to_string(&answer).expect("JSON").contains("b2xk"));
     let with_output = |output: &str| {
         let answer = shop.ask(&Question { output: Some(output.into()), ..Question::default() });
@@ -359,7 +367,7 @@ fn a_pending_pod_leads_to_the_change_without_which_it_would_fit() {
         shop.set("deploy/web", "/spec/replicas", 7);
         let answer = shop.assert_repair(&["deploy/web"], &[&format!("rutter undo {edit}")]);
         let confirmed: Vec<_> = answer.suspects.iter().map(|it| it.confirmed).collect();
-        assert_eq!(confirmed, [true, true, false], "the node, the scaling, the label");
+        assert_eq!(confirmed, [true, true], "the node and the scaling, but not the label");
         assert_eq!(answer.scheduling.expect("nodes").placement.nodes.len(), 2);
         assert_eq!(shop.why("node/n2").repair, answer.repair);
     }
@@ -449,7 +457,6 @@ fn a_refusal_by_a_webhook_leads_to_its_stopped_server() {
     };
     let answer = refuse(&mut shop);
     assert_eq!(answer.repair.expect("a repair").commands, [format!("rutter undo {created}")]);
-    assert!(!answer.suspects[0].confirmed);
 
     let stopped = shop.set("deploy/db", "/spec/replicas", 0);
     let repair = refuse(&mut shop).repair.expect("a repair");
@@ -506,10 +513,10 @@ fn a_claim_leads_to_its_deleted_class() {
     });
     shop.create("alice", object("v1", "PersistentVolumeClaim", "data", json!({"spec": spec})));
     let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
-    let mounted = shop.set("deploy/web", "/spec/template/spec/volumes", volumes);
+    shop.set("deploy/web", "/spec/template/spec/volumes", volumes);
     let restore = "rutter restore storageclass/fast";
     assert_eq!(shop.why("pvc/data").repair.expect("a repair").commands, [restore]);
-    assert_eq!(shop.assert_undo(&["deploy/web"], mounted).suspects[1].command, restore);
+    shop.assert_repair(&["deploy/web"], &[restore]);
 }
 
 #[test]
@@ -566,13 +573,15 @@ fn a_lost_node_is_named_and_no_change_is_blamed() {
 }
 
 #[test]
-fn a_healthy_object_lists_its_recent_changes() {
+fn a_container_with_an_old_input_gets_a_warning() {
     let mut shop = Shop::new();
     let answer = shop.why("deploy/web");
     assert!(answer.healthy && answer.suspects.is_empty() && answer.repair.is_none());
 
-    let edit = shop.set("cm/settings", "/data/MODE", "fast");
-    assert!(shop.assert_undo(&["deploy/web"], edit).healthy);
+    shop.set("cm/settings", "/data/MODE", "fast");
+    let answer = shop.why("deploy/web");
+    assert!(answer.healthy && answer.suspects.is_empty());
+    assert!(answer.warnings[0].contains("an old value of data.MODE of configmap/settings"));
     shop.set("cm/settings", "/data/MODE", "good");
     assert!(shop.why("deploy/web").repair.is_none());
 }
@@ -776,7 +785,7 @@ fn a_tenant_learns_nothing_about_objects_that_it_may_not_read() {
     let all = Question { all_namespaces: true, ..Question::default() };
     let ask = |question: &Question| explain(shop.cluster.past_for(&Tenant), "shop", question);
     let words = ["bob", "confidential", "rival", "node/n2", "secret/login"];
-    let full = json!([shop.why("deploy/web"), shop.why("secret/login")]).to_string();
+    let full = json!(["deploy/web", "node/n2", "secret/login"].map(|it| shop.why(it))).to_string();
     assert!(words.iter().all(|word| full.contains(word)));
     let is_limited = |answer: Explanation| answer.omissions.concat().contains("view is limited");
     assert!(is_limited(ask(&all).expect("it is answered")) && !is_limited(shop.ask(&all)));

@@ -99,6 +99,17 @@ impl Model {
         }
     }
 
+    /// Queues the keys that the creation of this object would.
+    pub fn queue_object(&mut self, object: &Arc<model::object::Object>) {
+        self.enqueue_affected(&WatchEvent {
+            event_type: model::watch_event::EventType::Added,
+            revision: object.revision,
+            time: self.now,
+            object: object.clone(),
+            before: None,
+        });
+    }
+
     /// Queues the pods that are terminating, so that their nodes remove them.
     pub fn queue_terminating_pods(&mut self) {
         let view = self.view.clone();

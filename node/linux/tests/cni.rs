@@ -1,8 +1,8 @@
 //! Tests how the agent executes CNI plug-ins: Debian's, and scripts that fail. `network.rs` has the
 //! contract test. Needs root, nft, ip and containernetworking-plugins.
 use crate::test_network::{TestNetwork, wait};
+use api::pod_range::Cidr;
 use node::network::PodNetwork as _;
-use node::network::address::Cidr;
 use node::runtime::SandboxSpec;
 use node_linux::network::cni::CniPaths;
 use node_linux::network::cni::plugins::CniNetwork;

@@ -2,13 +2,13 @@
 //! own namespaces. Needs root, nft and ip.
 use crate::test_network;
 use crate::test_network::{EXTERNAL, NODE, TestNetwork, thread};
+use api::pod_range::Cidr;
 use contracts::dns::{DnsFixture, OWN};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{getsockopt, sockopt};
 use nix::unistd::Pid;
 use node::dns::DnsError;
 use node::dns::{ClusterDns as _, DnsInputs};
-use node::network::address::Cidr;
 use node::service_objects::{ServiceMap, service_map};
 use node_linux::dns::supervisor::DnsSupervisor;
 use node_linux::limits::DNS_CONNECTIONS_MAX;

@@ -3,9 +3,9 @@
 #![allow(clippy::disallowed_methods, reason = "a test of real packets waits in real time")]
 use crate::forged_traffic::Receiver;
 use crate::test_network::{Answer, ask_tcp, ask_udp, listen, thread, wait};
+use api::pod_range::Cidr;
 use contracts::routes::{RoutesFixture, address, range, route};
 use node::network::PodNetwork as _;
-use node::network::address::Cidr;
 use node::network::routes::RoutesError;
 use node::network::routes::{DesiredRoutes, ForwardFilter, RouteChanges, Routes as _};
 use node::runtime::SandboxSpec;

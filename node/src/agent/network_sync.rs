@@ -11,7 +11,6 @@ use crate::limits::{
     ROUTES_SETTLE_MAX, SERVICE_PORTS_EVERY, SERVICE_SETTLE,
 };
 use crate::network::PodNetwork;
-use crate::network::address::Cidr;
 use crate::network::conditions::NETWORK_UNAVAILABLE;
 use crate::network::policy::PolicyFilter;
 use crate::network::routes::{DesiredRoutes, ForwardFilter, Route, RouteChanges, Routes};
@@ -21,6 +20,7 @@ use api::kinds::core::node::POLICY_UNAVAILABLE;
 use api::kinds::core::service::cluster_ips::ipv4_range;
 use api::parts::network::NetworkSettings;
 use api::parts::{Choice, Part};
+use api::pod_range::Cidr;
 use api::typed::core_v1::{ConfigMap, Service};
 use api::typed::networking_v1::ServiceCIDR;
 use futures::future::BoxFuture;

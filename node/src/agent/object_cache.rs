@@ -2,12 +2,12 @@
 //! informer. Pure.
 use super::service_cache::ServiceCache;
 use crate::limits::ROUTE_BYTES;
-use crate::network::address::Cidr;
 use crate::network::routes::Route;
 use crate::pod::env::Sources;
 use crate::service_objects::{API_SERVICE, decode_text, service_key, split_service_key};
 use api::network_policy::{PEER_NAMESPACES, PEER_PODS};
 use api::parts::{Choice, Part};
+use api::pod_range::Cidr;
 use api::typed::AnyObject;
 use api::typed::core_v1::{ConfigMap, Node, Secret, Service};
 use api::typed::discovery_v1::EndpointSlice;

@@ -4,13 +4,13 @@ use super::object_cache::{ObjectCache, ObjectKey};
 use super::pod_state::PodState;
 use crate::limits::POLICIES_NAMED_MAX;
 use crate::network::PodNetwork;
-use crate::network::address::Cidr;
 use crate::network::policy::{
     Direction, LocalPod, PolicyFilter, PolicyInputs, PolicyTable, policy_table,
 };
 use crate::service_proxy::ServiceProxy;
 use api::network_policy::{self, PEER_NAMESPACES, PEER_PODS};
 use api::parts::network::NetworkSettings;
+use api::pod_range::Cidr;
 use api::typed::core_v1::Pod;
 use api::typed::networking_v1::NetworkPolicy;
 use futures::future::BoxFuture;

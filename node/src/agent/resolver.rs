@@ -1,9 +1,9 @@
 //! Builds a pod's `resolv.conf`: name servers, search domains and options (kubelet: `network/dns`).
 //! Pure.
 use crate::dns::config::has_selector;
-use crate::network::address::Cidr;
 use crate::pod::spec::Pod;
 use crate::runtime::Dns;
+use api::pod_range::Cidr;
 use api::typed::core_v1::Service;
 use std::net::IpAddr;
 

@@ -2,12 +2,12 @@
 //! failure and after a change that concerns them all, and otherwise only the changed ones.
 use super::object_cache::ObjectCache;
 use crate::dns::{ClusterDns, DnsInputs};
-use crate::network::address::Cidr;
 use crate::network::routes::Route;
 use crate::service_objects::{API_SERVICE, DNS_SERVICE};
 use crate::service_proxy::protected::ClusterAddresses;
 use crate::service_proxy::table::{Host, ServicePort, TableInputs};
 use crate::service_proxy::{ServiceProxy, UnservedPort};
+use api::pod_range::Cidr;
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

@@ -1,8 +1,8 @@
 //! The configuration of the node's DNS server: zone, allowed clients and upstream servers. Pure.
 use super::DnsInputs;
 use super::zone::Zone;
-use crate::network::address::Cidr;
 use crate::service_objects::{DNS_SERVICE, ServiceObjects};
+use api::pod_range::Cidr;
 use api::typed::core_v1::{ConfigMap, Service};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -1,6 +1,5 @@
 //! The interfaces of a hollow node that keep no state: each call succeeds and does nothing.
 use crate::agent::pressure::{FreeResources, ResourceMeter};
-use crate::network::address::Cidr;
 use crate::network::policy::{PolicyFilter, PolicyTable};
 use crate::network::{NetworkError, NetworkFuture};
 use crate::pod::spec::Pod;
@@ -9,6 +8,7 @@ use crate::service_proxy::table::{PortTable, ServicePort};
 use crate::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort};
 use crate::state_file::{StateFile, StateFileError};
 use crate::volume::driver::{DriverFuture, VolumeDriver};
+use api::pod_range::Cidr;
 use futures::future::BoxFuture;
 use serde_json::Value;
 use std::path::PathBuf;

@@ -4,7 +4,6 @@
 //! it starts. The runtime is also the node's `Volumes`, because only that interface sees the pod,
 //! and its `PodNetwork`, which gets the node's range.
 use super::interfaces::done;
-use crate::network::address::Cidr;
 use crate::network::{Attachment, NetworkError, NetworkFuture, PodNetwork};
 use crate::pod::env::Sources;
 use crate::pod::resources::Limits;
@@ -16,6 +15,7 @@ use crate::runtime::{
     Mount, Runtime, RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
 };
 use crate::volume::{VolumeError, Volumes};
+use api::pod_range::Cidr;
 use api::typed::core_v1;
 use futures::future::{BoxFuture, ready};
 use model::revision::Millis;

@@ -1,8 +1,8 @@
 //! The error of the pod network interface.
-use super::address::{Cidr, CidrError};
 use super::cni::CniError;
 use super::nft::NftError;
 use crate::system_error::SystemError;
+use api::pod_range::{Cidr, CidrError};
 
 /// Why the pod network cannot be set up or changed.
 #[derive(Debug, thiserror::Error)]

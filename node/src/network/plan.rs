@@ -1,7 +1,7 @@
 //! Computes the routes to the pods of other nodes, and rejects those that conflict with other
 //! networks. Pure.
-use super::address::Cidr;
 use super::routes::{Route, RouteChanges};
+use api::pod_range::Cidr;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 

@@ -1,10 +1,7 @@
 //! The interface that enforces NetworkPolicies on a node.
-mod builder;
-mod table;
-
 pub use api::network_policy::Direction;
-pub use builder::{LocalPod, PolicyInputs, policy_table};
-pub use table::{Connection, DNS_PORT, PolicyTable, Ports, Ranges, Rule};
+pub use api::network_policy::builder::{LocalPod, PolicyInputs, policy_table};
+pub use api::network_policy::table::{Connection, DNS_PORT, PolicyTable, Ports, Ranges};
 
 use super::{NetworkError, NetworkFuture};
 

@@ -1,9 +1,9 @@
 //! The interface for routing traffic to the pods of other nodes. Members send the list of nodes.
 use super::NetworkError;
 use super::NetworkFuture;
-use super::address::Cidr;
 use super::nft::NftError;
 use crate::system_error::SystemError;
+use api::pod_range::Cidr;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 

@@ -2,9 +2,9 @@
 //! half-written state, and does not take a load balancer's port from a process of the machine.
 use super::port::{Endpoint, Protocol, UnservedPort};
 use super::table::{PortTable, ServicePort};
-use crate::network::address::Cidr;
 use crate::network::nft::NftError;
 use crate::system_error::SystemError;
+use api::pod_range::Cidr;
 use std::future::Future;
 use std::io::ErrorKind;
 use std::net::SocketAddrV4;

@@ -4,7 +4,7 @@
 use super::members::Members;
 use super::port::Protocol;
 use crate::network::VXLAN_PORT;
-use crate::network::address::Cidr;
+use api::pod_range::Cidr;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
 

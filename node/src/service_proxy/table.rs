@@ -11,9 +11,9 @@ use crate::dns::config::{self, is_cluster_dns};
 use crate::limits::{
     SERVICE_AFFINITY_PAIRS, SERVICE_AFFINITY_SECONDS, SERVICE_PAIRS_SHARED, SERVICE_PORTS_COMPLETE,
 };
-use crate::network::address::Cidr;
 use crate::service_objects::{API_SERVICE, ServiceMap, service_map, split_service_key};
 use api::kinds::core::service::cluster_ips::MEMBER_LOOPBACK;
+use api::pod_range::Cidr;
 use api::typed::core_v1::{self, PortStatus, Service};
 use api::typed::{self, List, ServiceType};
 use serde_json::Value;

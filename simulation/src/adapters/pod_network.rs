@@ -3,7 +3,7 @@
 use node::network::NetworkError;
 
 use super::injected;
-use node::network::address::Cidr;
+use api::pod_range::Cidr;
 use node::network::{Attachment, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
 use parking_lot::Mutex;

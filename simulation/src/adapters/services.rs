@@ -1,10 +1,10 @@
 //! The simulated Service proxy, routes and DNS server of a node. Each keeps the last configuration
 //! that the agent applied, and can refuse updates. The proxy also answers connections.
+use api::pod_range::Cidr;
 use node::dns::DnsError;
 use node::dns::config::Upstreams;
 use node::dns::{ClusterDns, DnsInputs};
 use node::network::NetworkFuture;
-use node::network::address::Cidr;
 use node::network::plan::valid_routes;
 use node::network::routes::RoutesError;
 use node::network::routes::{DesiredRoutes, RouteChanges, Routes};

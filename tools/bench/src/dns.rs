@@ -2,10 +2,10 @@
 use super::measure::{Measurement, parse_clients, parse_rounds, summary};
 use super::process;
 use super::scratch::ScratchDir;
+use api::pod_range::Cidr;
 use cli::failure::Failure;
 use node::dns::DnsInputs;
 use node::dns::config::ServerConfig;
-use node::network::address::Cidr;
 use node_linux::dns::server::CONFIG_FILE;
 use node_linux::shim::protocol::write_file;
 use serde_json::{Value, json};

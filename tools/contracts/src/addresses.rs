@@ -1,6 +1,6 @@
 //! The contract test of pod addresses. The built-in network, containerd's and the simulated one all
 //! pass it.
-use node::network::address::Cidr;
+use api::pod_range::Cidr;
 
 /// A pod network, driven by an agent that restarts before each call.
 pub trait Addresses {

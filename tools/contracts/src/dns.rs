@@ -1,8 +1,8 @@
 //! The contract of `ClusterDns`. `dns.rs` runs it on the real server, and the simulation crate on
 //! the simulated one.
+use api::pod_range::Cidr;
 use node::dns::DnsError;
 use node::dns::DnsInputs;
-use node::network::address::Cidr;
 use node::service_objects::{ServiceMap, service_map};
 use serde_json::json;
 

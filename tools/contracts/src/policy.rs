@@ -1,6 +1,6 @@
 //! The contract of `PolicyFilter`. `policies.rs` runs it on nftables with real packets, and the
 //! simulation crate on the simulated filter.
-use node::network::address::Cidr;
+use api::pod_range::Cidr;
 use node::network::policy::{Connection, LocalPod, PolicyInputs, PolicyTable, policy_table};
 use node::service_proxy::table::Protocol::{self, Tcp, Udp};
 use serde_json::{Value, json};

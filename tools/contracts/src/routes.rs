@@ -1,6 +1,6 @@
 //! The contract of `Routes`. `routes.rs` runs it on the tunnel and on direct routes, and the
 //! simulation crate on the simulated routes. Machines and pod ranges have the numbers 1 to 3.
-use node::network::address::Cidr;
+use api::pod_range::Cidr;
 use node::network::routes::RoutesError;
 use node::network::routes::{DesiredRoutes, Route, RouteChanges};
 

@@ -245,9 +245,18 @@ fn validate_status(status: &Value, errors: &mut FieldErrors) {
     }
 }
 
+/// Returns the class of a claim or a volume. The former annotation has precedence, as in
+/// Kubernetes.
+#[must_use]
+pub fn class_name(object: &Value) -> &str {
+    object["metadata"]["annotations"][CLASS_BETA]
+        .as_str()
+        .unwrap_or_else(|| text(object, "/spec/storageClassName"))
+}
+
 fn quota_usage(value: &Value, total: &mut Amounts) {
     total.insert(RESOURCE.into(), Quantity::of(1));
-    let class = crate::volume_binding::objects::class_name(value);
+    let class = class_name(value);
     let storage = amounts(&value["spec"]["resources"]["requests"]).get("storage").copied();
     total.extend(storage.map(|storage| ("requests.storage".to_owned(), storage)));
     if !class.is_empty() {

@@ -23,9 +23,9 @@ export function Resources({ object, pods }: { object: KubeObject; pods: Selectio
   const used = [...(usage?.values() ?? [])].flat();
   const requested = resources.map(({ requests }) => requests);
   const bounds = isNode ? [status?.allocatable] : resources.map(({ limits }) => limits);
-  const room = `${active?.length} of ${status?.allocatable?.pods} pods`;
+  const capacity = `${active?.length} of ${status?.allocatable?.pods} pods`;
   return (
-    <Card title="Resources" detail={isNode && active && status?.allocatable && room}>
+    <Card title="Resources" detail={isNode && active && status?.allocatable && capacity}>
       <div className="grid grid-cols-2 gap-6 p-3">
         {MEASURES.map(({ measure, title }) => {
           // One container without a limit leaves the sum without one.

@@ -41,7 +41,7 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
         }
         _ => format!("has waited {} for a volume{details}", inquiry.since(object.created)),
     };
-    diagnosis.report(key, Problem::Storage, text);
+    diagnosis.report_wait(key, Problem::Storage, text);
     let text = "A claim's class cannot be changed. To create it anew with another, delete it";
     if volume.name.is_empty() {
         diagnosis.advise(text, "kubectl delete", key, &[]);

@@ -1,6 +1,7 @@
 //! The rule for all kinds that have none of their own: it reads their conditions.
 use crate::limits::WHY_NAMES_MAX;
 use crate::why::diagnosis::Diagnosis;
+use crate::why::inquiry::WORKLOADS;
 use crate::why::problem::Problem;
 use api::typed::ConditionStatus;
 use api::typed::meta_v1::Condition;
@@ -26,7 +27,8 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
     if !report(diagnosis, object, Problem::Other) {
         diagnosis.state(&object.key, "exists, and no condition reports a problem");
     }
-    Vec::new()
+    let owned = diagnosis.inquiry.owned_by(object);
+    owned.filter(|it| WORKLOADS.contains(&&*it.key.resource)).cloned().collect()
 }
 
 /// Reports the conditions that show a problem, and returns whether there is one.

@@ -38,7 +38,7 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
     let due = object.facet.deleting().unwrap_or_default();
     let began = Millis(due.0.saturating_sub(grace.saturating_mul(1_000)));
     let text = format!("has been terminating for {}", inquiry.since(began));
-    diagnosis.report(key, Problem::Deletion, text);
+    diagnosis.report_wait(key, Problem::Deletion, text);
 
     let mut awaited = awaited(diagnosis, object);
     // Objects that only wait for others come last.

@@ -5,7 +5,7 @@ use crate::why::diagnosis::{Diagnosis, Relation};
 use crate::why::problem::Problem;
 use crate::why::rules::conditions;
 use crate::why::text::{count, enumerate, mentions};
-use api::kinds::core::pod::conditions::{DISRUPTION_TARGET, POD_SCHEDULED};
+use api::kinds::core::pod::conditions::{DISRUPTION_TARGET, POD_READY, POD_SCHEDULED};
 use api::kinds::core::pod::references;
 use api::typed::PodPhase;
 use api::typed::core_v1::{
@@ -47,6 +47,7 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
         let condition = status.conditions().iter().find(|one| one.r#type() == POD_SCHEDULED);
         let details = diagnosis.quote(condition.map_or("", |condition| condition.message()));
         diagnosis.report(key, Problem::Scheduling, format!("has waited {age} for a node{details}"));
+        diagnosis.is_waiting = condition.is_none();
         state_what_it_awaits(diagnosis, key, pod);
         return claims(diagnosis, &used);
     }
@@ -116,7 +117,6 @@ pub(super) fn relate_references(
     let key = |resource, name: &str| Key::new(resource, namespace, name);
     let account = Some(spec.service_account_name()).filter(|name| !name.is_empty());
     let account = key(ServiceAccount::RESOURCE, account.unwrap_or("default"));
-    diagnosis.accounts.insert(account.clone());
 
     let classes = [
         Key::new(PriorityClass::RESOURCE, "", spec.priority_class_name()),
@@ -131,22 +131,8 @@ pub(super) fn relate_references(
         .take(WHY_REFERENCES_MAX)
         .collect();
 
-    for container in spec.init_containers().iter().chain(spec.containers()) {
-        let variables = container.env().iter().map(|variable| variable.value());
-        for text in container.command().iter().chain(container.args()).chain(variables) {
-            diagnosis.add_configuration(text);
-        }
-    }
     for key in &used {
         diagnosis.relate(key.clone(), Relation::Used);
-        if &*key.resource == ConfigMap::RESOURCE
-            && let Some(object) = diagnosis.inquiry.get(key)
-        {
-            let value = diagnosis.inquiry.decode(&object);
-            for (_, text) in ConfigMap::new(&value).data().iter() {
-                diagnosis.add_configuration(text);
-            }
-        }
     }
     used
 }
@@ -236,6 +222,9 @@ fn report_unready(diagnosis: &mut Diagnosis<'_>, object: &Object, pod: Pod<'_>) 
         let details = diagnosis.quote(&warning);
         let text = format!("runs, but container {name} is not ready{details}");
         diagnosis.report(key, Problem::Probe, text);
+        let ready = status.conditions().iter().find(|one| one.r#type() == POD_READY);
+        let since = ready.and_then(|ready| ready.last_transition_time().millis());
+        diagnosis.is_waiting = since <= container.state().running().started_at().millis();
         add_output(diagnosis, key, name, false);
     } else if status.phase() == PodPhase::Pending {
         let warning = inquiry.newest_warning(object, &[]).unwrap_or_default();
@@ -243,9 +232,9 @@ fn report_unready(diagnosis: &mut Diagnosis<'_>, object: &Object, pod: Pod<'_>) 
         let details = diagnosis.quote(&warning);
         let age = inquiry.since(object.created);
         let text = format!("has not started on node {node} after {age}{details}");
-        diagnosis.report(key, Problem::Start, text);
+        diagnosis.report_wait(key, Problem::Start, text);
     } else if !conditions::report(diagnosis, object, Problem::Probe) {
-        diagnosis.report(key, Problem::Other, "is not ready");
+        diagnosis.report_wait(key, Problem::Other, "is not ready");
     }
 }
 

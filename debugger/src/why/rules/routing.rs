@@ -3,10 +3,14 @@ use crate::limits::WHY_REFERENCES_MAX;
 use crate::why::diagnosis::{Diagnosis, Relation};
 use crate::why::inquiry::{WORKLOADS, pod_template};
 use crate::why::problem::Problem;
+use crate::why::rules::connection;
 use crate::why::text::{count, enumerate};
+use api::kinds::networking::ingress::class::ServedClasses;
+use api::kinds::networking::ingress::route_table;
 use api::network_policy::{self, Direction, PolicyRule, Port, PortNumber};
 use api::selector::LabelSelector;
 use api::typed::ServiceType;
+use api::typed::apps_v1::Deployment;
 use api::typed::core_v1::{Endpoints, Pod, PodTemplateSpec, Secret, Service, ServicePort};
 use api::typed::discovery_v1::EndpointSlice;
 use api::typed::networking_v1::{Ingress, IngressClass, IngressServiceBackend, NetworkPolicy};
@@ -33,10 +37,8 @@ pub(super) fn examine_service(
     }
 
     let selector = LabelSelector::of_map(spec.selector().json());
-    let pods = inquiry.list(Pod::RESOURCE, Some(&key.namespace));
-    let selected = pods.filter(|pod| pod.facet.deleting.is_none() && selector.matches(&pod.facet));
-    let (ready, unready): (Vec<_>, Vec<_>) =
-        selected.cloned().partition(|pod| inquiry.is_ready(pod));
+    let selected = inquiry.selected_pods(&key.namespace, &selector).into_iter();
+    let (ready, unready): (Vec<_>, Vec<_>) = selected.partition(|pod| inquiry.is_ready(pod));
     let labels = enumerate(spec.selector().iter().map(|(name, text)| format!("{name}={text}")));
 
     if let Some(pod) = ready.first() {
@@ -52,12 +54,11 @@ pub(super) fn examine_service(
     } else if unready.is_empty() {
         let text = format!("has no endpoints: no pod has the labels {labels}");
         diagnosis.report(key, Problem::Routing, text);
-        diagnosis.add_configuration(&labels);
         diagnosis.advise("To correct its selector", "kubectl edit", key, &[]);
         return workloads_with_labels(diagnosis, &key.namespace, &selector);
     } else {
         let text = format!("has no endpoints: no pod with the labels {labels} is ready");
-        diagnosis.report(key, Problem::Other, text);
+        diagnosis.report_wait(key, Problem::Other, text);
     }
 
     let pods = if ready.is_empty() { unready } else { ready };
@@ -109,11 +110,24 @@ pub(super) fn examine_ingress(
             diagnosis.report(&service.key, Problem::Routing, format!("has no port {port}"));
         }
     }
-    if diagnosis.problem.is_some() {
+    let proxy = inquiry.get(&Key::new(
+        Deployment::RESOURCE,
+        route_table::PROXY_NAMESPACE,
+        route_table::PROXY_NAME,
+    ));
+    if let Some(proxy) = proxy
+        && diagnosis.problem.is_none()
+        && ServedClasses::of(inquiry.past.present).serves_stored(object)
+    {
+        for service in &services {
+            if let Some(pod) = connection::backends(inquiry, &service.key).first() {
+                connection::examine(diagnosis, &proxy, (service, None), pod);
+            }
+        }
+    } else if diagnosis.problem.is_some() {
         diagnosis.advise("To correct it", "kubectl edit", key, &[]);
-        return Vec::new();
     }
-    services
+    if diagnosis.problem.is_some() { Vec::new() } else { services }
 }
 
 fn unknown_port(service: Service<'_>, backend: IngressServiceBackend<'_>) -> Option<String> {
@@ -196,10 +210,8 @@ fn check_policies(diagnosis: &mut Diagnosis<'_>, service: Service<'_>, pod: &Obj
     let rules: Vec<&PolicyRule> = limiting.iter().flat_map(|(_, rules)| rules).collect();
     let mut ports = service.spec().ports().iter().take(WHY_REFERENCES_MAX);
     let closed = ports.find_map(|port| closed_port(port, Pod::new(&value), &rules));
-    let relation =
-        if rules.is_empty() || closed.is_some() { Relation::Named } else { Relation::Used };
     for (key, _) in limiting.iter().take(WHY_REFERENCES_MAX) {
-        diagnosis.relate(key.clone(), relation);
+        diagnosis.relate(key.clone(), Relation::Used);
     }
 
     let pod = inquiry.name(&pod.key);

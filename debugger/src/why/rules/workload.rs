@@ -44,7 +44,20 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
         diagnosis.advise("To start a pod", "kubectl scale", key, &["--replicas=1"]);
         return Vec::new();
     }
-    let summary = format!("has {ready} of {} ready", count(wanted, "pod"));
+    let mut summary = format!("has {ready} of {} ready", count(wanted, "pod"));
+    if let Some(newest) = pods.iter().max_by_key(|pod| pod.created) {
+        let (new, old): (Vec<_>, Vec<_>) =
+            pods.iter().partition(|pod| pod.facet.owners == newest.facet.owners);
+        if !old.is_empty() {
+            let [new, old] = [new, old]
+                .map(|all| all.iter().filter(|pod| diagnosis.inquiry.is_ready(pod)).count());
+            summary = format!(
+                "is in a rollout, with {new} of {} ready and {}",
+                count(wanted, "new pod"),
+                count(old, "old one")
+            );
+        }
+    }
     if ready >= wanted && updated >= wanted {
         diagnosis.state(key, summary);
         return pods;
@@ -55,9 +68,10 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
         diagnosis.advise("To continue the rollout", "kubectl rollout resume", key, &[]);
         return Vec::new();
     }
-    let rollout = format!("; its rollout has reached {updated}");
-    let is_rolling = updated < wanted.min(i64::try_from(pods.len()).unwrap_or(i64::MAX));
-    diagnosis.report(key, Problem::Other, summary + if is_rolling { &rollout } else { "" });
+    if ready >= wanted && !summary.contains("rollout") {
+        summary += ", but its rollout has not begun";
+    }
+    diagnosis.report_wait(key, Problem::Other, summary);
     report_refusal(diagnosis, object, &value, &pods).unwrap_or(pods)
 }
 
@@ -107,7 +121,12 @@ pub(super) fn examine_cron_job(
     });
     diagnosis.state(key, format!("has the schedule {:?}, and {last}", spec.schedule()));
     let refusal = newest.is_none().then(|| report_refusal(diagnosis, object, &value, &[]));
-    refusal.flatten().unwrap_or_else(|| newest.into_iter().cloned().collect())
+    // A Job that still runs does not end the failure of the one before it.
+    let has_ended = |job: &&Arc<Object>| {
+        ["Complete", "Failed"].iter().any(|end| is_true(&inquiry.decode(job), end))
+    };
+    let ended = inquiry.owned_by(object).filter(has_ended).max_by_key(|job| job.created);
+    refusal.flatten().unwrap_or_else(|| ended.into_iter().chain(newest).cloned().collect())
 }
 
 pub(super) fn examine_autoscaler(

@@ -8,8 +8,8 @@ mod process;
 
 use super::bridge::Bridge;
 use crate::context::Context as _;
+use api::pod_range::Cidr;
 use node::network::NetworkError;
-use node::network::address::Cidr;
 use node::network::routes::RoutesError;
 use node::network::routes::{DesiredRoutes, RouteChanges, Routes};
 use node::network::{Attachment, NetworkFuture, PodNetwork};

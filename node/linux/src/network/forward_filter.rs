@@ -4,7 +4,7 @@
 //! They extend the table of `kernel`, and leave the machine's other networks alone.
 use super::routing_table::TUNNEL;
 use super::vxlan::PORT;
-use node::network::address::Cidr;
+use api::pod_range::Cidr;
 use node::network::plan::RoutePlan;
 use node::network::routes::ForwardFilter;
 

@@ -2,9 +2,9 @@
 use super::netns;
 use super::source_checks::{link_group, mac_address};
 use crate::context::Context as _;
+use api::pod_range::Cidr;
 use futures::TryStreamExt as _;
 use node::network::NetworkError;
-use node::network::address::Cidr;
 use node::system_error::SystemError;
 use rtnetlink::packet_route::link::LinkAttribute;
 use rtnetlink::{

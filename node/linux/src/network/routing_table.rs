@@ -1,8 +1,8 @@
 //! Reads and changes the host's routing table and the node's pod gateway address with rtnetlink.
 use super::links::open;
 use crate::context::Context as _;
+use api::pod_range::Cidr;
 use futures::TryStreamExt as _;
-use node::network::address::Cidr;
 use node::network::plan::HostNetwork;
 use node::network::routes::RoutesError;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};

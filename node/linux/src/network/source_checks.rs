@@ -3,7 +3,7 @@
 //! The host's end of a pod's veth pair has the pod's IP address as its link group, and the pod's
 //! MAC address follows from that address. So the rules for a whole block of addresses are written
 //! once, and the start of a pod needs no transaction.
-use node::network::address::Cidr;
+use api::pod_range::Cidr;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 

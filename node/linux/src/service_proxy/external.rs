@@ -5,7 +5,7 @@
 //! the loopback address.
 use super::nftables::Nftables;
 use crate::conntrack;
-use node::network::address::Cidr;
+use api::pod_range::Cidr;
 use node::service_proxy::table::{PortTable, ServicePort};
 use node::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort};
 use parking_lot::Mutex;

@@ -1,6 +1,6 @@
 //! Decides which UDP flows a change of the Service rules has made wrong. Pure.
 use crate::conntrack::Flow;
-use node::network::address::Cidr;
+use api::pod_range::Cidr;
 use node::service_proxy::table::{Endpoint, PortTable, Protocol, ServicePort};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

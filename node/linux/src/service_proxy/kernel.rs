@@ -4,7 +4,7 @@ use super::flows::{self, FlowCheck, Frontend, Frontends};
 use super::index::{PortIndex, TableChange};
 use super::listeners::{HealthChecks, TableExtent};
 use crate::conntrack;
-use node::network::address::Cidr;
+use api::pod_range::Cidr;
 use node::service_proxy::table::{PortTable, Protocol, ServicePort, port_table};
 use node::service_proxy::{
     ProxyFuture, ServiceProxy, ServiceProxyError, UnservedPort, remove_taken_ports,

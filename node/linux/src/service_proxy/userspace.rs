@@ -4,7 +4,7 @@
 use super::listeners::{HealthChecks, Listeners, TableExtent, WantedListeners};
 use crate::dns::server::is_local;
 use crate::limits::{SERVICE_CONNECT_WAIT, SERVICE_FORWARDS_MAX};
-use node::network::address::Cidr;
+use api::pod_range::Cidr;
 use node::service_proxy::table::{Endpoint, PortTable, Protocol, ServicePort, port_table};
 use node::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};

@@ -1,8 +1,8 @@
 //! A test network: a node, its pods and an external host, each in a network namespace that ends
 //! with the test. The machine's own network is not changed.
 use crate::cni::Plugins;
+use api::pod_range::Cidr;
 use node::network::PodNetwork;
-use node::network::address::Cidr;
 use node::runtime::SandboxSpec;
 use node::service_proxy::ServiceProxy;
 use node::service_proxy::table::service_ports;

@@ -1,6 +1,6 @@
 //! Tests the examples of the Kubernetes DNS specification 1.1.0, and cases that it leaves open.
 use super::*;
-use crate::network::address::Cidr;
+use api::pod_range::Cidr;
 use serde_json::{Value, json};
 
 fn service(name: &str, spec: Value) -> Value {

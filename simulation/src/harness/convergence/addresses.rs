@@ -4,8 +4,8 @@ use super::routes::range_and_address;
 use crate::faults::FaultTarget as _;
 use crate::harness::Harness;
 use api::cluster_network::ClusterNetwork;
+use api::pod_range::Cidr;
 use consensus::MembershipEntry;
-use node::network::address::Cidr;
 use std::collections::BTreeMap;
 use store::view::View;
 

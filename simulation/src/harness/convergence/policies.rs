@@ -1,9 +1,9 @@
 //! Checks NetworkPolicies: the table of each machine decides as a plain evaluator does, which reads
 //! the objects of the whole cluster for each connection.
 use api::parts::{self, Choice, Part};
+use api::pod_range::Cidr;
 use api::selector::LabelSelector;
 use api::unstructured::{items, text};
-use node::network::address::Cidr;
 use node::network::policy::{Connection, Direction, PolicyTable, Ports};
 use node::service_proxy::table::Protocol;
 use serde_json::Value;

@@ -1,6 +1,6 @@
 //! Checks pod routes: each machine has a route to the pod range of every other node, and none to a
 //! deleted node.
-use node::network::address::Cidr;
+use api::pod_range::Cidr;
 use node::network::routes::DesiredRoutes;
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -3,10 +3,10 @@
 use super::dns;
 use super::routes::range_and_address;
 use crate::adapters::services::{SimulatedServices, Source};
+use api::pod_range::Cidr;
 use api::unstructured::{items, number, text};
 use controllers::cluster_dns::{is_slice_of_one_node, slice_key};
 use model::object::Object;
-use node::network::address::Cidr;
 use node::service_proxy::table::{Host, service_ports};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

@@ -7,12 +7,12 @@ use super::objects::{
 };
 use super::plan::PlannedNode;
 use super::tally::{Tally, print_first};
+use api::pod_range::Cidr;
 use api::typed::ConditionStatus;
 use api::typed::core_v1::{Node, Pod};
 use messages::{Features, FromNode, LogPosition, ToNode};
 use model::usage::{Sample, Usage, UsageReport};
 use node::limits::{MAKE_WAIT_FIRST, NODE_STATUS_EVERY};
-use node::network::address::Cidr;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! A CNI network configuration, the request for each of its plug-ins, and their result (CNI
 //! specification 1.0, sections 1, 3 and 5). Pure.
+use api::pod_range::Cidr;
 use api::quantity::Quantity;
-use node::network::address::Cidr;
 use node::network::cni::CniError;
 use node::runtime::{HostPort, SandboxSpec};
 use serde::{Deserialize, Serialize};

@@ -11,7 +11,7 @@ use crate::limits::{CNI_PLUGIN_WAIT, CNI_PURGE_SILENT};
 use crate::network::netns;
 use crate::nft;
 use crate::shim::protocol;
-use node::network::address::Cidr;
+use api::pod_range::Cidr;
 use node::network::cni::CniError;
 use node::network::{Attachment, NetworkError, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;

@@ -2,7 +2,7 @@
 use super::{TestCluster, simulate, sleep};
 use crate::faults::{PlannedFault, TAKEN_PORT};
 use crate::harness::convergence::check_addresses;
-use node::network::address::Cidr;
+use api::pod_range::Cidr;
 use serde_json::json;
 
 pub(super) fn begin(cluster: &TestCluster, kind: &str) -> PlannedFault {

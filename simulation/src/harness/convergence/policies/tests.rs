@@ -2,7 +2,7 @@
 use super::Cluster;
 use crate::workloads::network_policies::{NAMESPACES, draw_labels, draw_pod, draw_policy};
 use crate::world::random::RandomStream;
-use node::network::address::Cidr;
+use api::pod_range::Cidr;
 use node::network::policy::{LocalPod, PolicyInputs, PolicyTable, policy_table};
 use serde_json::json;
 use std::net::Ipv4Addr;

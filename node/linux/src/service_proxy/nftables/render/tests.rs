@@ -3,7 +3,7 @@ use super::*;
 use crate::service_proxy::index::PortIndex;
 use crate::service_proxy::kernel::RuleStep;
 use crate::service_proxy::nftables::shared::SharedUses;
-use node::network::address::Cidr;
+use api::pod_range::Cidr;
 use node::service_proxy::table::{port_table, service_ports};
 use proptest::prelude::*;
 use serde_json::{Value, json};

@@ -1,9 +1,8 @@
-//! The connections that the pods of one node may have, by address. Pure.
-use crate::network::address::Cidr;
-use crate::service_proxy::table::Protocol;
-use api::network_policy::Direction;
+//! The connections that the pods of one node may have, by address.
+use crate::network_policy::Direction;
+use crate::pod_range::Cidr;
+use core::net::Ipv4Addr;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
 
 /// The port on which pods reach the node's name server.
 pub const DNS_PORT: u16 = 53;
@@ -15,14 +14,42 @@ pub struct PolicyTable {
     /// The isolated pods, each with the policies that allow it some connections.
     pub isolated: BTreeMap<(Direction, Ipv4Addr), Vec<String>>,
     /// The rules of each policy, by `namespace/name`.
-    pub rules: BTreeMap<(Direction, String), Vec<Rule>>,
+    pub rules: BTreeMap<(Direction, String), Vec<TableRule>>,
     /// The sets of addresses that the rules share.
     pub peers: Vec<Ranges>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Protocol {
+    Tcp,
+    Udp,
+    Sctp,
+}
+
+impl Protocol {
+    #[must_use]
+    pub fn parse(name: &str) -> Option<Self> {
+        match name {
+            "" | "TCP" => Some(Self::Tcp),
+            "UDP" => Some(Self::Udp),
+            "SCTP" => Some(Self::Sctp),
+            _ => None,
+        }
+    }
+
+    #[must_use]
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::Tcp => "tcp",
+            Self::Udp => "udp",
+            Self::Sctp => "sctp",
+        }
+    }
+}
+
 /// Allows some connections of an isolated pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rule {
+pub struct TableRule {
     /// The addresses of the other end, as an index of [`PolicyTable::peers`]. `None` allows all.
     pub peers: Option<usize>,
     pub ports: Ports,

@@ -1,20 +1,21 @@
-//! Computes a node's table from NetworkPolicies, pods and namespaces. Pure.
-use super::table::{DNS_PORT, PolicyTable, Ports, Ranges, Rule};
-use crate::limits::POLICY_ELEMENTS_MAX;
-use crate::network::address::Cidr;
-use crate::service_proxy::table::Protocol;
-use api::kinds::core::service::cluster_ips::MEMBER_LOOPBACK;
-use api::network_policy::{
+//! Computes a node's table from NetworkPolicies, pods and namespaces.
+use super::table::{DNS_PORT, PolicyTable, Ports, Protocol, Ranges, TableRule};
+use crate::kinds::core::service::cluster_ips::MEMBER_LOOPBACK;
+use crate::network_policy::{
     self, Direction, Namespaces, ParsedPolicy, PeerSelector, Peers, PolicyRule, Port, PortNumber,
     named_ports,
 };
-use api::typed::AnyObject;
-use api::typed::core_v1::Pod;
+use crate::pod_range::Cidr;
+use crate::typed::AnyObject;
+use crate::typed::core_v1::Pod;
+use core::net::Ipv4Addr;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
 use std::sync::{Arc, LazyLock};
 
+/// The addresses, named ports and pairs of a pod and a policy that the NetworkPolicies of one
+/// namespace may expand to.
+const POLICY_ELEMENTS_MAX: usize = 200_000;
 /// Policies are written for clusters whose name servers are pods with these labels and ports.
 const DNS_NAMESPACE: &str = "kube-system";
 static DNS_LABELS: LazyLock<Value> = LazyLock::new(|| json!({"k8s-app": "kube-dns"}));
@@ -176,7 +177,7 @@ impl<'a> Builder<'a> {
         direction: Direction,
         rule: &PolicyRule,
         selected: &BTreeSet<Ipv4Addr>,
-    ) -> Vec<Rule> {
+    ) -> Vec<TableRule> {
         let peers = rule.peers.as_ref().map(|peers| self.peer_set(peers));
         let is_destination = |address: &Ipv4Addr| match direction {
             Direction::Ingress => selected.contains(address),
@@ -208,7 +209,8 @@ impl<'a> Builder<'a> {
             .collect();
         forms.extend((!named.is_empty()).then_some(Ports::Named(named)));
         forms.extend(rule.ports.is_empty().then_some(Ports::All));
-        let mut rules: Vec<Rule> = forms.into_iter().map(|ports| Rule { peers, ports }).collect();
+        let mut rules: Vec<TableRule> =
+            forms.into_iter().map(|ports| TableRule { peers, ports }).collect();
         if direction == Direction::Egress {
             rules.extend(self.name_server_rules(rule, peers));
         }
@@ -246,7 +248,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Allows the queries that an egress rule would allow if the name server were a pod.
-    fn name_server_rules(&self, rule: &PolicyRule, peers: Option<usize>) -> Vec<Rule> {
+    fn name_server_rules(&self, rule: &PolicyRule, peers: Option<usize>) -> Vec<TableRule> {
         let Some(server) = self.table.pod_range.map(Cidr::gateway) else { return Vec::new() };
         let mut selectors = rule.peers.iter().flat_map(|peers| &peers.selectors);
         let is_peer = peers.is_none_or(|index| self.table.peers[index].contains(server.to_bits()))
@@ -265,7 +267,7 @@ impl<'a> Builder<'a> {
                     }
             };
             if is_peer && (rule.ports.is_empty() || rule.ports.iter().any(matches)) {
-                rules.push(Rule { peers: None, ports: Ports::NameServer(server, protocol) });
+                rules.push(TableRule { peers: None, ports: Ports::NameServer(server, protocol) });
             }
         }
         rules

@@ -1,8 +1,8 @@
-//! IPv4 CIDRs and the allocation of pod addresses. Pure.
+//! IPv4 CIDRs and the allocation of pod addresses.
+use core::net::Ipv4Addr;
 use ipnet::{IpNet, Ipv4Net};
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::Ipv4Addr;
 
 /// An IPv4 range as CIDR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

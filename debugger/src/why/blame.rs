@@ -1,0 +1,186 @@
+//! Finds the changes that made the inputs of two runs differ.
+use crate::why::case::{Lead, Standing};
+use crate::why::edit::{self, Edit};
+use crate::why::effect::{Effect, content};
+use crate::why::inputs::{self, ChangedInput, Use};
+use crate::why::inquiry::Inquiry;
+use crate::why::problem::LIMIT_RANGES;
+use crate::why::runs::Reading;
+use crate::why::text::mentions;
+use crate::why::{chain, commands};
+use api::server_side_apply::difference::FieldPath;
+use api::typed::admissionregistration_v1::{
+    MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, MutatingWebhookConfiguration,
+};
+use api::typed::apps_v1::{DaemonSet, Deployment};
+use api::typed::core_v1::{Namespace, ServiceAccount};
+use model::object::Object;
+use model::object::key::Key;
+use model::revision::Revision;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use store::history::query::Scope;
+
+/// A pod has this annotation if a LimitRange gave it a default.
+const LIMIT_RANGER: [&str; 3] = ["metadata", "annotations", "kubernetes.io/limit-ranger"];
+
+/// Two readings of one workload.
+pub(super) struct Comparison<'c> {
+    pub(super) old: &'c Reading,
+    pub(super) new: &'c Reading,
+    /// A present pod that a repair must help, and whether it keeps running with its inputs.
+    pub(super) pod: &'c Arc<Object>,
+    pub(super) keeps_running: bool,
+}
+
+/// Returns an unsupported suspect for each change. Those that the pod's command names come first,
+/// and then the newest.
+pub(super) fn leads(
+    inquiry: Inquiry<'_>,
+    comparison: &Comparison<'_>,
+    differences: &[ChangedInput],
+    reason: &str,
+) -> Vec<Lead> {
+    let Comparison { old, new, pod, keeps_running } = *comparison;
+    let workload = inquiry.workload_of(pod);
+    let command = inputs::commands(&inquiry.decode(&new.pod));
+    let mut leads: BTreeMap<Revision, (bool, Lead)> = BTreeMap::new();
+    for difference in differences {
+        let (found, follow_up) = match &difference.object {
+            Some((key, used)) => {
+                let edits = edit::between(
+                    inquiry,
+                    Scope::object(key),
+                    used.revision(old),
+                    used.revision(new),
+                );
+                let needs_start =
+                    *used == Use::PodStart || (keeps_running && old.start != new.start);
+                let found = writers(inquiry, edits, &difference.field.path, difference);
+                (
+                    Vec::from_iter(found),
+                    needs_start.then(|| commands::restart(inquiry, pod)).flatten(),
+                )
+            }
+            None => match of_template(inquiry, comparison, &workload, difference) {
+                Some(found)
+                    if [Deployment::RESOURCE, DaemonSet::RESOURCE]
+                        .contains(&&*workload.key.resource) =>
+                {
+                    (vec![found], None)
+                }
+                Some(found) => (vec![found], commands::replace_pods(inquiry, pod)),
+                None => (
+                    of_admission(inquiry, comparison, difference),
+                    commands::replace_pods(inquiry, pod),
+                ),
+            },
+        };
+        for (last, first) in found {
+            let lead =
+                Lead { reversals: Vec::new(), ..Lead::new(last, Standing::Unsupported, reason) };
+            let (is_named, lead) = leads.entry(lead.edit.revision()).or_insert((false, lead));
+            *is_named |= difference.names.iter().any(|name| mentions(&command, name));
+            lead.follow_up = lead.follow_up.take().or(follow_up.clone());
+            lead.reversals.push(first);
+        }
+    }
+    let mut leads: Vec<_> = leads.into_values().rev().collect();
+    leads.sort_by_key(|(is_named, _)| Reverse(*is_named));
+    leads.into_iter().map(|(_, lead)| lead).collect()
+}
+
+/// Returns the edit that wrote the new value, and the one that replaced the old value.
+fn writers(
+    inquiry: Inquiry<'_>,
+    mut edits: Vec<Edit>,
+    path: &FieldPath,
+    difference: &ChangedInput,
+) -> Option<(Edit, Edit)> {
+    edits.retain(|edit| edit.changes(path));
+    let first = edits.iter().find(|edit| replaces_old_value(inquiry, edit, path, difference));
+    Some((edits.first()?.clone(), first.or(edits.last())?.clone()))
+}
+
+fn replaces_old_value(
+    inquiry: Inquiry<'_>,
+    edit: &Edit,
+    path: &FieldPath,
+    difference: &ChangedInput,
+) -> bool {
+    edit.old
+        .as_ref()
+        .is_some_and(|old| path.get(&content(inquiry, old)) == difference.field.old.as_ref())
+}
+
+fn created(inquiry: Inquiry<'_>, reading: &Reading) -> Revision {
+    chain::creation(inquiry, &reading.pod).map_or(reading.pod_start, |change| change.event.revision)
+}
+
+fn of_template(
+    inquiry: Inquiry<'_>,
+    comparison: &Comparison<'_>,
+    workload: &Object,
+    difference: &ChangedInput,
+) -> Option<(Edit, Edit)> {
+    let Comparison { old, new, .. } = comparison;
+    let template = api::kinds::strategy_of(&workload.key.resource).pod_template;
+    let (Some(template), false) = (template, old.pod.uid == new.pod.uid) else {
+        let edits =
+            edit::between(inquiry, Scope::object(&new.pod.key), old.pod.revision, new.pod.revision);
+        return writers(inquiry, edits, &difference.field.path, difference);
+    };
+
+    let path: FieldPath = format!("{template}.{}", difference.field.path).parse().ok()?;
+    let mut edits =
+        edit::between(inquiry, Scope::object(&workload.key), Revision(0), created(inquiry, new));
+    // A pod of the old template may be younger than the new template.
+    edits.retain(|edit| {
+        edit.effect == Effect::Update
+            && (edit.time() > old.pod.created
+                || replaces_old_value(inquiry, edit, &path, difference))
+    });
+    writers(inquiry, edits, &path, difference)
+}
+
+/// The template has not changed, so admission has treated the two pods differently.
+fn of_admission(
+    inquiry: Inquiry<'_>,
+    comparison: &Comparison<'_>,
+    difference: &ChangedInput,
+) -> Vec<(Edit, Edit)> {
+    let Comparison { old, new, .. } = comparison;
+    let namespace = &*new.pod.key.namespace;
+    let path = difference.field.path.to_string();
+    let account = new.pod.facet.field("spec.serviceAccountName").unwrap_or_default();
+    let mutating = [
+        MutatingAdmissionPolicy::RESOURCE,
+        MutatingAdmissionPolicyBinding::RESOURCE,
+        MutatingWebhookConfiguration::RESOURCE,
+    ];
+
+    let scopes =
+        if path.contains("].resources") && inquiry.decode_at(&new.pod, &LIMIT_RANGER).is_string() {
+            vec![Scope::resource(LIMIT_RANGES, Some(namespace))]
+        } else if path.contains("imagePullSecrets") {
+            vec![Scope::object(&Key::new(ServiceAccount::RESOURCE, namespace, account))]
+        } else {
+            let mut scopes = mutating.map(|resource| Scope::resource(resource, None)).to_vec();
+            if mutating.iter().any(|resource| inquiry.list(resource, None).next().is_some()) {
+                scopes.push(Scope::object(&Key::new(Namespace::RESOURCE, "", namespace)));
+            }
+            scopes
+        };
+    let [after, through] = [old, new].map(|reading| created(inquiry, reading));
+    let edits = scopes.into_iter().flat_map(|scope| edit::between(inquiry, scope, after, through));
+    let is_read = |edit: &Edit| {
+        let unread = if &*edit.key().resource == Namespace::RESOURCE {
+            "metadata.annotations"
+        } else {
+            "metadata"
+        };
+        !edit.changes_only(|path| path.starts_with(unread))
+    };
+    edits.filter(is_read).map(|edit| (edit.clone(), edit)).collect()
+}

@@ -1,0 +1,283 @@
+//! Finds the cause of a problem that the cluster itself decides, such as a pending pod or a Service
+//! without endpoints. Trials confirm it.
+use crate::limits::{WHY_RECENT_CHANGE, WHY_REFERENCES_MAX, WHY_SLOW_START, WHY_TRIALS_MAX};
+use crate::why::answer::Repair;
+use crate::why::case::{Case, Lead, Standing};
+use crate::why::commands;
+use crate::why::diagnosis::Relation;
+use crate::why::edit::{self, Edit};
+use crate::why::effect::Effect;
+use crate::why::inquiry::WORKLOADS;
+use crate::why::problem::Problem;
+use crate::why::rules::Check;
+use crate::why::text::count;
+use crate::why::trial::{Pods, Trial};
+use api::typed::core_v1::{ConfigMap, Pod, Secret};
+use model::object::key::Key;
+use model::revision::{Millis, Revision};
+use serde_json::json;
+use std::collections::BTreeSet;
+use store::history::query::Scope;
+
+const TRIED: &str = "Without it, a copy of the cluster does not have the problem.";
+
+/// The edits of the related objects, with what is known about the time before the problem.
+pub(super) struct Candidates {
+    /// Newest first.
+    edits: Vec<Edit>,
+    /// When the workload last got a pod, or else when the object was created.
+    good: Millis,
+    has_worked: bool,
+}
+
+impl Candidates {
+    pub(super) fn of(case: &Case<'_>, problem: Problem) -> Self {
+        let inquiry = case.inquiry;
+        let diagnosis = &case.diagnosis;
+        let mut keys: Vec<_> = diagnosis.related.iter().collect();
+        keys.sort_by_key(|(_, relation)| std::cmp::Reverse(**relation));
+        keys.truncate(WHY_REFERENCES_MAX);
+        let homes: BTreeSet<_> = keys.iter().map(|(key, _)| &*key.namespace).chain([""]).collect();
+        let mut scopes: Vec<_> = keys.iter().map(|(key, _)| Scope::object(key)).collect();
+        for resource in problem.deciding_resources() {
+            let is_namespaced =
+                inquiry.past.kinds.by_resource(resource).is_some_and(|it| it.namespaced);
+            let homes = homes.iter().filter(|home| home.is_empty() != is_namespaced);
+            scopes.extend(homes.map(|home| Scope::resource(resource, Some(home))));
+            if problem == Problem::Scheduling && is_namespaced {
+                scopes.push(Scope::resource(resource, None));
+            }
+        }
+        let settings = ["parts", "kube-scheduler"]
+            .map(|name| Key::new(ConfigMap::RESOURCE, "kube-system", name));
+        scopes.extend(settings.iter().map(Scope::object));
+        let mut edits = edit::in_effect(inquiry, scopes, Revision(0));
+        edits.retain(|edit| {
+            Some(edit.key()) == diagnosis.missing.as_ref() || can_decide(case, edit, problem)
+        });
+
+        let before = case.episode.as_ref().and_then(|episode| episode.before.as_ref());
+        let pods = before
+            .zip(diagnosis.workloads().first())
+            .map(|(state, workload)| state.inquiry(inquiry).pods_of(workload));
+        let newest =
+            pods.iter().flatten().map(|pod| pod.created).max().filter(|_| problem.is_of_new_pod());
+        let created = diagnosis.path.first().map(|object| inquiry.workload_of(object).created);
+        Self { edits, good: newest.or(created).unwrap_or_default(), has_worked: newest.is_some() }
+    }
+
+    /// Blames the deletion of the missing object, or the change that has asked for it.
+    pub(super) fn blame_missing(&self, case: &mut Case<'_>) {
+        let Some(missing) = case.diagnosis.missing.clone() else { return };
+        let quoted = json!(&*missing.name).to_string();
+        let names = |value| json!(value).to_string().contains(&quoted);
+        let is_cause = |edit: &&Edit| match edit.effect {
+            Effect::Deletion => {
+                *edit.key() == missing
+                    || (&*edit.key().resource == "namespaces"
+                        && edit.key().name == missing.namespace)
+            }
+            _ if self.is_old(edit) || !case.diagnosis.related.contains_key(edit.key()) => false,
+            _ => edit
+                .fields
+                .iter()
+                .any(|field| names(field.new.clone()) && !names(field.old.clone())),
+        };
+        let Some(edit) = self.edits.iter().find(is_cause) else { return };
+        let name = case.inquiry.name(&missing);
+        let reason = match edit.effect {
+            Effect::Deletion => format!("{name} is needed."),
+            _ => format!("It asks for {name}, which does not exist."),
+        };
+        let is_stuck = &*edit.key().resource == api::typed::apps_v1::StatefulSet::RESOURCE
+            && edit.effect == Effect::Update;
+        let follow_up = if is_stuck { replace_pods(case) } else { None };
+        blame(
+            case,
+            vec![Lead { follow_up, ..Lead::new(edit.clone(), Standing::Confirmed, reason) }],
+        );
+    }
+
+    /// Blames the changes of the webhooks, policies and servers that the problem names.
+    pub(super) fn blame_named(&self, case: &mut Case<'_>) {
+        let is_named = |edit: &&Edit| {
+            case.diagnosis.related.get(edit.key()) == Some(&Relation::Named)
+                && edit.time() >= self.good
+                && edit.revision() <= case.onset().0
+        };
+        let mut edits: Vec<_> = self.edits.iter().filter(is_named).collect();
+        if edits.iter().any(|edit| edit.effect == Effect::Update) {
+            edits.retain(|edit| edit.effect == Effect::Update);
+        }
+        let reason = "The error names this object, and nothing has passed it since this change.";
+        case.blame_one_of(
+            edits.into_iter().map(|edit| Lead::new(edit.clone(), Standing::Tied, reason)),
+        );
+    }
+
+    /// Lists the updates of the object itself between its last good state and the problem.
+    pub(super) fn own_updates(&self, case: &Case<'_>) -> Vec<Lead> {
+        let (onset, began) = case.onset();
+        let is_own = |edit: &&Edit| {
+            edit.effect == Effect::Update
+                && case.diagnosis.related.get(edit.key()) == Some(&Relation::Own)
+                && !edit
+                    .changes_only(|path| path.starts_with("metadata") || path == "spec.replicas")
+                && edit.revision() <= onset
+                && !self.is_old(edit)
+                && (self.has_worked || began.since(edit.time()) < WHY_SLOW_START)
+        };
+        let reason = "The object has not worked since this change.";
+        let edits = self.edits.iter().filter(is_own);
+        edits.map(|edit| Lead::new(edit.clone(), Standing::Unsupported, reason)).collect()
+    }
+
+    /// Blames the changes whose reversal ends the problem on a copy of the cluster.
+    pub(super) fn try_all(&self, case: &mut Case<'_>, problem: Problem) {
+        let diagnosis = case.diagnosis.clone();
+        let last = diagnosis.path.iter().rfind(|it| {
+            WORKLOADS.contains(&&*it.key.resource) || &*it.key.resource == Pod::RESOURCE
+        });
+        let is_of_pods = !matches!(problem, Problem::Routing | Problem::Connection);
+        let workload = if is_of_pods { last.map(|it| case.inquiry.workload_of(it)) } else { None };
+        let check = match (workload.as_ref().or(diagnosis.path.last()), &case.check) {
+            (Some(object), Check::Object(_)) => Check::Object(object.key.clone()),
+            _ => workload.as_ref().map_or(case.check.clone(), |it| Check::Object(it.key.clone())),
+        };
+        let trial = Trial { diagnosis: &diagnosis, check, workload };
+        if trial.repairs(&[], Pods::Kept) != Some(false) {
+            return case.checked.push("The problem does not show on a copy of the cluster.".into());
+        }
+
+        let (onset, began) = case.onset();
+        let usable = self.edits.iter().filter(|edit| !self.is_old(edit));
+        let (mut earlier, later): (Vec<_>, Vec<_>) = usable.partition(|it| it.revision() <= onset);
+        // A recent cordon, quota or pause is a likelier mistake than the rollout that meets it.
+        earlier.sort_by_key(|edit| {
+            let is_workload = WORKLOADS.contains(&&*edit.key().resource);
+            (
+                began.since(edit.time()) > WHY_RECENT_CHANGE,
+                problem.is_of_new_pod() && is_workload && !has_selecting_field(edit),
+            )
+        });
+        earlier.truncate(WHY_TRIALS_MAX);
+        let mut leads = confirm(&trial, &earlier, Pods::Kept);
+        if leads.is_empty()
+            && let Some(command) = replace_pods(case)
+        {
+            if trial.repairs(&[], Pods::Replaced) == Some(true) {
+                let text = "A new pod would not have this problem. To replace the pod".into();
+                case.diagnosis.advice = Some(Repair { text, commands: vec![command] });
+                return;
+            }
+            leads = confirm(&trial, &earlier, Pods::Replaced);
+            for lead in &mut leads {
+                lead.follow_up = Some(command.clone());
+            }
+        }
+        if leads.is_empty() {
+            leads = confirm(&trial, &later[..later.len().min(WHY_TRIALS_MAX / 4)], Pods::Kept);
+        }
+        if leads.is_empty() {
+            let recent = earlier.iter().chain(&later).filter(|edit| edit.time() > self.good);
+            leads = confirm_together(&trial, recent.take(WHY_TRIALS_MAX).copied().collect());
+        }
+        case.checked.push(format!(
+            "A copy of the cluster was tried without each of {}.",
+            count(earlier.len(), "earlier change")
+        ));
+        blame(case, leads);
+    }
+
+    /// Whether things have worked with this change.
+    fn is_old(&self, edit: &Edit) -> bool {
+        edit.time() <= self.good && (self.has_worked || edit.effect == Effect::Creation)
+    }
+}
+
+/// If the only cause is later than the problem, the earlier cause has ended.
+fn blame(case: &mut Case<'_>, leads: Vec<Lead>) {
+    let first =
+        leads.iter().filter(|lead| lead.is_blamed()).min_by_key(|lead| lead.edit.revision());
+    if let Some(Lead { edit, .. }) = first
+        && edit.revision() > case.onset().0
+    {
+        case.begin_at(edit.revision(), edit.time());
+    }
+    case.leads.extend(leads);
+}
+
+fn replace_pods(case: &Case<'_>) -> Option<String> {
+    commands::replace_pods(case.inquiry, case.diagnosis.failing_pod()?)
+}
+
+/// Whether the edit changes what a pod asks of a node or a quota.
+fn has_selecting_field(edit: &Edit) -> bool {
+    let parts =
+        ["resources", "nodeSelector", "affinity", "tolerations", "topologySpread", "security"];
+    edit.fields.iter().any(|field| parts.iter().any(|part| field.path.to_string().contains(part)))
+}
+
+/// False for an edit that neither a controller nor the scheduler nor a node's network reads.
+fn can_decide(case: &Case<'_>, edit: &Edit, problem: Problem) -> bool {
+    let key = edit.key();
+    let resource = &*key.resource;
+    let relation = case.diagnosis.related.get(key).copied();
+    let is_workload = WORKLOADS.contains(&resource);
+    match edit.effect {
+        _ if matches!(resource, ConfigMap::RESOURCE | Secret::RESOURCE) => {
+            &*key.namespace == "kube-system"
+        }
+        Effect::Creation => {
+            relation != Some(Relation::Own) && (!is_workload || problem.is_of_new_pod())
+        }
+        // Its controller makes it anew, so a restore repairs nothing.
+        Effect::Deletion => {
+            edit.object().facet.controller().is_none() && (!is_workload || !problem.is_of_new_pod())
+        }
+        _ => !edit.changes_only(|path| {
+            let is_note = path.contains("metadata.annotations") && !path.contains("is-default");
+            let is_selected =
+                matches!(resource, "nodes" | "namespaces" | "pods" | "persistentvolumes");
+            let is_of_container =
+                [".env", "].image", ".command", ".args"].iter().any(|it| path.contains(it));
+            is_note
+                || (path.starts_with("metadata.labels") && !is_selected)
+                || (is_of_container && relation.is_none())
+        }),
+    }
+}
+
+/// The first edit that passes is the cause, and the others are alternatives.
+fn confirm(trial: &Trial<'_>, edits: &[&Edit], pods: Pods) -> Vec<Lead> {
+    let is_rollout = |edit: &Edit| {
+        trial.workload.as_ref().is_some_and(|workload| workload.key == *edit.key())
+            && edit.changes_only(|path| path.starts_with("spec.template"))
+    };
+    let passes = |edit: &&&Edit| {
+        trial.repairs(&[edit], pods) == Some(true)
+            && (!is_rollout(edit) || trial.repairs(&[edit], Pods::Replaced) != Some(false))
+    };
+    let standings = [Standing::Confirmed, Standing::Alternative, Standing::Alternative];
+    let leads = standings.into_iter().zip(edits.iter().filter(passes));
+    leads.map(|(standing, edit)| Lead::new((*edit).clone(), standing, TRIED)).collect()
+}
+
+/// Finds edits that end the problem only together, and none of which can be left out.
+fn confirm_together(trial: &Trial<'_>, mut edits: Vec<&Edit>) -> Vec<Lead> {
+    edits.sort_by_key(|edit| std::cmp::Reverse(edit.revision()));
+    let passes = |edits: &[&Edit]| trial.repairs(edits, Pods::Replaced);
+    if edits.len() < 2 || passes(&edits) != Some(true) {
+        return Vec::new();
+    }
+    for index in (0..edits.len()).rev() {
+        let edit = edits.remove(index);
+        match passes(&edits) {
+            Some(true) => {}
+            Some(false) => edits.insert(index, edit),
+            None => return Vec::new(),
+        }
+    }
+    let reason = "The problem ends on a copy of the cluster only without all these changes.";
+    edits.into_iter().map(|edit| Lead::new(edit.clone(), Standing::Confirmed, reason)).collect()
+}

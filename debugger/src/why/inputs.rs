@@ -1,0 +1,305 @@
+//! The inputs of a container: its pod's spec, and the entries of ConfigMaps and Secrets that it
+//! gets as variables or files.
+use crate::describe;
+use crate::limits::{WHY_EVIDENCE_BYTES_MAX, WHY_FIELDS_MAX, WHY_REFERENCES_MAX};
+use crate::why::effect::content;
+use crate::why::inquiry::Inquiry;
+use crate::why::runs::Reading;
+use crate::why::text::prefix;
+use api::server_side_apply::difference::{FieldChange, FieldPath, difference};
+use api::typed::core_v1::{ConfigMap, Container, Pod, Secret};
+use api::unstructured::{items, text};
+use model::object::key::Key;
+use model::revision::Revision;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The fields of a spec that differ between the pods of one template, or that only decide where and
+/// how long a pod runs.
+const UNREAD: [&str; 14] = [
+    "affinity",
+    "ephemeralContainers",
+    "hostname",
+    "nodeName",
+    "nodeSelector",
+    "preemptionPolicy",
+    "priority",
+    "priorityClassName",
+    "schedulerName",
+    "schedulingGates",
+    "serviceAccount",
+    "terminationGracePeriodSeconds",
+    "tolerations",
+    "topologySpreadConstraints",
+];
+const TOKEN_VOLUME: &str = "kube-api-access";
+
+/// When an entry is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Use {
+    /// It is a file that follows its object.
+    Live,
+    ContainerStart,
+    PodStart,
+    ImagePull,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Reference {
+    key: Key,
+    used: Use,
+    /// `None` for all entries.
+    entry: Option<String>,
+    /// The variable or the file, if it is not named after the entry.
+    alias: Option<String>,
+}
+
+/// An input that differs between two readings. The values of a Secret must not be shown.
+#[derive(Clone)]
+pub(super) struct ChangedInput {
+    /// `None` for a field of the pod.
+    pub(super) object: Option<(Key, Use)>,
+    pub(super) field: FieldChange,
+    /// The names under which the container knows it.
+    pub(super) names: Vec<String>,
+}
+
+impl Use {
+    pub(super) fn revision(self, reading: &Reading) -> Revision {
+        match self {
+            Self::Live => reading.files,
+            Self::ContainerStart | Self::ImagePull => reading.start,
+            Self::PodStart => reading.pod_start,
+        }
+    }
+}
+
+impl ChangedInput {
+    pub(super) fn is_same_input(&self, other: &Self) -> bool {
+        self.object == other.object && self.field.path == other.field.path
+    }
+
+    pub(super) fn used(&self) -> Option<Use> {
+        self.object.as_ref().map(|(_, used)| *used)
+    }
+
+    /// Such as `data.MODE of configmap/web`.
+    pub(super) fn describe(&self, inquiry: Inquiry<'_>) -> String {
+        let object = self.object.as_ref().map(|(key, _)| format!(" of {}", inquiry.name(key)));
+        format!("{}{}", self.field.path, object.unwrap_or_default())
+    }
+}
+
+/// Compares the inputs of a container and of the init containers, or those of all containers.
+pub(super) fn differences(
+    inquiry: Inquiry<'_>,
+    old: &Reading,
+    new: &Reading,
+    container: Option<&str>,
+) -> Vec<ChangedInput> {
+    let key = &new.pod.key;
+    let [before, after] = [old, new].map(|reading| spec(inquiry, reading, container));
+    let fields = difference(describe::schema(inquiry.past.kinds, key), &before, &after);
+    let of_pod = |field: FieldChange| {
+        let path = field.path.to_string();
+        let variable = path.split_once(".env[name=").and_then(|(_, rest)| rest.split(']').next());
+        ChangedInput { object: None, names: Vec::from_iter(variable.map(String::from)), field }
+    };
+    let mut found: Vec<_> = fields.into_iter().take(WHY_FIELDS_MAX).map(of_pod).collect();
+
+    // A new reference is a difference of the spec.
+    let known = references(&key.namespace, &before, container);
+    let wanted = references(&key.namespace, &after, container);
+    let own = Pod::new(&after).spec().containers().iter().filter(|it| Some(it.name()) == container);
+    let variables: BTreeSet<_> = own.flat_map(|it| it.env()).map(|it| it.name()).collect();
+    for reference in known.intersection(&wanted).take(8 * WHY_REFERENCES_MAX) {
+        let version = |reading| inquiry.object_at(&reference.key, reference.used.revision(reading));
+        if inquiry.is_exhausted() || version(old) == version(new) {
+            continue;
+        }
+        let [before, after] = [old, new].map(|reading| entries(inquiry, reference, reading));
+        for entry @ (map, name) in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
+            let [old, new] = [&before, &after].map(|entries| entries.get(entry).cloned());
+            let is_replaced = reference.used == Use::ContainerStart
+                && reference.entry.is_none()
+                && variables.contains(&**name);
+            if old != new && !is_replaced && found.len() < 2 * WHY_FIELDS_MAX {
+                found.push(ChangedInput {
+                    object: Some((reference.key.clone(), reference.used)),
+                    field: FieldChange { path: FieldPath::of(&[map, name]), old, new },
+                    names: reference.alias.iter().chain([name]).cloned().collect(),
+                });
+            }
+        }
+    }
+    found
+}
+
+/// The commands, variables and files of a pod as lines of text. It has values of Secrets.
+pub(super) fn configuration(inquiry: Inquiry<'_>, reading: &Reading) -> String {
+    let pod = spec(inquiry, reading, None);
+    let mut all = commands(&pod);
+    let mut add = |name: &str, value: &str| {
+        if let Some(capacity) = WHY_EVIDENCE_BYTES_MAX.checked_sub(all.len()) {
+            all += &format!("{name}={}\n", prefix(value, capacity / 2));
+        }
+    };
+    for variable in containers(&pod).flat_map(|container| container.env()) {
+        add(variable.name(), variable.value());
+    }
+    let references = references(&reading.pod.key.namespace, &pod, None);
+    for reference in
+        references.iter().filter(|it| it.used != Use::ImagePull).take(WHY_REFERENCES_MAX)
+    {
+        for ((_, name), value) in entries(inquiry, reference, reading) {
+            let value = value.as_str().unwrap_or_default();
+            let name = reference.alias.as_ref().unwrap_or(&name);
+            if &*reference.key.resource == Secret::RESOURCE {
+                add(
+                    name,
+                    &String::from_utf8_lossy(
+                        &api::format::base64::decode(value).unwrap_or_default(),
+                    ),
+                );
+            } else {
+                add(name, value);
+            }
+        }
+    }
+    all
+}
+
+/// The commands of a pod's containers and probes, with a line for each word.
+pub(super) fn commands(pod: &Value) -> String {
+    let words = containers(pod).flat_map(|one| {
+        let probes = [one.readiness_probe(), one.liveness_probe(), one.startup_probe()];
+        let probes = probes.into_iter().flat_map(|probe| probe.exec().command());
+        one.command().iter().chain(one.args()).chain(probes)
+    });
+    let lines: String = words.flat_map(|word| [word, "\n"]).collect();
+    prefix(&lines, WHY_EVIDENCE_BYTES_MAX / 2).into()
+}
+
+fn containers(pod: &Value) -> impl Iterator<Item = Container<'_>> {
+    let spec = Pod::new(pod).spec();
+    spec.init_containers().iter().chain(spec.containers())
+}
+
+/// Returns a pod with only the part of the spec that reaches the container.
+fn spec(inquiry: Inquiry<'_>, reading: &Reading, container: Option<&str>) -> Value {
+    let mut spec = inquiry.decode_at(&reading.pod, &Pod::FIELD.spec());
+    for field in UNREAD {
+        api::unstructured::unset(&mut spec, &[field]);
+    }
+    let mut retain = |field: &str, keeps: &mut dyn FnMut(&mut Value) -> bool| {
+        if let Some(Value::Array(list)) = spec.get_mut(field) {
+            list.retain_mut(keeps);
+        }
+    };
+    retain("containers", &mut |one| container.is_none_or(|name| one["name"] == name));
+    let mut mounted = BTreeSet::new();
+    for list in ["initContainers", "containers"] {
+        retain(list, &mut |one| {
+            if let Some(Value::Array(mounts)) = one.get_mut("volumeMounts") {
+                mounts.retain(|mount| !text(mount, "name").starts_with(TOKEN_VOLUME));
+                mounted.extend(mounts.iter().map(|mount| text(mount, "name").to_owned()));
+            }
+            true
+        });
+    }
+    // Each pod of a StatefulSet has claims of its own.
+    let is_own = |volume: &Value| {
+        text(volume, "/persistentVolumeClaim/claimName")
+            .ends_with(&format!("-{}", reading.pod.key.name))
+    };
+    retain("volumes", &mut |volume| mounted.contains(text(volume, "name")) && !is_own(volume));
+    json!({"spec": spec})
+}
+
+fn references(namespace: &str, pod: &Value, own: Option<&str>) -> BTreeSet<Reference> {
+    let mut found = BTreeSet::new();
+    let mut add = |resource, name: &str, used, entry: Option<(&str, &str)>| {
+        if !name.is_empty() {
+            let (entry, alias) = entry.map(|(entry, alias)| (entry.into(), alias.into())).unzip();
+            found.insert(Reference {
+                key: Key::new(resource, namespace, name),
+                used,
+                entry,
+                alias,
+            });
+        }
+    };
+    let spec = Pod::new(pod).spec();
+    for secret in spec.image_pull_secrets() {
+        add(Secret::RESOURCE, secret.name(), Use::ImagePull, None);
+    }
+
+    let mut mounts = Vec::new();
+    for container in containers(pod) {
+        let is_own = own.map_or(spec.containers().len() == 1, |own| own == container.name());
+        let start = if is_own { Use::ContainerStart } else { Use::PodStart };
+        for source in container.env_from() {
+            add(ConfigMap::RESOURCE, source.config_map_ref().name(), start, None);
+            add(Secret::RESOURCE, source.secret_ref().name(), start, None);
+        }
+        for variable in container.env() {
+            let map = variable.value_from().config_map_key_ref();
+            add(ConfigMap::RESOURCE, map.name(), start, Some((map.key(), variable.name())));
+            let secret = variable.value_from().secret_key_ref();
+            add(Secret::RESOURCE, secret.name(), start, Some((secret.key(), variable.name())));
+        }
+        mounts.extend(container.volume_mounts().iter().map(|mount| (mount, start)));
+    }
+
+    for (mount, start) in mounts.into_iter().take(WHY_REFERENCES_MAX) {
+        let Some(volume) = spec.volumes().iter().find(|it| it.name() == mount.name()) else {
+            continue;
+        };
+        let part = mount.sub_path();
+        let used = if part.is_empty() { Use::Live } else { start };
+        for source in volume
+            .projected()
+            .sources()
+            .as_slice()
+            .iter()
+            .chain([volume.json()])
+            .take(WHY_REFERENCES_MAX)
+        {
+            for (resource, field) in
+                [(ConfigMap::RESOURCE, "configMap"), (Secret::RESOURCE, "secret")]
+            {
+                let source = &source[field];
+                let name = source["secretName"].as_str().unwrap_or(text(source, "name"));
+                let files = items(source, "items");
+                if files.is_empty() {
+                    add(resource, name, used, (!part.is_empty()).then_some((part, part)));
+                }
+                for file in files
+                    .iter()
+                    .filter(|it| text(it, "path").starts_with(part))
+                    .take(WHY_FIELDS_MAX)
+                {
+                    add(resource, name, used, Some((text(file, "key"), text(file, "path"))));
+                }
+            }
+        }
+    }
+    found
+}
+
+/// The values by their map and name. An object that is missing or hidden has none.
+fn entries(
+    inquiry: Inquiry<'_>,
+    reference: &Reference,
+    reading: &Reading,
+) -> BTreeMap<(&'static str, String), Value> {
+    let object = inquiry.object_at(&reference.key, reference.used.revision(reading));
+    let mut value = object.map(|object| content(inquiry, &object)).unwrap_or_default();
+    let mut found = BTreeMap::new();
+    for map in ["data", "binaryData"] {
+        let Value::Object(mut all) = value[map].take() else { continue };
+        all.retain(|name, _| reference.entry.as_ref().is_none_or(|entry| entry == name));
+        found.extend(all.into_iter().map(|(name, value)| ((map, name), value)));
+    }
+    found
+}

@@ -1,0 +1,89 @@
+//! Finds the changes that have taken rights from a service account.
+use crate::why::case::{Lead, Standing};
+use crate::why::edit::{self, Edit};
+use crate::why::effect::Effect;
+use crate::why::inquiry::Inquiry;
+use crate::why::text::enumerate;
+use api::rbac::rule::{Rule, missing};
+use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES};
+use api::typed::core_v1::ServiceAccount;
+use api::typed::rbac_v1::{ClusterRole, RoleBinding};
+use model::object::key::Key;
+use model::revision::Revision;
+use store::history::query::Scope;
+
+/// Returns an unsupported suspect for each such change after `after`.
+pub(super) fn lost(inquiry: Inquiry<'_>, account: &Key, after: Revision) -> Vec<Lead> {
+    let local = [ROLES, ROLE_BINDINGS].map(|it| Scope::resource(it, Some(&account.namespace)));
+    let all = [ROLES, ROLE_BINDINGS, CLUSTER_ROLES, CLUSTER_ROLE_BINDINGS]
+        .map(|it| Scope::resource(it, None));
+    let scopes = local.into_iter().chain(all).chain([Scope::object(account)]);
+    let name = inquiry.name(account);
+    let lead = |edit: Edit| {
+        let reason = match edit.effect {
+            Effect::Creation => return None,
+            Effect::Deletion if edit.key() == account => {
+                format!("The tokens of {name} are no longer valid.")
+            }
+            _ => format!("{name} has lost the right to {}.", taken_by(inquiry, account, &edit)?),
+        };
+        Some(Lead::new(edit, Standing::Unsupported, reason))
+    };
+    edit::in_effect(inquiry, scopes, after).into_iter().filter_map(lead).collect()
+}
+
+/// Whether an output reports a refusal by the API server.
+pub(super) fn is_refusal(errors: &str) -> bool {
+    ["forbidden", "unauthorized"].iter().any(|word| errors.to_lowercase().contains(word))
+}
+
+/// Such as `get pods, list pods`.
+fn taken_by(inquiry: Inquiry<'_>, account: &Key, edit: &Edit) -> Option<String> {
+    let key = edit.key();
+    let namespace = if key.namespace.is_empty() { &account.namespace } else { &key.namespace };
+    let rules_with = |version| {
+        let view = store::state::substitute(inquiry.past.present, key, version);
+        rules(inquiry.on(&view, inquiry.past.now), account, namespace)
+    };
+    let mut kept = rules(inquiry, account, namespace);
+    kept.extend(rules_with((edit.effect == Effect::Update).then(|| edit.object().clone())));
+    let taken = missing(&kept, &rules_with(edit.old.clone())).filter(|taken| !taken.is_empty())?;
+    let describe = |rule: &Rule| {
+        format!("{} {}{}", rule.verbs.join("/"), rule.resources.join("/"), rule.paths.concat())
+    };
+    Some(enumerate(taken.iter().map(describe)))
+}
+
+fn rules(inquiry: Inquiry<'_>, account: &Key, namespace: &str) -> Vec<Rule> {
+    let Key { namespace: home, name, .. } = account;
+    let names = [
+        format!("system:serviceaccount:{home}:{name}"),
+        format!("system:serviceaccounts:{home}"),
+        "system:serviceaccounts".into(),
+        api::user::AUTHENTICATED.into(),
+    ];
+    let mut rules = Vec::new();
+    for object in inquiry
+        .list(ROLE_BINDINGS, Some(namespace))
+        .chain(inquiry.list(CLUSTER_ROLE_BINDINGS, None))
+    {
+        // A ClusterRoleBinding has these fields too.
+        let value = inquiry.decode(object);
+        let binding = RoleBinding::new(&value);
+        let is_bound = binding.subjects().iter().any(|subject| match subject.namespace() {
+            _ if subject.kind() != ServiceAccount::KIND => {
+                names.iter().any(|it| it == subject.name())
+            }
+            "" => object.key.namespace == *home && subject.name() == &**name,
+            own => own == &**home && subject.name() == &**name,
+        });
+        let role = match binding.role_ref().kind() {
+            _ if !is_bound => continue,
+            ClusterRole::KIND => Key::new(CLUSTER_ROLES, "", binding.role_ref().name()),
+            _ => Key::new(ROLES, namespace, binding.role_ref().name()),
+        };
+        rules
+            .extend(inquiry.get(&role).iter().flat_map(|role| Rule::all_of(&inquiry.decode(role))));
+    }
+    rules
+}

@@ -1,0 +1,94 @@
+//! The beginning and the end of a problem, and what a workload needs.
+use super::{Shop, Tenant, assert_finds, object};
+use crate::testing::objects;
+use crate::why::answer::{NeedRole, Question, Verdict};
+use crate::why::explain;
+use serde_json::json;
+use std::time::Duration;
+
+#[test]
+fn a_change_after_the_first_failure_is_no_suspect() {
+    let mut shop = Shop::new();
+    let edit = shop.set("cm/settings", "/data/MODE", "fast");
+    shop.restart();
+    shop.crash();
+    let later = shop.set("cm/settings", "/data/LEVEL", "debug");
+    shop.crash();
+
+    let answer = shop.assert_undo(&["deploy/web"], edit);
+    assert_eq!(answer.suspects.len(), 1);
+    assert!((edit..later).contains(&answer.episode.expect("an episode").since.revision));
+}
+
+#[test]
+fn a_healed_object_shows_its_last_failure_and_that_can_be_explained() {
+    let mut shop = Shop::new();
+    let mut change = |app| {
+        shop.cluster.advance(Duration::from_mins(5));
+        shop.set("svc/web", "/spec/selector/app", app)
+    };
+    let [_, _, broken, repaired] = ["wbe", "web", "ewb", "web"].map(&mut change);
+
+    let answer = shop.why("svc/web");
+    assert!(answer.healthy && answer.repair.is_none());
+    let episode = answer.episode.expect("an episode");
+    assert_eq!((episode.since.revision, episode.count), (broken, 2));
+    assert_eq!(episode.ended_by.expect("an end").revision, repaired);
+
+    let then = shop.ask(&Question { at: Some(episode.example.to_string()), ..Question::default() });
+    assert_eq!((then.verdict, then.suspects[0].change.revision), (Verdict::Confirmed, broken));
+    assert!(then.repair.is_none());
+}
+
+#[test]
+fn a_crash_without_a_changed_input_has_no_suspect_and_says_what_was_checked() {
+    let mut shop = Shop::new();
+    shop.set("cm/unused", "/data/a", "2");
+    shop.crash();
+    let answer = shop.why("deploy/web");
+    assert!(answer.verdict == Verdict::Unknown && answer.suspects.is_empty());
+    assert!(answer.checked.concat().contains("may reach the name server, service/db"));
+}
+
+#[test]
+fn a_ready_client_that_a_policy_shuts_out_has_a_problem() {
+    let mut shop = Shop::new();
+    let pods = |app| json!({"podSelector": {"matchLabels": {"app": app}}});
+    let mut spec = pods("db");
+    spec["ingress"] = json!([{"from": [pods("web")]}]);
+    shop.create(
+        "bob",
+        object("networking.k8s.io/v1", "NetworkPolicy", "db", json!({"spec": spec})),
+    );
+    let answer = shop.why("deploy/web");
+    assert!(answer.healthy);
+    for need in [("deployment/db", NeedRole::Backend), ("networkpolicy/db", NeedRole::Policy)] {
+        assert!(answer.needs.iter().any(|it| (&*it.object, it.role) == need), "{need:?}");
+    }
+
+    let edit = shop.set("networkpolicy/db", "/spec/ingress/0/from/0", pods("blog"));
+    let answer = shop.assert_undo(&["deploy/web", "ingress/front"], edit);
+    assert_finds(&answer, "on port 80, because of networkpolicy/db");
+    assert_eq!(answer.episode.expect("an episode").since.revision, edit);
+}
+
+#[test]
+fn a_tenant_learns_nothing_about_a_dependency_in_another_namespace() {
+    let mut shop = Shop::new();
+    shop.create("carol", objects::service("default", "ledger"));
+    shop.create("carol", objects::deployment("default", "ledger", 1));
+    shop.set("cm/settings", "/data/DB", "ledger.default:80");
+    shop.set("deploy/web", "/spec/template/metadata/annotations/restart", "1");
+    shop.cluster.advance(Duration::from_hours(1));
+    shop.create("carol", objects::deployment("default", "ledger", 0));
+    shop.crash();
+
+    for at in [None, Some(shop.cluster.view().revision().to_string())] {
+        let question = Question { at, ..Question::default() };
+        let full = json!(shop.ask(&question)).to_string();
+        let own = explain(shop.cluster.past_for(&Tenant), "shop", &question).expect("an answer");
+        for word in ["carol", "service/ledger", "deployment/ledger"] {
+            assert!(full.contains(word) && !json!(own).to_string().contains(word), "{word}");
+        }
+    }
+}
