@@ -56,6 +56,7 @@ pub fn warnings(kind: &Kind, object: &Value) -> Vec<String> {
 pub fn fields(resource: &str) -> impl Iterator<Item = &'static str> {
     ROWS.iter()
         .filter(move |row| row.resource == resource && !row.field.is_empty())
+        .filter(|row| row.only_with.is_none())
         .map(|row| row.field)
 }
 

@@ -344,7 +344,9 @@ async fn apply(request: &ResourceRequest, mut patch: PatchRequest) -> Result<Res
             Ok((written, warnings)) => {
                 return Ok(written.respond(request, 200)?.warn(&warnings).warn(&body_warnings));
             }
-            Err(status) if is_missing(request, &status) && !conditional => {}
+            // In a transaction, a version is a precondition also for an object that is missing.
+            Err(status)
+                if is_missing(request, &status) && !(conditional && request.draft.is_some()) => {}
             Err(status) => return Err(status),
         }
         authorize_create(request).await?;
@@ -356,7 +358,9 @@ async fn apply(request: &ResourceRequest, mut patch: PatchRequest) -> Result<Res
             );
             return Err(request.conflict(&reason));
         }
-        let object = managed_fields::apply(request, None, configuration.clone(), options).await?;
+        let mut object =
+            managed_fields::apply(request, None, configuration.clone(), options).await?;
+        api::unstructured::unset(&mut object, &["metadata", "resourceVersion"]);
         match create_object(request, options, object).await {
             Ok((written, warnings)) => {
                 return Ok(written.respond(request, 201)?.warn(&body_warnings).warn(&warnings));

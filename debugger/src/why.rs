@@ -18,6 +18,7 @@ mod episodes;
 mod evidence;
 mod failure;
 mod finalizers;
+mod indirect;
 mod inputs;
 mod inquiry;
 mod needs;

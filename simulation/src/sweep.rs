@@ -210,6 +210,9 @@ pub fn run(options: &Options, progress: OnProgress) -> Report {
     let kept: Mutex<Option<Artifacts>> = Mutex::new(None);
     for_each_seed(options.from_seed, options.seeds, options.threads, &|seed| {
         let scenario = Scenario::drawn(seed, &options.settings);
+        if options.seeds == 1 {
+            progress(Progress::Status(&format_status(seed, scenario.size, 0)));
+        }
         let run = run_with_status(
             &scenario,
             Capture { disks: options.save_artifacts, ..Capture::default() },

@@ -162,6 +162,22 @@ fn a_new_pod_fails_if_a_real_one_with_its_inputs_does_and_untried_inputs_are_nam
     cluster.settle();
     let forecast = ask(cluster.past(), &scale("deploy/web", 2)).expect("it is answered");
     assert_eq!(forecast.workloads[0].ready.afterwards, 0);
+    assert!(forecast.new_problems[0].starts_with("the new pods of deployment/web fail as pod/"));
+}
+
+#[test]
+fn a_client_in_another_namespace_is_examined_if_the_caller_may_read_it() {
+    let mut cluster = cluster();
+    let mut client = objects::deployment("other", "client", 1);
+    client["spec"]["template"]["spec"]["containers"][0]["args"] = json!(["http://web.default"]);
+    for object in [objects::service("default", "web"), objects::namespace("other"), client] {
+        cluster.apply("alice", "kubectl", object);
+        cluster.settle();
+    }
+    let stop = scale("deploy/web", 0);
+    assert!(text(&cluster, &stop).contains("in other, deployment/client cannot reach service/web"));
+    let own = ask(cluster.past_for(&Tenant), &stop).expect("it is answered").sentences.concat();
+    assert!(!own.contains("deployment/client") && own.contains("that you may not read"), "{own}");
 }
 
 /// May read only the namespace `default`.

@@ -199,7 +199,7 @@ pub struct Suspect {
     pub tied: bool,
     /// The evidence, in sentences.
     pub reason: String,
-    /// The command that takes it back. Empty if that would not last.
+    /// The command that takes it back. Empty if that would not help.
     pub command: String,
 }
 

@@ -30,7 +30,7 @@ pub(super) struct Lead {
     pub(super) reversals: Vec<Edit>,
     /// The command that makes the pods use the repair, unless that happens by itself.
     pub(super) follow_up: Option<String>,
-    /// Who would write it again after an undo.
+    /// Why an undo would not help: for example, who would write it again.
     pub(super) rewriter: Option<String>,
 }
 

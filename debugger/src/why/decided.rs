@@ -182,10 +182,10 @@ impl Candidates {
             let recent = earlier.iter().chain(&later).filter(|edit| edit.time() > self.good);
             leads = confirm_together(&trial, recent.take(WHY_TRIALS_MAX).copied().collect());
         }
-        case.checked.push(format!(
-            "A copy of the cluster was tried without each of {}.",
-            count(earlier.len(), "earlier change")
-        ));
+        case.checked.push(match earlier.len() {
+            0 => "No client has changed an object that decides this.".into(),
+            all => format!("A copy of the cluster was tried without {}.", count(all, "change")),
+        });
         blame(case, leads);
     }
 

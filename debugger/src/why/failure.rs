@@ -1,5 +1,5 @@
 //! Compares a container's first bad run with its last good one.
-use crate::limits::WHY_STABLE_RUN;
+use crate::limits::{WHY_STABLE_RUN, WHY_SURVIVED_RUN};
 use crate::why::answer::{LastGood, Repair};
 use crate::why::blame::{self, Comparison};
 use crate::why::case::{Case, Lead};
@@ -8,6 +8,7 @@ use crate::why::problem::Problem;
 use crate::why::runs::{self, Reading, Run};
 use crate::why::text::enumerate;
 use crate::why::{commands, evidence};
+use api::typed::core_v1::Pod;
 use model::object::Object;
 use reconciler::cluster_model::pods::node_of;
 use std::sync::Arc;
@@ -82,6 +83,26 @@ impl Failure {
         worked.or(self.good.first()).or(self.interrupted())
     }
 
+    /// Whether the container has not had the time that good runs took, or that its probes grant.
+    pub(super) fn may_be_starting(&self, case: &Case<'_>) -> bool {
+        let is_first = |run: &&Run| run.exit_code.is_none() && run.ready.is_none();
+        let Some(run) = self.current.as_ref().filter(is_first) else { return false };
+        let value = case.inquiry.decode(&self.pod);
+        let granted = Pod::new(&value).spec().containers().iter().map(|one| {
+            let startup = one.startup_probe();
+            let delays =
+                [startup, one.readiness_probe()].map(|it| it.initial_delay_seconds().unwrap_or(0));
+            let tries =
+                startup.period_seconds().unwrap_or(0) * startup.failure_threshold().unwrap_or(0);
+            Duration::from_secs((delays[0] + delays[1] + tries).unsigned_abs())
+        });
+        let usual = self.good.iter().filter_map(Run::start_time).map(|time| time * 3 / 2);
+        let allowed = usual.chain(granted).max().unwrap_or_default() + WHY_SURVIVED_RUN;
+        case.diagnosis.is_waiting
+            && self.bad.iter().all(|run| run.exit_code.is_none())
+            && case.inquiry.past.now.since(run.time) < allowed
+    }
+
     /// What the newest failed run has read.
     pub(super) fn reading(&self, case: &Case<'_>) -> Reading {
         self.current.as_ref().map_or(Reading::at(&self.pod, case.inquiry.revision), until_failure)
@@ -142,11 +163,13 @@ impl Failure {
         doubtful
     }
 
-    /// Blames these changes, unless one has been taken back and no run has shown the result.
+    /// Blames these changes. If one has been taken back, a new run must first show the result.
     pub(super) fn conclude(&self, case: &mut Case<'_>, leads: Vec<Lead>) {
         let inquiry = case.inquiry;
-        let is_reverted =
-            |lead: &&Lead| !lead.reversals.iter().any(|edit| edit.is_in_effect(inquiry));
+        let is_reverted = |lead: &&Lead| {
+            let is_in_effect = lead.reversals.iter().any(|edit| edit.is_in_effect(inquiry));
+            !is_in_effect && !lead.reversals.is_empty() && lead.rewriter.is_none()
+        };
         let Some(Lead { edit, .. }) = leads.iter().find(is_reverted) else {
             let is_later = leads.iter().any(|lead| lead.edit.revision() > case.onset().0);
             if is_later && let Some(newest) = leads.iter().max_by_key(|lead| lead.edit.revision()) {
@@ -154,8 +177,12 @@ impl Failure {
             }
             return case.blame_one_of(leads);
         };
-        let commands = Vec::from_iter(commands::replace_pods(inquiry, &self.pod));
-        let next = if commands.is_empty() {
+        let is_ready = inquiry.is_ready(&self.pod);
+        let commands =
+            Vec::from_iter(commands::replace_pods(inquiry, &self.pod).filter(|_| !is_ready));
+        let next = if is_ready {
+            "The pod is ready again, and counts as healthy if that lasts"
+        } else if commands.is_empty() {
             "The next pod starts without it"
         } else {
             "To start the pod anew at once"
@@ -164,6 +191,11 @@ impl Failure {
         let text =
             format!("The change of {name} (revision {}) was taken back. {next}", edit.revision());
         case.diagnosis.advice = Some(Repair { text, commands });
+        case.blame_one_of(leads.into_iter().map(|lead| Lead {
+            reversals: Vec::new(),
+            follow_up: None,
+            ..lead
+        }));
     }
 
     /// Reports that the image has the same name as in the last good run, but another content.

@@ -4,7 +4,7 @@ use crate::limits::{WHY_BRANCHES_MAX, WHY_VERSIONS_MAX};
 use crate::why::diagnosis::Diagnosis;
 use crate::why::inquiry::{Inquiry, WORKLOADS, pod_template};
 use crate::why::problem::Problem;
-use crate::why::{chain, edit, rules};
+use crate::why::{chain, edit, rights, rules};
 use api::typed::AnyObject;
 use api::typed::core_v1::{PodTemplateSpec, ServiceAccount};
 use model::object::Object;
@@ -26,8 +26,7 @@ pub(super) fn trace(diagnosis: &mut Diagnosis<'_>) {
     let user = &added.command.actor;
     let revision = added.event.revision;
     let mut text = format!("got {finalizer} from {} (revision {revision})", short_user(user));
-    let account = user.strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
-    let Some((namespace, name)) = account else { return diagnosis.state(&object.key, text) };
+    let Some(account) = rights::account(user) else { return diagnosis.state(&object.key, text) };
 
     let authors = Authors::User(user.clone());
     let query = ChangeQuery { authors, ..ChangeQuery::newest(Scope::default(), 1) };
@@ -36,7 +35,7 @@ pub(super) fn trace(diagnosis: &mut Diagnosis<'_>) {
     }
     diagnosis.state(&object.key, text);
 
-    let account = Key::new(ServiceAccount::RESOURCE, namespace, name);
+    let namespace = &*account.namespace;
     let workloads = WORKLOADS.iter().flat_map(|resource| inquiry.list(resource, Some(namespace)));
     let workloads = workloads.filter(|workload| {
         workload.facet.controller().is_none() && account_of(inquiry, workload) == account

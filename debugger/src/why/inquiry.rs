@@ -221,6 +221,15 @@ impl<'a> Inquiry<'a> {
     /// The message of the newest Warning about the object with one of `reasons`, or with any if
     /// there is none.
     pub(super) fn newest_warning(self, about: &Object, reasons: &[&str]) -> Option<String> {
+        self.warnings(about, reasons).next()
+    }
+
+    /// The messages of all such Warnings, newest first.
+    pub(super) fn warnings(
+        self,
+        about: &Object,
+        reasons: &[&str],
+    ) -> impl Iterator<Item = String> + use<'a> {
         // The name of an Event starts with that of its object, and a dot.
         let namespace = &*about.key.namespace;
         let start = format!("{}.", about.key.name);
@@ -234,8 +243,9 @@ impl<'a> Inquiry<'a> {
                 && event.created <= self.past.now
                 && (reasons.is_empty() || reasons.contains(&field("reason")))
         });
-        let newest = self.decode(warnings.max_by_key(|event| event.revision)?);
-        Some(Event::new(&newest).message().into())
+        let mut warnings: Vec<_> = warnings.collect();
+        warnings.sort_by_key(|event| std::cmp::Reverse(event.revision));
+        warnings.into_iter().map(move |event| Event::new(&self.decode(event)).message().into())
     }
 
     /// The matching changes, newest first. If the log cannot be read, the answer says so.

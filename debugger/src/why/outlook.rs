@@ -2,11 +2,13 @@
 use crate::limits::{WHY_SIBLINGS_MAX, WHY_SUMMARY_BYTES_MAX};
 use crate::past::Past;
 use crate::why::inputs::{self, ChangedInput};
-use crate::why::inquiry::{Account, Inquiry};
+use crate::why::inquiry::{Account, Inquiry, WORKLOADS};
 use crate::why::problem::Problem;
 use crate::why::runs::{self, Reading};
 use crate::why::text::{enumerate, shorten};
 use crate::why::{evidence, needs, overview, rules};
+use api::typed::core_v1::Service;
+use api::typed::networking_v1::NetworkPolicy;
 use model::object::Object;
 use model::object::key::Key;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +20,8 @@ pub(crate) struct Outlook<'a> {
     account: Account,
     /// For the pods of each controller, the real pod whose failure they repeat.
     failures: BTreeMap<u128, Option<Arc<Object>>>,
+    /// The sentences about those failures.
+    repeated: Vec<String>,
     /// What the forecast cannot know.
     pub(crate) unknown: BTreeSet<String>,
 }
@@ -29,12 +33,47 @@ pub(crate) struct Problems {
     pub(crate) end: Vec<String>,
 }
 
+impl Problems {
+    /// Adds those of one object, and returns what is not known about it.
+    fn add(&mut self, [real, copy]: [Inquiry<'_>; 2], key: &Key, home: &str) -> Option<String> {
+        if real.is_exhausted() {
+            return None;
+        }
+        let name = real.name(key);
+        let [mut before, mut after] = [real, copy].map(|inquiry| problems(inquiry, key));
+        let goes_on = before.contains_key(&None) && after.contains_key(&None);
+        for (inquiry, all) in [(real, &mut before), (copy, &mut after)] {
+            if goes_on
+                && &*key.resource == Service::RESOURCE
+                && rules::backends(inquiry, key).is_empty()
+            {
+                all.insert(Some(name.clone()), format!("{name} has no ready pod."));
+            }
+        }
+
+        let place =
+            if &*key.namespace == home { String::new() } else { format!("in {}, ", key.namespace) };
+        for (list, own, other) in
+            [(&mut self.begin, &after, &before), (&mut self.end, &before, &after)]
+        {
+            let only = own
+                .iter()
+                .filter(|(subject, _)| !other.contains_key(*subject) && !real.is_exhausted());
+            list.extend(only.map(|(_, text)| format!("{place}{text}")));
+        }
+        let workload = copy.get(key).filter(|_| goes_on && WORKLOADS.contains(&&*key.resource))?;
+        let fails = rules::diagnose(copy, &workload).problem?.is_of_container();
+        fails.then(|| format!("whether the failing containers of {name} recover"))
+    }
+}
+
 impl<'a> Outlook<'a> {
     pub(crate) fn new(past: Past<'a>) -> Self {
         Self {
             past,
             account: Account::default(),
             failures: BTreeMap::new(),
+            repeated: Vec::new(),
             unknown: BTreeSet::new(),
         }
     }
@@ -58,42 +97,28 @@ impl<'a> Outlook<'a> {
     ) -> Problems {
         let real = Inquiry::new(self.past, &self.account);
         let copy = real.on(view, self.past.now);
-        let mut found = Problems::default();
-        for namespace in namespaces {
-            let objects =
-                [real, copy].into_iter().flat_map(|it| overview::applications(it, Some(namespace)));
-            let place =
-                if **namespace == *home { String::new() } else { format!("in {namespace}, ") };
-            for key in objects.map(|object| &object.key).collect::<BTreeSet<_>>() {
-                let [before, after] = [real, copy].map(|inquiry| problems(inquiry, key));
-                if real.is_exhausted() {
-                    self.unknown.insert("further problems: there is too much to examine".into());
-                    return found;
-                }
-                for (list, own, other) in
-                    [(&mut found.begin, &after, &before), (&mut found.end, &before, &after)]
-                {
-                    let only = own.iter().filter(|(subject, _)| !other.contains_key(*subject));
-                    let new: Vec<_> = only
-                        .map(|(_, text)| format!("{place}{text}"))
-                        .filter(|it| !list.contains(it))
-                        .collect();
-                    list.extend(new);
-                }
-                let fails = copy
-                    .get(key)
-                    .and_then(|it| rules::diagnose(copy, &it).problem)
-                    .is_some_and(Problem::is_of_container);
-                if fails
-                    && before.contains_key(&None)
-                    && crate::why::inquiry::WORKLOADS.contains(&&*key.resource)
-                {
-                    self.unknown.insert(format!(
-                        "whether the failing containers of {} recover",
-                        copy.name(key)
-                    ));
-                }
+        let mut found = Problems { begin: std::mem::take(&mut self.repeated), end: Vec::new() };
+        let of = |namespace: &Arc<str>| -> Vec<_> {
+            let objects = [real, copy].map(|it| overview::applications(it, Some(namespace)));
+            objects.into_iter().flatten().map(|object| object.key.clone()).collect()
+        };
+        for key in namespaces.iter().flat_map(of).collect::<BTreeSet<_>>() {
+            self.unknown.extend(found.add([real, copy], &key, home));
+        }
+
+        let differs =
+            |resource| !self.past.present.list(resource, None).eq(view.list(resource, None));
+        let routing = [NetworkPolicy::RESOURCE, Service::RESOURCE];
+        if !found.begin.is_empty() || !found.end.is_empty() || routing.into_iter().any(differs) {
+            for client in clients(real, namespaces) {
+                found.add([real, copy], &client, home);
             }
+            if !real.could_read(&Key::new(Service::RESOURCE, "", "")) {
+                self.unknown.insert("the clients in namespaces that you may not read".into());
+            }
+        }
+        if real.is_exhausted() {
+            self.unknown.insert("further problems: there is too much to examine".into());
         }
         found
     }
@@ -137,6 +162,8 @@ impl<'a> Outlook<'a> {
                 differences(failing, problem).is_empty()
             };
             if fails {
+                let [own, other] = [&workload, failing].map(|it| real.name(&it.key));
+                self.repeated.push(format!("the new pods of {own} fail as {other} does."));
                 return Some(failing.clone());
             }
         }
@@ -148,6 +175,19 @@ impl<'a> Outlook<'a> {
             .insert(format!("whether the new pods of {name} work: no ready pod runs with {names}"));
         None
     }
+}
+
+/// The workloads of other namespaces that call a Service in these.
+fn clients(inquiry: Inquiry<'_>, namespaces: &BTreeSet<Arc<str>>) -> Vec<Key> {
+    let is_inside = |key: &Key| namespaces.contains(&key.namespace);
+    let calls = |pod: &Arc<Object>| {
+        needs::certain_checks(inquiry, pod).iter().filter_map(rules::Check::service).any(is_inside)
+    };
+    let workloads = WORKLOADS.iter().flat_map(|resource| inquiry.list(resource, None));
+    let outside =
+        workloads.filter(|it| !is_inside(&it.key) && inquiry.workload_of(it).uid == it.uid);
+    let callers = outside.filter(|workload| inquiry.pods_of(workload).first().is_some_and(calls));
+    callers.map(|workload| workload.key.clone()).collect()
 }
 
 /// The problem of an object, under `None`, and those of its connections, by their Services.
@@ -164,7 +204,7 @@ fn problems(inquiry: Inquiry<'_>, key: &Key) -> BTreeMap<Option<String>, String>
     }
     all.push((None, own));
     let sentence = |(need, found): (Option<String>, crate::why::diagnosis::Diagnosis<'_>)| {
-        found.problem?;
+        found.problem.filter(|_| !found.is_waiting || !found.evidence.is_empty())?;
         let last = shorten(&found.findings.last()?.text, WHY_SUMMARY_BYTES_MAX);
         let name = inquiry.name(key);
         let text = match &need {

@@ -42,6 +42,9 @@ pub(super) fn choose(case: &Case<'_>) -> Option<Repair> {
     commands
         .extend(blamed.iter().filter_map(|lead| lead.follow_up.clone()).collect::<BTreeSet<_>>());
 
+    if commands.is_empty() {
+        return next_step(case);
+    }
     let mut text = match first.edit.effect {
         _ if is_tie => format!("{tie}. To take back all of them"),
         Effect::Deletion => commands::of_deletion(inquiry, first.edit.key()).text,

@@ -22,12 +22,12 @@ pub(super) fn of(mut case: Case<'_>) -> Explanation {
     case.leads.retain(|lead| !is_solved || lead.standing != Standing::Unsupported);
     let blamed = case.leads.iter().filter(|lead| lead.is_blamed()).count();
     case.leads.truncate(blamed.max(WHY_SUSPECTS_MAX));
-    let suspect = |Lead { edit, standing, reason, rewriter, .. }: &Lead| Suspect {
+    let suspect = |Lead { edit, standing, reason, rewriter, reversals, .. }: &Lead| Suspect {
         change: effect::summarize_suspect(inquiry, &edit.change, edit.old.as_ref()),
         confirmed: matches!(standing, Standing::Confirmed | Standing::Alternative),
         tied: *standing == Standing::Tied,
         reason: reason.clone(),
-        command: if rewriter.is_some() {
+        command: if rewriter.is_some() || reversals.is_empty() {
             String::new()
         } else {
             commands::take_back(inquiry, edit)

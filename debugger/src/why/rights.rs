@@ -32,6 +32,12 @@ pub(super) fn lost(inquiry: Inquiry<'_>, account: &Key, after: Revision) -> Vec<
     edit::in_effect(inquiry, scopes, after).into_iter().filter_map(lead).collect()
 }
 
+/// The service account that has this user name.
+pub(super) fn account(user: &str) -> Option<Key> {
+    let (namespace, name) = user.strip_prefix("system:serviceaccount:")?.split_once(':')?;
+    Some(Key::new(ServiceAccount::RESOURCE, namespace, name))
+}
+
 /// Whether an output reports a refusal by the API server.
 pub(super) fn is_refusal(errors: &str) -> bool {
     ["forbidden", "unauthorized"].iter().any(|word| errors.to_lowercase().contains(word))

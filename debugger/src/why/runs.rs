@@ -28,7 +28,7 @@ pub(super) struct Run {
     /// The change in which it failed, or stopped being ready.
     pub(super) failure: Option<(Revision, Millis)>,
     pub(super) exit_code: Option<i64>,
-    is_complete: bool,
+    completed: Option<Millis>,
     pub(super) image: String,
 }
 
@@ -66,6 +66,11 @@ impl Run {
         self.ready.map_or(Duration::ZERO, |(from, to)| to.since(from))
     }
 
+    /// The time from its start until it was ready or complete.
+    pub(super) fn start_time(&self) -> Option<Duration> {
+        Some(self.ready.map(|(from, _)| from).or(self.completed)?.since(self.time))
+    }
+
     /// Whether it has done better than the failed run of `pod`, which was ready for `failed_after`.
     /// Without a probe, a container is ready until it fails.
     pub(super) fn is_better(&self, pod: &Object, failed_after: Duration) -> bool {
@@ -73,7 +78,7 @@ impl Run {
             && self.pod.created < pod.created
             && (self.pod.facet.owners != pod.facet.owners || self.pod.key == pod.key);
         let least = if was_replaced { failed_after } else { 2 * failed_after + WHY_LONGER_RUN };
-        self.is_complete || (self.ready.is_some() && self.ready_for() >= least)
+        self.completed.is_some() || (self.ready.is_some() && self.ready_for() >= least)
     }
 
     fn fail(&mut self, event: &WatchEvent) {
@@ -82,8 +87,9 @@ impl Run {
 
     fn end(&mut self, ended: ContainerStateTerminated<'_>, may_complete: bool, event: &WatchEvent) {
         self.exit_code = ended.exit_code();
-        self.is_complete = may_complete && self.exit_code == Some(0);
-        if !self.is_complete {
+        if may_complete && self.exit_code == Some(0) {
+            self.completed.get_or_insert(event.time);
+        } else {
             self.fail(event);
         }
     }
@@ -244,7 +250,7 @@ fn find_or_add<'r>(
             ready: None,
             failure: None,
             exit_code: None,
-            is_complete: false,
+            completed: None,
             image: String::new(),
         });
     }

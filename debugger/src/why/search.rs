@@ -1,6 +1,7 @@
 //! Searches for the cause of a problem. It follows a failing container to what that needs.
 use crate::limits::{
-    WHY_NEEDS_DEPTH_MAX, WHY_RECENT_CHANGE, WHY_REPORT_DELAY, WHY_SLOW_START, WHY_STABLE_RUN,
+    WHY_BRANCHES_MAX, WHY_NEEDS_DEPTH_MAX, WHY_RECENT_CHANGE, WHY_REPORT_DELAY, WHY_SLOW_START,
+    WHY_STABLE_RUN,
 };
 use crate::moment;
 use crate::why::answer::{Container, Repair};
@@ -12,13 +13,13 @@ use crate::why::failure::Failure;
 use crate::why::problem::Problem;
 use crate::why::rules::{Check, Connection, backends, isolating_policies};
 use crate::why::text::enumerate;
-use crate::why::{calls, commands, edit, episodes, finalizers, needs, rights};
+use crate::why::{calls, commands, edit, episodes, finalizers, indirect, needs, rights};
 use api::network_policy::Direction;
 use api::typed::core_v1::{Pod, Service};
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use store::history::query::Scope;
 
 /// `above` has the checks that have led to this one.
@@ -101,6 +102,9 @@ fn of_problem(case: &mut Case<'_>, problem: Problem, above: &[Check]) {
 fn of_container(case: &mut Case<'_>, failure: Failure, above: &[Check]) {
     let inquiry = case.inquiry;
     let pod = &failure.pod;
+    if failure.may_be_starting(case) {
+        return case.checked.push("The container may only need more time to start.".into());
+    }
     let changed = failure.changed_inputs(case);
     let (mut inputs, doubtful) =
         if changed.is_doubtful { (Vec::new(), changed.leads) } else { (changed.leads, Vec::new()) };
@@ -123,6 +127,13 @@ fn of_container(case: &mut Case<'_>, failure: Failure, above: &[Check]) {
             return case.blame_one_of(rights);
         }
 
+        let mut links = indirect::service_links(inquiry, pod, started, case.errors);
+        links.retain(|lead| lead.edit.revision() <= failure.reading(case).start.min(onset));
+        if !links.is_empty() && !case.errors.is_empty() {
+            return case.blame_one_of(links);
+        }
+        inputs.extend(links);
+
         let is_named =
             |need: &Case<'_>| need.check.service().is_some_and(|it| named.contains_key(it));
         let mut broken = broken_needs(case, needs::checks(inquiry, pod, &calls), above);
@@ -144,6 +155,9 @@ fn of_container(case: &mut Case<'_>, failure: Failure, above: &[Check]) {
                 .is_empty()
                 .then(|| format!("{} has lost no right.", inquiry.name(&needs::account_of(pod)))),
         );
+        if !inquiry.could_read(&Key::new(Service::RESOURCE, "", "")) {
+            case.checked.push("Services that you may not read were not examined.".into());
+        }
         calls.retain(|key, call| named.contains_key(key) || (call.is_host && inputs.is_empty()));
         let mut others = of_dependencies(case, &failure, &calls, started);
         others.extend(egress_changes(case, pod, started).into_iter().chain(rights));
@@ -168,7 +182,7 @@ fn of_container(case: &mut Case<'_>, failure: Failure, above: &[Check]) {
     }
 }
 
-/// The changes of working dependencies before the failure.
+/// The changes of working dependencies, and of the users of its volumes, before the failure.
 fn of_dependencies(
     case: &mut Case<'_>,
     failure: &Failure,
@@ -180,13 +194,28 @@ fn of_dependencies(
     let at = |time| moment::at_time(inquiry.past, time).unwrap_or_default();
     let after = failure.interrupted().map_or(started, |_| started.max(at(began - WHY_SLOW_START)));
     let stale = needs::stale_inputs(inquiry, &failure.pod);
-    let mut leads = Vec::new();
-    for service in calls.keys() {
-        leads.extend(needs::redirections(inquiry, service, after));
-        if let Some(backend) = backends(inquiry, service).iter().max_by_key(|pod| pod.created) {
-            let through = onset.max(at(began + WHY_REPORT_DELAY / 4)).min(inquiry.revision);
-            leads.extend(needs::newly_read(inquiry, backend, after, through, case.errors));
+    let through = onset.max(at(began + WHY_REPORT_DELAY / 4)).min(inquiry.revision);
+    let mut leads =
+        indirect::volume_users(inquiry, &failure.pod, after.max(at(began - WHY_SLOW_START)));
+    let mut level = Vec::from_iter(calls.keys().cloned());
+    let mut seen = BTreeSet::new();
+    // A dependency may stay ready although its own dependency has changed.
+    for _ in 0..WHY_NEEDS_DEPTH_MAX {
+        level.retain(|service| seen.insert(service.clone()));
+        for service in &std::mem::take(&mut level) {
+            leads.extend(needs::redirections(inquiry, service, after));
+            leads.extend(indirect::refused_writers(inquiry, service));
+            if let Some(backend) = backends(inquiry, service).iter().max_by_key(|pod| pod.created) {
+                leads.extend(needs::newly_read(inquiry, backend, after, through, case.errors));
+                level.extend(
+                    needs::certain_checks(inquiry, backend)
+                        .iter()
+                        .filter_map(Check::service)
+                        .cloned(),
+                );
+            }
         }
+        level.truncate(if leads.is_empty() { WHY_BRANCHES_MAX } else { 0 });
     }
 
     // The dependency has read a shared value, such as a password, and the client has not.

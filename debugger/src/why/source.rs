@@ -23,6 +23,10 @@ pub(super) fn follow(case: &mut Case<'_>) {
     let inquiry = case.inquiry;
     let mut open: Vec<_> = case.leads.drain(..).rev().map(|lead| (lead, 0)).collect();
     while let Some((mut lead, depth)) = open.pop() {
+        if lead.reversals.is_empty() {
+            case.leads.push(lead);
+            continue;
+        }
         let edit = &lead.edit;
         let author = Author::of(&edit.change.command);
         let sources = if lead.is_blamed() && depth < WHY_DEPTH_MAX {
@@ -31,7 +35,7 @@ pub(super) fn follow(case: &mut Case<'_>) {
             Vec::new()
         };
         if sources.is_empty() {
-            lead.rewriter = rewriter(inquiry, edit);
+            lead.rewriter = lead.rewriter.take().or_else(|| rewriter(inquiry, edit));
             case.leads.push(lead);
             continue;
         }

@@ -1,5 +1,6 @@
 //! Incidents in a shop, and the commands with which their explanations end.
 mod episodes;
+mod indirect;
 mod sources;
 
 use super::answer::{Certainty, Explanation, Question, Verdict};
@@ -215,7 +216,7 @@ fn a_crash_leads_to_the_restart_and_suspects_the_config_map() {
 
     shop.set("cm/settings", "/data/MODE", "good");
     let answer = shop.assert_repair(&["deploy/web"], &[&format!("kubectl delete -n shop {pod}")]);
-    assert!(answer.suspects.iter().all(|suspect| suspect.change.object != "configmap/settings"));
+    assert_eq!((answer.suspects[0].change.revision, &*answer.suspects[0].command), (edit, ""));
     let text = answer.repair.expect("a repair").text;
     assert!(text.contains(&format!("configmap/settings (revision {edit}) was taken back")));
 }
@@ -606,7 +607,7 @@ fn a_default_from_admission_is_undone_and_the_pod_is_replaced() {
     assert_eq!(change.causes[0].change.fields, suspect.change.fields);
 
     shop.delete("limitrange/defaults");
-    assert!(shop.assert_repair(&["svc/web"], &[&delete]).suspects.is_empty());
+    assert!(shop.assert_repair(&["svc/web"], &[&delete]).suspects[0].command.is_empty());
 }
 
 #[test]

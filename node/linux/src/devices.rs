@@ -5,7 +5,7 @@ mod messages;
 mod plugin;
 
 use crate::context::Context as _;
-use crate::limits::DEVICE_RESOURCES_MAX;
+use crate::limits::{DEVICE_PLUGIN_WAIT, DEVICE_RESOURCES_MAX};
 use crate::volume::layout::Layout;
 use assignments::{Assignment, AssignmentFile};
 use grpc::{Client, Status};
@@ -142,7 +142,7 @@ impl DeviceManager {
         };
         let mut all = 0;
         let watching = plugin.watch(|list| {
-            all = list.devices.len();
+            all = list.devices.iter().map(|device| &device.id).collect::<BTreeSet<_>>().len();
             let healthy = list.devices.into_iter().filter(|device| device.health == "Healthy");
             publish(all, healthy.map(|device| device.id).collect());
         });
@@ -162,7 +162,12 @@ impl DeviceManager {
         resource: &str,
         count: usize,
     ) -> Result<DeviceGrant, Status> {
-        let choosing = self.offer(resource).choosing.lock_owned().await;
+        // The deletion of a pod waits for this call, so it must not queue behind many that hang.
+        let choosing =
+            rt::timeout(DEVICE_PLUGIN_WAIT / 3, self.offer(resource).choosing.lock_owned());
+        let choosing = choosing
+            .await
+            .ok_or_else(|| Status::unavailable("it has not answered for another pod"))?;
         let Offer { plugin, healthy, .. } = self.offer(resource);
         let plugin = plugin.as_deref().ok_or_else(|| Status::unavailable("it is not registered"));
         let uid = &pod.metadata.uid;

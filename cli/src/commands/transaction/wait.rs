@@ -1,4 +1,5 @@
-//! `--wait`: finds out whether an undo or a restore has healed the namespaces that it wrote to.
+//! `--wait`: finds out whether an undo or a restore has healed the namespaces that it wrote to,
+//! and those whose problems lead there.
 use crate::escape::escape;
 use crate::failure::{Failure, Output};
 use crate::flags::scope::{ScopeFlags, ScopedConnection, SelectionFlags};
@@ -49,7 +50,12 @@ pub(super) struct Wait<'a> {
     revision: Option<u64>,
     /// Earlier problems that have no connection to the written objects.
     unrelated: Vec<Finding>,
+    /// The namespaces that are examined besides those of `written`.
+    affected: Namespaces,
 }
+
+/// `None` stands for the whole cluster.
+type Namespaces = BTreeSet<Option<String>>;
 
 #[derive(Serialize)]
 #[serde(tag = "result", rename_all = "camelCase")]
@@ -67,14 +73,26 @@ impl<'a> Wait<'a> {
         plan: Option<&TransactionStatus>,
     ) -> Self {
         let mut unrelated = Vec::new();
+        let mut affected = Namespaces::new();
         if flags.wait
             && let Some(plan) = plan
         {
             // An error must not prevent the repair. All problems then count.
-            let found = rt::timeout(ROUND_MAX, unrelated_problems(scope, &plan.objects)).await;
+            let found = rt::timeout(ROUND_MAX, dependent_namespaces(scope, &plan.objects)).await;
+            affected = found.and_then(Result::ok).unwrap_or_default();
+            let found =
+                rt::timeout(ROUND_MAX, unrelated_problems(scope, &plan.objects, &affected)).await;
             unrelated = found.and_then(Result::ok).unwrap_or_default();
         }
-        Self { flags, scope, connection: None, written: Vec::new(), revision: None, unrelated }
+        Self {
+            flags,
+            scope,
+            connection: None,
+            written: Vec::new(),
+            revision: None,
+            unrelated,
+            affected,
+        }
     }
 
     pub(super) fn record(&mut self, written: TransactionStatus) {
@@ -133,7 +151,7 @@ impl<'a> Wait<'a> {
             None => self.scope.connect().await?,
         };
         let mut found = Vec::new();
-        for namespace in namespaces(&self.written, &server.namespace) {
+        for namespace in &namespaces(&self.written, &server.namespace) | &self.affected {
             found.extend(problems(&mut server, namespace.as_deref()).await?);
             if let Some(period) = healthy_for {
                 found.extend(restarts(&mut server, namespace.as_deref(), period).await?);
@@ -225,9 +243,8 @@ fn is_among(finding: &Finding, all: &[Finding]) -> bool {
     all.iter().any(|one| one.object == finding.object && one.namespace == finding.namespace)
 }
 
-/// Returns the namespaces that the objects affect, or `home` without objects. `None` stands for
-/// the whole cluster.
-fn namespaces(objects: &[ObjectChange], home: &str) -> BTreeSet<Option<String>> {
+/// Returns the namespaces that the objects affect, or `home` without objects.
+fn namespaces(objects: &[ObjectChange], home: &str) -> Namespaces {
     if objects.is_empty() {
         return [Some(home.into())].into();
     }
@@ -240,16 +257,37 @@ fn namespaces(objects: &[ObjectChange], home: &str) -> BTreeSet<Option<String>> 
     all
 }
 
+/// Returns the namespaces with a problem that has a finding or a suspect in one of the plan's.
+async fn dependent_namespaces(
+    scope: &ScopeFlags,
+    plan: &[ObjectChange],
+) -> Result<Namespaces, Failure> {
+    let server = &mut scope.connect().await?;
+    let own = namespaces(plan, &server.namespace);
+    let mut found = Namespaces::new();
+    for problem in problems(server, None).await? {
+        let question = Question { object: Some(problem.object), ..Question::default() };
+        let answer = explain(server, problem.namespace.as_deref(), &question).await?;
+        let suspects = answer.suspects.iter().map(|suspect| &suspect.change.namespace);
+        let mut named = answer.findings.iter().map(|one| &one.namespace).chain(suspects);
+        if problem.namespace.is_some() && named.any(|namespace| own.contains(namespace)) {
+            found.insert(problem.namespace);
+        }
+    }
+    Ok(&found - &own)
+}
+
 /// Returns the problems whose explanation names no object of the plan. If no explanation names
 /// one, the plan may be meant for any problem, so none is unrelated.
 async fn unrelated_problems(
     scope: &ScopeFlags,
     plan: &[ObjectChange],
+    affected: &Namespaces,
 ) -> Result<Vec<Finding>, Failure> {
     let server = &mut scope.connect().await?;
     let mut related = Vec::new();
     let mut unrelated = Vec::new();
-    for namespace in namespaces(plan, &server.namespace) {
+    for namespace in &namespaces(plan, &server.namespace) | affected {
         for problem in problems(server, namespace.as_deref()).await? {
             let question = Question { object: Some(problem.object), ..Question::default() };
             let answer = explain(server, problem.namespace.as_deref(), &question).await?;
@@ -278,7 +316,9 @@ async fn problems(
     if answer.healthy {
         return Ok(Vec::new());
     }
-    Ok(answer.findings.into_iter().take(1).chain(answer.others).collect())
+    let ends = answer.findings.first().zip(answer.findings.last());
+    let own = ends.map(|(first, last)| Finding { text: last.text.clone(), ..first.clone() });
+    Ok(own.into_iter().chain(answer.others).collect())
 }
 
 /// A container that crashes can be ready again at the next poll, but the log has its restart.

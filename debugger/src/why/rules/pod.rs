@@ -191,8 +191,8 @@ fn report_container(diagnosis: &mut Diagnosis<'_>, pod: &Object, container: Cont
 
     let current = container.state().terminated().present();
     let ended = current.unwrap_or(container.last_state().terminated());
-    let probe = diagnosis.inquiry.newest_warning(pod, &["Unhealthy"]);
-    let probe = probe.filter(|message| !message.starts_with("Readiness"));
+    let mut probes = diagnosis.inquiry.warnings(pod, &["Unhealthy"]);
+    let probe = probes.find(|message| !message.starts_with("Readiness"));
     let code = ended.exit_code().unwrap_or(0);
     let (problem, end) = match probe {
         _ if ended.reason() == "OOMKilled" => (Problem::Memory, "runs out of memory".into()),

@@ -92,3 +92,31 @@ fn a_tenant_learns_nothing_about_a_dependency_in_another_namespace() {
         }
     }
 }
+
+#[test]
+fn a_slow_start_is_blamed_on_nothing_until_it_is_slower_than_the_good_one() {
+    let mut shop = Shop::new();
+    shop.set("deploy/web", "/spec/replicas", 1);
+    shop.cluster.set_pods_start(false);
+    let report = |shop: &mut Shop, ready: bool| {
+        let key = shop.newest_pod();
+        shop.cluster.overwrite("system:node:n1", "", &key, |pod| {
+            let state = json!({"running": {"startedAt": pod["metadata"]["creationTimestamp"]}});
+            pod["status"] = json!({
+                "phase": "Running",
+                "conditions": [{"type": "Ready", "status": if ready { "True" } else { "False" }}],
+                "containerStatuses": [{"name": "web", "ready": ready, "state": state}],
+            });
+        });
+        shop.cluster.advance(Duration::from_mins(1));
+    };
+    shop.restart();
+    report(&mut shop, false);
+    report(&mut shop, true);
+
+    let edit = shop.set("deploy/web", &format!("{}/image", super::CONTAINER), "web:2");
+    report(&mut shop, false);
+    assert!(shop.why("deploy/web").suspects.is_empty());
+    shop.cluster.advance(Duration::from_mins(1));
+    shop.assert_undo(&["deploy/web"], edit);
+}
