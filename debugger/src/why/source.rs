@@ -23,7 +23,7 @@ pub(super) fn follow(case: &mut Case<'_>) {
     let inquiry = case.inquiry;
     let mut open: Vec<_> = case.leads.drain(..).rev().map(|lead| (lead, 0)).collect();
     while let Some((mut lead, depth)) = open.pop() {
-        if lead.reversals.is_empty() {
+        if lead.reversals.is_empty() || lead.standing == Standing::Unsupported {
             case.leads.push(lead);
             continue;
         }
