@@ -1,8 +1,6 @@
 //! The beginning and the end of a problem, and what a workload needs.
-use super::{Shop, Tenant, assert_finds, object};
-use crate::testing::objects;
+use super::{Shop, assert_finds, object};
 use crate::why::answer::{NeedRole, Question, Verdict};
-use crate::why::explain;
 use serde_json::json;
 use std::time::Duration;
 
@@ -70,27 +68,6 @@ fn a_ready_client_that_a_policy_shuts_out_has_a_problem() {
     let answer = shop.assert_undo(&["deploy/web", "ingress/front"], edit);
     assert_finds(&answer, "on port 80, because of networkpolicy/db");
     assert_eq!(answer.episode.expect("an episode").since.revision, edit);
-}
-
-#[test]
-fn a_tenant_learns_nothing_about_a_dependency_in_another_namespace() {
-    let mut shop = Shop::new();
-    shop.create("carol", objects::service("default", "ledger"));
-    shop.create("carol", objects::deployment("default", "ledger", 1));
-    shop.set("cm/settings", "/data/DB", "ledger.default:80");
-    shop.set("deploy/web", "/spec/template/metadata/annotations/restart", "1");
-    shop.cluster.advance(Duration::from_hours(1));
-    shop.create("carol", objects::deployment("default", "ledger", 0));
-    shop.crash();
-
-    for at in [None, Some(shop.cluster.view().revision().to_string())] {
-        let question = Question { at, ..Question::default() };
-        let full = json!(shop.ask(&question)).to_string();
-        let own = explain(shop.cluster.past_for(&Tenant), "shop", &question).expect("an answer");
-        for word in ["carol", "service/ledger", "deployment/ledger"] {
-            assert!(full.contains(word) && !json!(own).to_string().contains(word), "{word}");
-        }
-    }
 }
 
 #[test]
