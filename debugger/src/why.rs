@@ -174,8 +174,9 @@ fn of_all(
     let mut unhealthy = overview::unhealthy(inquiry, namespace, selector).into_iter();
     let Some(first) = unhealthy.next() else {
         // Ready pods may have lost a connection.
-        let workloads = overview::applications(inquiry, namespace)
-            .filter(|it| WORKLOADS.contains(&&*it.key.resource) && selector.matches(&it.facet));
+        let is_workload = |key: &Key| WORKLOADS.contains(&&*key.resource);
+        let workloads = overview::applications(inquiry, namespace, is_workload)
+            .filter(|it| selector.matches(&it.facet));
         let is_broken =
             |check: &Check| check.diagnose(inquiry).is_some_and(|it| it.problem.is_some());
         let lacking = workloads.take(WHY_REFERENCES_MAX).filter(|workload| {

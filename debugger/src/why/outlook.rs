@@ -1,18 +1,21 @@
 //! What a forecast takes from `why`: the problems of a view, and whether a new pod would fail.
 use crate::limits::{WHY_SIBLINGS_MAX, WHY_SUMMARY_BYTES_MAX};
+use crate::moment;
 use crate::past::Past;
 use crate::why::inputs::{self, ChangedInput};
 use crate::why::inquiry::{Account, Inquiry, WORKLOADS};
 use crate::why::problem::Problem;
-use crate::why::runs::{self, Reading};
+use crate::why::runs::Reading;
 use crate::why::text::{enumerate, shorten};
 use crate::why::{evidence, needs, overview, rules};
-use api::typed::core_v1::Service;
+use api::typed::core_v1::{ConfigMap, Pod, Secret, Service};
 use api::typed::networking_v1::NetworkPolicy;
 use model::object::Object;
 use model::object::key::Key;
+use model::revision::Revision;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 use store::view::View;
 
 pub(crate) struct Outlook<'a> {
@@ -98,20 +101,28 @@ impl<'a> Outlook<'a> {
         let real = Inquiry::new(self.past, &self.account);
         let copy = real.on(view, self.past.now);
         let mut found = Problems { begin: std::mem::take(&mut self.repeated), end: Vec::new() };
-        let of = |namespace: &Arc<str>| -> Vec<_> {
-            let objects = [real, copy].map(|it| overview::applications(it, Some(namespace)));
-            objects.into_iter().flatten().map(|object| object.key.clone()).collect()
+        let present = self.past.present;
+        let differs = |resource| !present.list(resource, None).eq(view.list(resource, None));
+        let has_new_routes = [NetworkPolicy::RESOURCE, Service::RESOURCE].into_iter().any(differs);
+        let has_new_inputs = [ConfigMap::RESOURCE, Secret::RESOURCE].into_iter().any(differs);
+        // What happens to a pod or a workload shows in its status.
+        let may_differ = &|key: &Key| {
+            let has_status = &*key.resource == Pod::RESOURCE || WORKLOADS.contains(&&*key.resource);
+            !has_status || has_new_inputs || present.get_key(key) != view.get_key(key)
         };
-        for key in namespaces.iter().flat_map(of).collect::<BTreeSet<_>>() {
-            self.unknown.extend(found.add([real, copy], &key, home));
+        let mut keys = BTreeSet::new();
+        for (namespace, inquiry) in namespaces.iter().flat_map(|it| [(it, real), (it, copy)]) {
+            keys.extend(
+                overview::applications(inquiry, Some(namespace), may_differ).map(|it| &it.key),
+            );
+        }
+        for key in &keys {
+            self.unknown.extend(found.add([real, copy], key, home));
         }
 
-        let differs =
-            |resource| !self.past.present.list(resource, None).eq(view.list(resource, None));
-        let routing = [NetworkPolicy::RESOURCE, Service::RESOURCE];
-        if !found.begin.is_empty() || !found.end.is_empty() || routing.into_iter().any(differs) {
-            for client in clients(real, namespaces) {
-                found.add([real, copy], &client, home);
+        if !found.begin.is_empty() || !found.end.is_empty() || has_new_routes {
+            for client in clients(real, namespaces).iter().filter(|key| !keys.contains(key)) {
+                self.unknown.extend(found.add([real, copy], client, home));
             }
             if !real.could_read(&Key::new(Service::RESOURCE, "", "")) {
                 self.unknown.insert("the clients in namespaces that you may not read".into());
@@ -129,8 +140,7 @@ impl<'a> Outlook<'a> {
         let workload = copy.workload_of(pod);
         let new = Reading::at(pod, view.revision());
         let differences = |old: &Arc<Object>, problem| -> Vec<ChangedInput> {
-            let run = runs::of_pod(real, old, None).pop();
-            let read = run.map_or(Reading::at(old, real.revision), |run| run.latest());
+            let read = Reading::at(old, last_start(real, old));
             let mut all = inputs::differences(copy, &read, &new, None);
             all.retain(|difference| evidence::can_cause(difference, problem));
             all
@@ -177,16 +187,29 @@ impl<'a> Outlook<'a> {
     }
 }
 
-/// The workloads of other namespaces that call a Service in these.
+/// The last revision that the first container may have read. It reads no versions of the pod.
+fn last_start(inquiry: Inquiry<'_>, pod: &Object) -> Revision {
+    let value = inquiry.decode(pod);
+    let started = Pod::new(&value).status().container_statuses().iter().find_map(|status| {
+        let ended =
+            [status.state(), status.last_state()].map(|it| it.terminated().started_at().millis());
+        status.state().running().started_at().millis().or(ended[0]).or(ended[1])
+    });
+    // The time has whole seconds.
+    let revision = |time| moment::at_time(inquiry.past, time + Duration::from_millis(999));
+    started
+        .map_or(inquiry.revision, |time| revision(time).unwrap_or(pod.revision).min(pod.revision))
+}
+
+/// The workloads that call a Service in these namespaces.
 fn clients(inquiry: Inquiry<'_>, namespaces: &BTreeSet<Arc<str>>) -> Vec<Key> {
     let is_inside = |key: &Key| namespaces.contains(&key.namespace);
     let calls = |pod: &Arc<Object>| {
         needs::certain_checks(inquiry, pod).iter().filter_map(rules::Check::service).any(is_inside)
     };
     let workloads = WORKLOADS.iter().flat_map(|resource| inquiry.list(resource, None));
-    let outside =
-        workloads.filter(|it| !is_inside(&it.key) && inquiry.workload_of(it).uid == it.uid);
-    let callers = outside.filter(|workload| inquiry.pods_of(workload).first().is_some_and(calls));
+    let tops = workloads.filter(|it| inquiry.workload_of(it).uid == it.uid);
+    let callers = tops.filter(|workload| inquiry.pods_of(workload).first().is_some_and(calls));
     callers.map(|workload| workload.key.clone()).collect()
 }
 

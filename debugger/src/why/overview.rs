@@ -8,6 +8,7 @@ use api::selector::LabelSelector;
 use api::typed::core_v1::{Namespace, Node, PersistentVolumeClaim, Pod, Service};
 use api::typed::networking_v1::Ingress;
 use model::object::Object;
+use model::object::key::Key;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -19,8 +20,8 @@ pub(super) fn unhealthy<'a>(
     selector: &LabelSelector,
 ) -> Vec<Diagnosis<'a>> {
     let others = [Node::RESOURCE, Namespace::RESOURCE].into_iter();
-    let objects =
-        applications(inquiry, namespace).chain(others.flat_map(|it| inquiry.list(it, namespace)));
+    let objects = applications(inquiry, namespace, |_| true)
+        .chain(others.flat_map(|it| inquiry.list(it, namespace)));
     let own = namespace.map(|name| inquiry.past.present.resources().map(move |all| (all, name)));
     let all = own.into_iter().flatten().flat_map(|(all, name)| inquiry.list(all, Some(name)));
     let terminating =
@@ -53,9 +54,12 @@ pub(super) fn unhealthy<'a>(
 pub(super) fn applications<'a>(
     inquiry: Inquiry<'a>,
     namespace: Option<&str>,
+    is_wanted: impl Fn(&Key) -> bool,
 ) -> impl Iterator<Item = &'a Arc<Object>> {
     let resources = [Ingress::RESOURCE, Service::RESOURCE].into_iter().chain(WORKLOADS);
     let resources = resources.chain([Pod::RESOURCE, PersistentVolumeClaim::RESOURCE]);
     let objects = resources.flat_map(move |resource| inquiry.list(resource, namespace));
-    objects.filter(move |object| inquiry.workload_of(object).uid == object.uid)
+    objects.filter(move |object| {
+        is_wanted(&object.key) && inquiry.workload_of(object).uid == object.uid
+    })
 }
