@@ -208,7 +208,11 @@ fn a_claim_that_cannot_be_bound_gets_an_event_with_the_reason() {
         ("waits", json!({}), "waiting for first consumer"),
         ("many", json!({"accessModes": ["ReadWriteMany"]}), "use the access mode ReadWriteOnce"),
         ("block", json!({"volumeMode": "Block"}), "use volumeMode Filesystem"),
-        ("clone", json!({"dataSource": {"name": "first"}}), "remove dataSource"),
+        (
+            "clone",
+            json!({"dataSource": {"kind": "PersistentVolumeClaim", "name": "first"}}),
+            "remove dataSource",
+        ),
         ("typo", json!({"storageClassName": "typo"}), "not found"),
         ("none", json!({"storageClassName": ""}), "no storage class is set"),
         ("named", json!({"volumeName": "small"}), "requested PV is too small"),

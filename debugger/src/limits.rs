@@ -101,6 +101,8 @@ pub const WHY_OPERATOR_DELAY: Duration = Duration::from_mins(10);
 pub const WHY_RECENT_CHANGE: Duration = Duration::from_hours(24);
 /// Writers fight over a field if they have set it back this many times.
 pub const WHY_FIGHT_WRITES: usize = 3;
+/// A user who keeps setting a field back within this time is taken for a program.
+pub const WHY_SCRIPT_DELAY: Duration = Duration::from_secs(10);
 /// The length of a line of workloads that need each other.
 pub const WHY_NEEDS_DEPTH_MAX: usize = 5;
 /// The changes of a namespace among which the beginning of a problem is searched.

@@ -54,7 +54,7 @@ pub(super) fn find(inquiry: Inquiry<'_>, pod: &Object, text: &str) -> BTreeMap<K
 pub(super) fn selects(inquiry: Inquiry<'_>, service: &Object, pod: &Object) -> bool {
     let labels = inquiry.decode_at(service, &Service::FIELD.spec().selector());
     service.key.namespace == pod.key.namespace
-        && labels.is_object()
+        && labels.as_object().is_some_and(|all| !all.is_empty())
         && LabelSelector::of_map(&labels).matches(&pod.facet)
 }
 

@@ -215,7 +215,8 @@ fn of_dependencies(
                 );
             }
         }
-        level.truncate(if leads.is_empty() { WHY_BRANCHES_MAX } else { 0 });
+        let has_recent = leads.iter().any(|lead| began.since(lead.edit.time()) < WHY_SLOW_START);
+        level.truncate(if has_recent { 0 } else { WHY_BRANCHES_MAX });
     }
 
     // The dependency has read a shared value, such as a password, and the client has not.

@@ -1,7 +1,8 @@
 //! Follows a program's write to its source, and finds the writers that fight over a field.
 use crate::describe::Author;
 use crate::limits::{
-    WHY_DEPTH_MAX, WHY_FIGHT_WRITES, WHY_OPERATOR_DELAY, WHY_RECENT_CHANGE, WHY_VERSIONS_MAX,
+    WHY_DEPTH_MAX, WHY_FIGHT_WRITES, WHY_OPERATOR_DELAY, WHY_RECENT_CHANGE, WHY_SCRIPT_DELAY,
+    WHY_VERSIONS_MAX,
 };
 use crate::moment;
 use crate::undo::gitops_tool;
@@ -204,7 +205,9 @@ fn rewriter(inquiry: Inquiry<'_>, edit: &Edit) -> Option<String> {
         let is_reversed = |it: &FieldChange| {
             pair[1].fields.iter().any(|other| other.path == it.path && other.old == it.new)
         };
-        is_own(pair[0]) && !is_own(pair[1]) && pair[0].fields.iter().any(is_reversed)
+        // A person may repeat a change, but not at once.
+        let is_program = is_automatic || pair[0].time().since(pair[1].time()) <= WHY_SCRIPT_DELAY;
+        is_program && is_own(pair[0]) && !is_own(pair[1]) && pair[0].fields.iter().any(is_reversed)
     };
     let times = all.windows(2).filter(sets_back).count();
     let is_kept = times > usize::from(!is_automatic)

@@ -36,7 +36,8 @@ pub(crate) struct Connection {
 pub(crate) fn backends(inquiry: Inquiry<'_>, service: &Key) -> Vec<Arc<Object>> {
     let labels =
         inquiry.get(service).map(|it| inquiry.decode_at(&it, &Service::FIELD.spec().selector()));
-    let Some(labels) = labels.filter(Value::is_object) else { return Vec::new() };
+    let labels = labels.filter(|it| it.as_object().is_some_and(|all| !all.is_empty()));
+    let Some(labels) = labels else { return Vec::new() };
     let mut pods = inquiry.selected_pods(&service.namespace, &LabelSelector::of_map(&labels));
     pods.retain(|pod| inquiry.is_ready(pod));
     pods

@@ -10,13 +10,14 @@ const HOUR: Duration = Duration::from_hours(1);
 #[test]
 fn a_new_service_is_blamed_if_the_error_names_its_variable() {
     let mut shop = Shop::new();
-    let created = shop.create("bob", objects::service("shop", "metrics"));
+    shop.create("bob", objects::service("shop", "metrics"));
     shop.restart();
     shop.crash();
     assert_eq!(shop.why("deploy/web").verdict, Verdict::Unknown);
     let output = Some("invalid METRICS_PORT".into());
     let answer = shop.ask(&Question { object: Some("web".into()), output, ..Question::default() });
-    assert_eq!((answer.verdict, answer.suspects[0].change.revision), (Verdict::Confirmed, created));
+    assert_eq!(answer.verdict, Verdict::Confirmed);
+    assert_eq!(answer.suspects[0].change.object, "service/metrics");
 }
 
 #[test]
@@ -46,6 +47,7 @@ fn the_search_passes_a_ready_dependency() {
     shop.create("alice", objects::deployment("shop", "flags", 1));
     shop.create("alice", objects::service("shop", "flags"));
     shop.set("deploy/db", &format!("{CONTAINER}/args"), json!(["http://flags"]));
+    shop.set("deploy/web", "/spec/template/metadata/annotations/restart", "1");
     shop.cluster.advance(HOUR);
     let edit = shop.set("deploy/flags", &format!("{CONTAINER}/args"), json!(["--all"]));
     shop.crash();
@@ -61,6 +63,7 @@ fn endpoints_whose_writer_has_lost_its_rights_lead_to_that_change() {
     let subsets = json!([{"addresses": [{"ip": "192.0.2.1"}], "ports": [{"port": 80}]}]);
     let endpoints = object("v1", "Endpoints", "db", json!({"subsets": subsets}));
     shop.create("system:serviceaccount:shop:registrar", endpoints);
+    shop.set("deploy/web", "/spec/template/metadata/annotations/restart", "1");
     shop.cluster.advance(HOUR);
     let edit = shop.set("role/reader", "/rules", json!([]));
     shop.crash();

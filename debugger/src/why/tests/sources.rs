@@ -43,3 +43,15 @@ fn a_program_that_sets_a_field_back_is_named_and_no_undo_is_offered() {
     let repair = answer.repair.expect("advice");
     assert!(repair.commands.is_empty() && repair.text.contains("robots/robot"));
 }
+
+#[test]
+fn a_person_who_repeats_a_mistake_is_no_program() {
+    let mut shop = Shop::new();
+    let key = shop.key("deploy/web");
+    for _ in 0..3 {
+        let stopped = shop.set("deploy/web", "/spec/replicas", 0);
+        shop.assert_undo(&["deploy/web"], stopped);
+        shop.cluster.edit("alice", "kubectl", &key, |web| web["spec"]["replicas"] = 2.into());
+        shop.cluster.advance(std::time::Duration::from_secs(20));
+    }
+}
