@@ -1,5 +1,5 @@
 //! The changes that clients have made to objects, apart from statuses.
-use crate::limits::WHY_CHANGES_MAX;
+use crate::limits::{WHY_CHANGES_MAX, WHY_REPLACED_OBJECTS_MAX};
 use crate::why::effect::{Effect, changed_fields, content};
 use crate::why::inquiry::Inquiry;
 use api::server_side_apply::difference::{FieldChange, FieldPath};
@@ -7,6 +7,7 @@ use model::note::Note;
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::history::query::{Authors, ChangeQuery, RecordedChange, Scope};
 
@@ -32,9 +33,15 @@ pub(super) fn between(
     }
     let all = ChangeQuery::newest(scope, WHY_CHANGES_MAX);
     let mut edits: Vec<Edit> = Vec::new();
+    let mut deletions = BTreeMap::new();
     for change in inquiry.changes(ChangeQuery { after, through, authors: Authors::Clients, ..all })
     {
         let effect = Effect::of(&change.event);
+        let deleted = deletions.entry(change.event.object.key.clone()).or_insert(0);
+        *deleted += usize::from(effect == Effect::Deletion);
+        if *deleted > WHY_REPLACED_OBJECTS_MAX {
+            continue;
+        }
         let old = change.event.before.clone();
         let later = edits.iter_mut().rfind(|later| *later.key() == change.event.object.key);
         match (effect, later) {
