@@ -108,7 +108,9 @@ pub const WHY_SCRIPT_DELAY: Duration = Duration::from_secs(10);
 /// The length of a line of workloads that need each other.
 pub const WHY_NEEDS_DEPTH_MAX: usize = 5;
 /// The changes of a namespace among which the beginning of a problem is searched.
-pub const WHY_REWOUND_CHANGES_MAX: usize = 2_000;
+pub const WHY_REWOUND_CHANGES_MAX: usize = 1_000;
+/// The size of the changes that one search keeps in memory.
+pub const WHY_HELD_BYTES_MAX: usize = 8 << 20;
 /// A shorter state neither ends an episode nor is one.
 pub const WHY_LASTING_STATE: Duration = Duration::from_secs(1);
 /// The newest states that are all judged. Of the next so many, every second one is, and so on.

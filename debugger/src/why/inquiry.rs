@@ -1,7 +1,9 @@
 //! Reads objects and changes for one explanation. It returns only what the caller may read, and
 //! ends all reads when they have cost too much.
 use crate::describe;
-use crate::limits::{WHY_BYTES_MAX, WHY_DEPTH_MAX, WHY_LOOKUP_BYTES, WHY_QUERY_BYTES};
+use crate::limits::{
+    WHY_BYTES_MAX, WHY_DEPTH_MAX, WHY_HELD_BYTES_MAX, WHY_LOOKUP_BYTES, WHY_QUERY_BYTES,
+};
 use crate::past::Past;
 use crate::scan::{Scan, bytes_of};
 use api::kinds::registry::KindRegistry;
@@ -107,7 +109,15 @@ impl<'a> Inquiry<'a> {
         wanted: &dyn Fn(&RecordedChange) -> bool,
     ) -> (Vec<RecordedChange>, Option<Revision>) {
         let mut scan = Scan::filtered(self.past, self.bounded(query), wanted);
-        (scan.by_ref().map_while(|change| self.paid(change)).collect(), scan.rest())
+        let mut found = Vec::new();
+        let mut bytes = 0;
+        while bytes < WHY_HELD_BYTES_MAX
+            && let Some(change) = scan.next().and_then(|change| self.paid(change))
+        {
+            bytes += bytes_of(&change);
+            found.push(change);
+        }
+        (found, scan.rest())
     }
 
     /// Counts work, in bytes of objects. Returns false if the work must not be done.
