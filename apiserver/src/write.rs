@@ -213,8 +213,11 @@ pub async fn guaranteed_update(
             None => (crate::encoding::object::value(request, &current), None),
         };
         let stored_template = kinds::pod_template(&request.kind, &old).cloned();
-        // A default that the stored object lacks must not look like a change.
-        kinds::default(&request.kind, &mut old);
+        // A default that the stored object lacks must not look like a change. A custom object has
+        // those of its stored version.
+        if !request.kind.custom() {
+            kinds::default(&request.kind, &mut old);
+        }
         let (mut new, mut warnings) = change(&current, &old)?;
         if options.applies {
             new = managed_fields::apply(request, Some(&old), new, options).await?;

@@ -2,6 +2,7 @@
 //! cel-go's `checker`). The crate `cel` has neither.
 mod cost;
 mod estimate;
+mod format;
 mod macros;
 mod signatures;
 pub(crate) mod types;
@@ -43,6 +44,8 @@ struct Checker<'a> {
     offset: usize,
     /// The arguments of `format` may mix types in a list.
     is_in_format: bool,
+    /// The types of the elements of the last literal.
+    element_types: Vec<Type>,
 }
 
 impl Program {
@@ -58,8 +61,15 @@ impl Program {
         let unbounded = Declared::of(Type::Dyn);
         let root = declarations.bounds.as_ref().unwrap_or(&unbounded);
         let variables = &declarations.variables;
-        let mut checker =
-            Checker { source, variables, root, locals: Vec::new(), offset: 0, is_in_format: false };
+        let mut checker = Checker {
+            source,
+            variables,
+            root,
+            locals: Vec::new(),
+            offset: 0,
+            is_in_format: false,
+            element_types: Vec::new(),
+        };
         let Estimate { r#type, cost, .. } = checker.check(&self.root)?;
         Ok(Checked { r#type, cost_max: cost.0 })
     }
@@ -193,10 +203,15 @@ impl<'a> Checker<'a> {
     fn call(&mut self, site: &Site, arguments: &'a [Node]) -> Estimated<'a> {
         let was_in_format = self.is_in_format;
         self.is_in_format |= &*site.name == ".format";
-        let arguments = self.check_all(arguments)?;
+        let estimates = self.check_all(arguments)?;
         self.is_in_format = was_in_format;
         self.offset = site.offset;
-        self.apply(&site.name, &arguments)
+        if let (".format", [Node::Literal(Literal::String(text)), Node::List(_)]) =
+            (&*site.name, arguments)
+        {
+            format::check(text, &self.element_types).map_err(|problem| self.error(&problem))?;
+        }
+        self.apply(&site.name, &estimates)
     }
 
     /// With an argument of type `dyn`, several overloads may fit. The worst of them counts.
@@ -257,6 +272,7 @@ impl<'a> Checker<'a> {
     /// Returns the one type of a literal's elements, their whole cost and their largest size.
     fn elements(&mut self, nodes: Vec<(&'a Node, bool)>) -> Estimated<'a> {
         let mut all = Estimate { computed_size: Some(ZERO), ..self.computed(Type::Free, ZERO) };
+        let mut types = Vec::new();
         for (node, is_optional) in nodes {
             let element = self.check(node)?;
             all.cost += element.cost;
@@ -266,7 +282,9 @@ impl<'a> Checker<'a> {
                 return Err(self.mismatch(&all.r#type, &own));
             }
             all.r#type = all.r#type.join(&own).unwrap_or(Type::Dyn);
+            types.push(own);
         }
+        self.element_types = types;
         Ok(all)
     }
 

@@ -19,6 +19,7 @@ SEEN = []
 # Each scenario, and its number of seeds. Those with one seed are not random.
 SCENARIOS = [
     (sequences.requests, 40),
+    (sequences.special_creates, 1),
     (definitions.versions, 2),
     (definitions.patterns, 2),
     (webhooks.reviews, 1),

@@ -168,3 +168,19 @@ def requests(server, random):
         for odd in [some(random, WATCH) for _ in range(3)]:
             query = {"watch": "true", "resourceVersion": first} | odd
             yield f"WATCH {kind} {odd}", watch(server, collection, query)
+
+
+def special_creates(server, _):
+    """The node ports of two protocols on one port, and an apply that names a version."""
+    path = "/api/v1/namespaces/default/services"
+    for named in ({}, {"nodePort": 30_053}):
+        ports = [{"name": "t", "port": 53}, {"name": "u", "port": 53, "protocol": "UDP", **named}]
+        spec = {"type": "NodePort", "ports": [*ports, {"name": "other", "port": 54}]}
+        stored = must(server, "POST", path, {"metadata": {"name": "both"}, "spec": spec})
+        yield "node ports", {"count": len({one["nodePort"] for one in stored["spec"]["ports"]})}
+        must(server, "DELETE", f"{path}/both")
+
+    metadata = {"name": "applied", "resourceVersion": "1"}
+    body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
+    path = "/api/v1/namespaces/default/configmaps/applied?fieldManager=a"
+    yield "apply", {"code": send(server, "PATCH", path, body, "apply-patch+yaml")["code"]}

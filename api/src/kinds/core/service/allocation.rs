@@ -46,7 +46,7 @@ pub(super) fn allocate(
     check_node_port_range(request, &before, service)?;
     let mut drawn = Vec::new();
     allocate_cluster_ip(request, &mut service["spec"], random, &mut drawn)?;
-    allocate_node_ports(request.cluster, service, random, &mut drawn)?;
+    allocate_node_ports(request, service, random, &mut drawn)?;
     let added = allocated(service)
         .into_iter()
         .filter(|(key, _)| !before.contains_key(key) && !injected(Bug::ClusterIpNotReserved));
@@ -337,37 +337,56 @@ fn free_address(
 
 /// Fills in the missing node ports and the `healthCheckNodePort`.
 fn allocate_node_ports(
-    cluster: &dyn ObjectReader,
+    request: &AdmissionRequest<'_>,
     service: &mut Value,
     random: fn() -> u64,
     drawn: &mut Vec<Key>,
 ) -> Result<(), Status> {
     let requested = allocated(service);
-    let mut draw = |protocol: &str| -> Result<Value, Status> {
+    let mut draw = |protocols: &[&str]| -> Result<Value, Status> {
         let span = u64::from(NODE_PORTS.end - NODE_PORTS.start);
         let start = random() % span;
         let free = |number: &u64| {
-            let key = port_key(*number, protocol);
-            cluster.get(PORTS, "", &key.name).is_none()
-                && !drawn.contains(&key)
-                && !requested.contains_key(&key)
+            protocols.iter().map(|protocol| port_key(*number, protocol)).all(|key| {
+                request.cluster.get(PORTS, "", &key.name).is_none()
+                    && !drawn.contains(&key)
+                    && !requested.contains_key(&key)
+            })
         };
         let found =
             (0..span).map(|step| u64::from(NODE_PORTS.start) + (start + step) % span).find(free);
         let number = found.ok_or_else(|| {
             Status::internal("no node port is free; delete unused Services of type NodePort")
         })?;
-        drawn.push(port_key(number, protocol));
+        drawn.extend(protocols.iter().map(|protocol| port_key(number, protocol)));
         Ok(number.into())
     };
     let spec = &mut service["spec"];
     if needs_node_ports(spec) {
-        for port in list_mut(spec, "ports").filter(|port| is_unset(&port["nodePort"])) {
-            port["nodePort"] = draw(protocol(port))?;
+        // The protocols of one port share a node port.
+        let mut by_number: BTreeMap<_, Vec<&mut Value>> = BTreeMap::new();
+        for port in list_mut(spec, "ports") {
+            by_number.entry(port["port"].as_u64()).or_default().push(port);
+        }
+        for ports in by_number.into_values() {
+            let (unset, named): (Vec<_>, Vec<_>) =
+                ports.into_iter().partition(|port| is_unset(&port["nodePort"]));
+            let protocols: Vec<&str> = unset.iter().map(|port| protocol(port)).collect();
+            let is_usable = |number: &u64| {
+                let is_free = |protocol: &&str| {
+                    request.old.is_none() && !requested.contains_key(&port_key(*number, protocol))
+                };
+                protocols.iter().all(is_free)
+            };
+            let named = named.first().and_then(|port| port["nodePort"].as_u64()).filter(is_usable);
+            let number = named.map_or_else(|| draw(&protocols), |number| Ok(number.into()))?;
+            for port in unset {
+                port["nodePort"] = number.clone();
+            }
         }
     }
     if needs_health_check(spec) && is_unset(&spec["healthCheckNodePort"]) {
-        spec["healthCheckNodePort"] = draw("TCP")?;
+        spec["healthCheckNodePort"] = draw(&["TCP"])?;
     }
     Ok(())
 }
