@@ -157,6 +157,19 @@ fn wait_for_the_effect(cluster: &Cluster) {
     kubectl(cluster, "delete -n lab configmap web");
     let restored = transcript(cluster, "restore -n lab cm/web --yes --wait --settle 0s", "");
     assert!(restored.ends_with("Healed.\n"), "{restored}");
+
+    // The undo does not help the client of a Service in another namespace.
+    kubectl(cluster, "create -n lab service clusterip ledger --tcp=80");
+    kubectl(cluster, "run -n lab ledger --image=rutter.dev/hello --labels=app=ledger");
+    kubectl(cluster, "wait -n lab pod/ledger --for=condition=Ready --timeout=60s");
+    kubectl(cluster, "set selector -n lab service ledger app=other");
+    let client = "--restart=Never --command -- /rutter hello ledger.lab:80";
+    kubectl(cluster, &format!("run client --image=rutter.dev/hello {client}"));
+    eventually("the client fails", || kubectl(cluster, "get pod client").contains("Error"));
+    set("bad");
+    let distant = transcript(cluster, "undo -n lab cm/web --yes --wait --timeout 0s", "");
+    assert!(distant.contains("rutter why -n default pod/client"), "{distant}");
+    kubectl(cluster, "delete pod client");
 }
 
 fn restore_a_namespace_with_its_data(cluster: &Cluster) {

@@ -12,7 +12,7 @@ use debugger::changes::log::Change;
 use debugger::changes::selection::Selection;
 use debugger::changes::summary::{Action, ObjectDifference};
 use debugger::undo::messages::{ObjectAction, ObjectChange, TransactionStatus};
-use debugger::why::answer::{Explanation, Finding, Question};
+use debugger::why::answer::{Explanation, Finding, Need, NeedRole, Question};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -257,7 +257,12 @@ fn namespaces(objects: &[ObjectChange], home: &str) -> Namespaces {
     all
 }
 
-/// Returns the namespaces with a problem that has a finding or a suspect in one of the plan's.
+/// The Services that the object calls. Without its output, the findings may not lead to them.
+fn dependencies(answer: &Explanation) -> impl Iterator<Item = &Need> {
+    answer.needs.iter().filter(|need| matches!(need.role, NeedRole::Dependency))
+}
+
+/// Returns the namespaces with a problem that leads to one of the plan's.
 async fn dependent_namespaces(
     scope: &ScopeFlags,
     plan: &[ObjectChange],
@@ -269,8 +274,9 @@ async fn dependent_namespaces(
         let question = Question { object: Some(problem.object), ..Question::default() };
         let answer = explain(server, problem.namespace.as_deref(), &question).await?;
         let suspects = answer.suspects.iter().map(|suspect| &suspect.change.namespace);
-        let mut named = answer.findings.iter().map(|one| &one.namespace).chain(suspects);
-        if problem.namespace.is_some() && named.any(|namespace| own.contains(namespace)) {
+        let called = dependencies(&answer).map(|need| Some(need.namespace.clone()));
+        let named = answer.findings.iter().map(|one| &one.namespace).chain(suspects).cloned();
+        if problem.namespace.is_some() && named.chain(called).any(|it| own.contains(&it)) {
             found.insert(problem.namespace);
         }
     }
@@ -293,9 +299,9 @@ async fn unrelated_problems(
             let answer = explain(server, problem.namespace.as_deref(), &question).await?;
             let suspects = answer.suspects.iter().map(|suspect| &suspect.change.object);
             let causes = answer.causes.iter().map(|cause| &cause.change.object);
-            let mut named =
-                answer.findings.iter().map(|one| &one.object).chain(suspects).chain(causes);
-            if named.any(|name| plan.iter().any(|planned| planned.object == *name)) {
+            let called = dependencies(&answer).map(|need| &need.object);
+            let named = answer.findings.iter().map(|one| &one.object).chain(suspects).chain(causes);
+            if named.chain(called).any(|name| plan.iter().any(|planned| planned.object == *name)) {
                 related.extend(answer.findings);
             } else {
                 unrelated.extend(answer.findings);
