@@ -137,13 +137,14 @@ pub(crate) async fn lines(
 struct Replayed {
     events: Vec<Arc<WatchEvent>>,
     through: Revision,
-    replay: Box<LogReplay>,
+    /// `None` if the events are from the index.
+    replay: Option<Box<LogReplay>>,
 }
 
 impl Replayed {
     fn next(mut replay: Box<LogReplay>) -> Result<Self, HistoryError> {
         let (events, through) = replay.events(REPLAY_BATCH_EVENTS)?;
-        Ok(Self { events, through, replay })
+        Ok(Self { events, through, replay: Some(replay) })
     }
 }
 
@@ -152,19 +153,25 @@ impl Replayed {
 /// cannot be read.
 fn start_replay(
     shared: Arc<MemberState>,
+    filter: Arc<WatchFilter>,
     cursor: Revision,
     replay: Option<Box<LogReplay>>,
 ) -> oneshot::Receiver<Replayed> {
     let (mut sender, receiver) = oneshot::channel();
     let work = Box::pin(async move {
         let Some(history) = shared.history() else { return Ok(None) };
-        let Some(mut replay) = replay else {
+        let (Some(mut replay), Ok(())) = (replay, check_replay(&shared, cursor)) else {
             let member = shared.clone();
             return rebuild(&shared, history, move |history| {
                 // The state may have left the memory while this task waited for its permit.
-                check_replay(&member, cursor)
-                    .map_err(|RevisionTooOld { oldest }| HistoryError::NotRetained { oldest })?;
-                Replayed::next(history.replay_after(cursor)?.into())
+                let Err(RevisionTooOld { oldest }) = check_replay(&member, cursor) else {
+                    return Replayed::next(history.replay_after(cursor)?.into());
+                };
+                let WatchFilter { resource, namespace, name, .. } = (*filter).clone();
+                let batch = history.indexed_events(&Scope { resource, namespace, name }, cursor);
+                let Batch { events, through } =
+                    batch.ok_or(HistoryError::NotRetained { oldest })?;
+                Ok(Replayed { events, through, replay: None })
             })
             .await;
         };
@@ -192,7 +199,7 @@ fn start_replay(
     receiver
 }
 
-/// Refuses a replay that would hold a second copy of a large state. Listing again is cheaper.
+/// Refuses a replay that would hold a second copy of a large state.
 fn check_replay(shared: &MemberState, cursor: Revision) -> Result<(), RevisionTooOld> {
     let is_large = shared.sizes.total_bytes() > REPLAY_STATE_BYTES_MAX;
     match shared.history().filter(|_| is_large).map(History::oldest_in_memory) {
@@ -261,9 +268,13 @@ impl Watch {
                     self.source = match self.shared.hub.watch((*self.filter).clone(), *cursor) {
                         Ok(watcher) => EventSource::Live(watcher),
                         Err(_) => {
-                            check_replay(&self.shared, *cursor)?;
+                            // For all resources, reading the newest view is cheaper.
+                            if self.filter.resource.is_none() {
+                                check_replay(&self.shared, *cursor)?;
+                            }
+                            let filter = self.filter.clone();
                             let replayed =
-                                start_replay(self.shared.clone(), *cursor, replay.take());
+                                start_replay(self.shared.clone(), filter, *cursor, replay.take());
                             EventSource::Replaying(*cursor, replayed)
                         }
                     };
@@ -274,7 +285,7 @@ impl Watch {
                         return Err(RevisionTooOld { oldest: oldest(&self.shared) });
                     };
                     let through = through.max(*cursor);
-                    self.source = EventSource::Past(through, Some(replay));
+                    self.source = EventSource::Past(through, replay);
                     events.retain(|event| self.filter.matches(event));
                     if !events.is_empty() {
                         return Ok(Batch { events, through });
@@ -372,6 +383,11 @@ mod tests {
             shared.sizes.note(&events);
         }
         assert_eq!(first().await.err(), Some(RevisionTooOld { oldest: Revision(2) }));
+
+        let filter = WatchFilter { resource: Some("configmaps".into()), ..WatchFilter::default() };
+        let mut watch = Watch::new(shared.clone(), filter, Revision(1)).expect("the log is kept");
+        let batch = watch.next().await.expect("the index answers");
+        assert_eq!((batch.events.len(), &batch.events[0].object), (1, &events[1].object));
     }
 
     #[tokio::test]

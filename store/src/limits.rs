@@ -118,3 +118,7 @@ pub const TIME_JUMPS_KEPT: usize = 32;
 pub const RESERVE_STEPS: u64 = 8;
 /// Bytes that are written with a batch: its footer, and perhaps a segment's header.
 pub const BATCH_OVERHEAD_BYTES_MAX: u64 = 2_048;
+
+/// The revisions that a watch reads through the index at once, and the bytes of their objects.
+pub(crate) const INDEX_WATCH_REVISIONS: u64 = 4_096;
+pub(crate) const INDEX_WATCH_BYTES: usize = 1024 * 1024;

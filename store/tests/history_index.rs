@@ -42,6 +42,22 @@ struct Member {
     commands: u128,
 }
 
+fn compare_watches(indexed: &History, all: &[RecordedChange]) {
+    let scope = Scope::resource("pods", None);
+    for after in all.iter().step_by(4).map(|change| change.event.revision) {
+        let Some(batch) = indexed.indexed_events(&scope, after) else { continue };
+        let wanted = all.iter().rev().map(|change| &change.event).filter(|event| {
+            after < event.revision
+                && event.revision <= batch.through
+                && scope.contains(&event.object.key)
+        });
+        let parts = |one: &Arc<model::watch_event::WatchEvent>| {
+            (one.event_type, one.object.clone(), one.before.clone())
+        };
+        assert!(batch.events.iter().map(parts).eq(wanted.map(parts)), "after {after}");
+    }
+}
+
 impl Member {
     fn new(store: Arc<dyn IndexStore>) -> Self {
         let disk = MemoryDisk::default();
@@ -198,6 +214,7 @@ impl Member {
         indexed.forget();
         let all =
             folded.changes(&ChangeQuery::newest(Scope::default(), usize::MAX)).expect("reads");
+        compare_watches(indexed, &all);
         let revisions = all.iter().map(|change| change.event.revision.0).flat_map(|r| [r - 1, r]);
         let mut revisions: Vec<u64> = revisions.chain([0, u64::MAX]).collect();
         revisions.sort_unstable();

@@ -5,13 +5,52 @@ use crate::history::index::postings::{Posting, Postings, Term};
 use crate::history::index::reader::IndexReader;
 use crate::history::query::{Authors, ChangeQuery, Page, RecordedChange, Scope, is_client};
 use crate::history::walk::Collector;
-use crate::limits::{INDEX_AHEAD_CHANGES_MAX, PAGE_BYTES_MAX};
+use crate::limits::{
+    INDEX_AHEAD_CHANGES_MAX, INDEX_WATCH_BYTES, INDEX_WATCH_REVISIONS, PAGE_BYTES_MAX,
+};
 use crate::log_replay::HistoryError;
+use crate::watch::Batch;
 use model::revision::Revision;
+use model::watch_event::WatchEvent;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 impl History {
+    /// Reads the next events in `scope` after a revision, oldest first and without a gap, and the
+    /// revision up to which they reach. It builds no state, and returns `None` if the index cannot
+    /// answer. The call blocks.
+    #[must_use]
+    pub fn indexed_events(&self, scope: &Scope, after: Revision) -> Option<Batch> {
+        self.read_index(|reader| {
+            if !reader.coverage.has(after.next()) {
+                return Err(IndexError::NotCovered);
+            }
+            let mut through =
+                reader.coverage.view.revision.min(Revision(after.0 + INDEX_WATCH_REVISIONS));
+            let mut postings = Postings::of_scope(scope, after, through);
+            let mut revisions = Vec::new();
+            while let Some(posting) = postings.next(reader)? {
+                revisions.push(posting.revision);
+            }
+
+            let mut events = Vec::new();
+            let mut bytes = 0;
+            for revision in revisions.into_iter().rev() {
+                let write = reader.write_of(revision)?;
+                if scope.contains(&write.key) {
+                    let event = reader.event_of(revision, &write)?;
+                    bytes += bytes_of(&event);
+                    events.push(Arc::new(event));
+                }
+                if bytes >= INDEX_WATCH_BYTES {
+                    through = revision;
+                    break;
+                }
+            }
+            Ok(Batch { events, through })
+        })
+    }
+
     /// Returns the retained changes that match, newest first, without those in damaged parts of the
     /// log. Only the query bounds the work and the memory. The call blocks.
     ///
@@ -157,12 +196,12 @@ impl Collector for Matches<'_> {
         if !self.query.matches(&change.event, &change.command) || !(self.wanted)(&change) {
             return;
         }
-        self.bytes += bytes_of(&change);
+        self.bytes += bytes_of(&change.event);
         self.window.push_front(change);
         while self.is_overfull()
             && let Some(oldest) = self.window.pop_back()
         {
-            self.bytes -= bytes_of(&oldest);
+            self.bytes -= bytes_of(&oldest.event);
             self.dropped = Some(oldest.event.revision);
         }
     }
@@ -181,6 +220,6 @@ impl Collector for Matches<'_> {
     }
 }
 
-fn bytes_of(RecordedChange { event, .. }: &RecordedChange) -> usize {
+fn bytes_of(event: &WatchEvent) -> usize {
     event.object.bytes.len() + event.before.as_ref().map_or(0, |before| before.bytes.len())
 }

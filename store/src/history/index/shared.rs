@@ -49,7 +49,7 @@ pub(crate) struct Coverage {
     /// The state before the first indexed entry; `None` for the empty state.
     pub(super) base: Option<BasePosition>,
     /// The view after the last covered entry.
-    pub(super) view: View,
+    pub(crate) view: View,
 }
 
 impl Coverage {
