@@ -10,13 +10,13 @@ use crate::class::Class;
 use crate::cluster::Cluster;
 use crate::cluster::node::NodeRef;
 use crate::id::Id;
-use crate::limits::{COUNTERS_MAX, INDEX_BYTES_MAX};
+use crate::limits::{COUNTERS_MAX, INDEX_BYTES_MAX, SINGLE_CLASSES_MAX};
 use crate::plugins::cycle::Cycle;
 use crate::schedule_one::{self, Diagnosis};
 use crate::topology::{Counter, Query};
 use index::ClassIndex;
 use refusals::RefusalRecords;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, Default)]
@@ -38,6 +38,8 @@ struct KeptCounter {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Indexes {
     by_class: BTreeMap<Id, (Arc<Class>, ClassIndex)>,
+    /// The classes that have had one pod. An index pays only for those with more.
+    seen_once: BTreeSet<Id>,
     refusals: RefusalRecords,
     /// How often the search for a feasible node has looked at a node.
     pub(crate) visits: usize,
@@ -99,6 +101,13 @@ impl Indexes {
             return schedule_one::select(cycle, seed);
         }
         if !self.by_class.contains_key(&class.id) {
+            if self.seen_once.len() >= SINGLE_CLASSES_MAX {
+                self.seen_once.clear();
+            }
+            if class.queries.is_empty() && self.seen_once.insert(class.id) {
+                let index = ClassIndex::for_one_pod(cycle, seed, &mut self.visits);
+                return index.select(cycle, seed, &mut self.visits);
+            }
             self.shrink();
         }
         let visits = &mut self.visits;

@@ -10,7 +10,7 @@ use crate::cache::queue::Queue;
 use crate::cluster::node::{NodeInfo, Presence};
 use crate::explanation::Explanation;
 use crate::id::Id;
-use crate::limits::{NODE_VISITS_MAX, TRIAL_PODS_MAX, VISIT_BYTES};
+use crate::limits::{NODE_VISITS_MAX, SINGLE_POD_PARTS, TRIAL_PODS_MAX, VISIT_BYTES};
 use crate::pod::{PodInfo, obstacle};
 use crate::preemption::Plan;
 use crate::profile::configuration::Configuration;
@@ -142,7 +142,8 @@ impl<'a> Pass<'a> {
 
     fn run(&mut self) {
         let mut cursor = self.queue.cursor(self.configuration.profiles.keys());
-        let mut counted: BTreeSet<Id> = BTreeSet::new();
+        // The visits that each class adds with its next pod.
+        let mut counted: BTreeMap<Id, usize> = BTreeMap::new();
         let mut visits: usize = 0;
         // The priority of the first pod that was left for the next decision. No lower priority may
         // overtake it.
@@ -154,7 +155,7 @@ impl<'a> Pass<'a> {
                 return self.commands.continue_later();
             }
             let class = self.planner.class(pod);
-            let searches = !counted.contains(&class.id) || !pod.claims.is_empty();
+            let searches = !counted.contains_key(&class.id) || !pod.claims.is_empty();
             // Without commands, the next decision would stop at the same pod.
             if searches && visits >= NODE_VISITS_MAX && !self.commands.decision.commands.is_empty()
             {
@@ -164,6 +165,7 @@ impl<'a> Pass<'a> {
                 self.commands.continue_later();
                 continue;
             }
+            let binds = self.commands.binds;
             match self.schedule(pod) {
                 _ if self.planner.explanation.is_some() => return,
                 Progress::Idle if class.represents_lane(pod, self.planner.cluster) => {
@@ -174,11 +176,16 @@ impl<'a> Pass<'a> {
                     cursor.skip_lane();
                 }
                 Progress::Wrote if searches => {
-                    counted.insert(class.id);
                     let weight = 1 + pod.object.bytes.len() / VISIT_BYTES;
-                    visits += weight * class.node_count(self.planner.cluster);
+                    let all = weight * class.node_count(self.planner.cluster);
+                    let is_plain = weight == 1 && class.queries.is_empty() && pod.claims.is_empty();
+                    let is_single = is_plain && self.commands.binds == binds + 1;
+                    let now = if is_single { all.div_ceil(SINGLE_POD_PARTS) } else { all };
+                    counted.insert(class.id, all - now);
+                    visits += now;
                 }
-                Progress::Idle | Progress::Wrote | Progress::Uncounted => {}
+                Progress::Wrote => visits += counted.insert(class.id, 0).unwrap_or(0),
+                Progress::Idle | Progress::Uncounted => {}
             }
         }
     }

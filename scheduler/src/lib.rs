@@ -39,7 +39,7 @@ pub const NAME: &str = "kube-scheduler";
 
 /// The field `rules` in the note of each command. Increase it whenever a change gives a view
 /// another decision.
-pub const RULES_VERSION: u32 = 2;
+pub const RULES_VERSION: u32 = 3;
 
 /// The single key, which covers all pending pods.
 #[must_use]

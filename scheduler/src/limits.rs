@@ -19,6 +19,11 @@ pub const BACKLOG_PODS: u64 = 1_000;
 /// Node visits after which a decision starts no further class of pods. Each class counts all of its
 /// nodes once.
 pub const NODE_VISITS_MAX: usize = 10_000;
+/// A class without counters that has bound only one small pod needs no index. It counts one in this
+/// many of its nodes.
+pub const SINGLE_POD_PARTS: usize = 10;
+/// Such classes that are remembered.
+pub const SINGLE_CLASSES_MAX: usize = 4_096;
 /// Bytes of a pod that count as one more visit of each node, because its terms and tolerations are
 /// checked there.
 pub const VISIT_BYTES: usize = 16 * 1024;

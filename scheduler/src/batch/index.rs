@@ -13,6 +13,9 @@ use crate::preemption::without_lower_priorities;
 use crate::schedule_one::Diagnosis;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+static UNCHANGED: LazyLock<Overlay> = LazyLock::new(Overlay::default);
 
 /// The properties that all nodes of a group share.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,6 +102,38 @@ impl ClassIndex {
         index
     }
 
+    /// Like `build`, but keeps of each group only the member that `select` takes for `seed`.
+    pub(super) fn for_one_pod(cycle: Cycle<'_>, seed: Id, visits: &mut usize) -> Self {
+        let small_domains: Vec<_> =
+            cycle.counts().map(|count| has_small_domains(cycle, count)).collect();
+        let order = |(score, id, _): Member| (score, id < seed, id);
+        let mut index = Self::default();
+        let mut best: Vec<Member> = Vec::new();
+        let mut key = GroupKey::default();
+        // Most nodes are in the group of the node before them.
+        let mut last_key = GroupKey::default();
+        let mut group = 0;
+        for row in 0..cycle.cluster.row_count() {
+            let Some(node) = cycle.cluster.at(row) else { continue };
+            key.describe(cycle, node, &small_domains);
+            let member = (Reverse(key.score(cycle, node)), node.info.id, row);
+            if best.is_empty() || key != last_key {
+                group = index.number(&key) as usize;
+                best.resize(index.groups.len(), member);
+                std::mem::swap(&mut key, &mut last_key);
+            }
+            index.groups[group].size += 1;
+            if order(member) < order(best[group]) {
+                best[group] = member;
+            }
+        }
+        for (_, number) in index.numbers.iter().filter(|(key, _)| key.refusal.is_none()) {
+            index.groups[*number as usize].members.insert(best[*number as usize]);
+        }
+        *visits += cycle.cluster.row_count();
+        index
+    }
+
     /// Looks again at the nodes that changed since the index was last used.
     pub(super) fn update(&mut self, cycle: Cycle<'_>, visits: &mut usize) {
         let same_layout = cycle
@@ -178,19 +213,18 @@ impl ClassIndex {
     /// Finds or creates the node's group, and leaves the group's key in `key`.
     fn rank(&mut self, cycle: Cycle<'_>, node: NodeRef<'_>, key: &mut GroupKey) -> Rank {
         key.describe(cycle, node, &self.small_domains);
-        let mut score = 0;
-        if key.refusal.is_none() {
-            plugins::score_resources(cycle.class, node, |_, points| score += points);
-        }
-        let group = self.numbers.get(key).copied().unwrap_or_else(|| {
+        Rank { group: self.number(key), score: key.score(cycle, node) }
+    }
+
+    fn number(&mut self, key: &GroupKey) -> u32 {
+        self.numbers.get(key).copied().unwrap_or_else(|| {
             let number = self.free_numbers.pop().unwrap_or_else(|| {
                 self.groups.push(Group::default());
                 self.groups.len() as u32 - 1
             });
             self.numbers.insert(key.clone(), number);
             number
-        });
-        Rank { group, score }
+        })
     }
 
     fn groups(&self) -> impl Iterator<Item = (&GroupKey, &Group)> {
@@ -274,11 +308,24 @@ fn has_small_domains(cycle: Cycle<'_>, Count { query, .. }: Count<'_>) -> bool {
 }
 
 impl GroupKey {
+    /// The resource score of the node that the key describes.
+    fn score(&self, cycle: Cycle<'_>, node: NodeRef<'_>) -> i64 {
+        let mut score = 0;
+        if self.refusal.is_none() {
+            plugins::score_resources(cycle.class, node, |_, points| score += points);
+        }
+        score
+    }
+
     fn describe(&mut self, cycle: Cycle<'_>, node: NodeRef<'_>, small_domains: &[bool]) {
         let class = cycle.class;
-        let unchanged = Overlay::default();
-        let nominated = plugins::add_nominated(cycle, node, &unchanged);
-        self.refusal = plugins::filter_by_node(cycle, node, &nominated).err();
+        let with_nominated;
+        let mut nominated = &*UNCHANGED;
+        if !node.state.nominated.is_empty() {
+            with_nominated = plugins::add_nominated(cycle, node, nominated);
+            nominated = &with_nominated;
+        }
+        self.refusal = plugins::filter_by_node(cycle, node, nominated).err();
         self.features.clear();
         if let Some(reason) = self.refusal {
             let filter = |overlay| {

@@ -1,6 +1,6 @@
 //! Tests of the cost of decisions in large clusters. They count node visits, not time.
 use crate::cluster::*;
-use scheduler::limits::{BINDS_MAX, NODE_VISITS_MAX};
+use scheduler::limits::{BINDS_MAX, NODE_VISITS_MAX, SINGLE_POD_PARTS};
 use serde_json::{Value, json};
 use store::context::Context;
 
@@ -50,8 +50,8 @@ fn visits_for_equal_pods_do_not_grow_with_the_nodes() {
         grow(&mut world, nodes);
         for template in &templates {
             assert!(
-                schedule(&mut world, template, 1) >= nodes / 2,
-                "the first pod looks at the new nodes"
+                schedule(&mut world, template, 2) >= nodes / 2,
+                "the first pods look at the new nodes"
             );
             let visits = schedule(&mut world, template, PODS);
             assert!(
@@ -76,16 +76,16 @@ fn waiting_pods_add_few_visits_to_later_decisions() {
     let mut world = TestCluster::new();
     grow(&mut world, 500);
     schedule(&mut world, &pod("", "9"), 200);
-    schedule(&mut world, &pod("", "1"), 1);
+    schedule(&mut world, &pod("", "1"), 2);
     assert_eq!(world.events("FailedScheduling").len(), 200);
     assert!(schedule(&mut world, &pod("", "1"), 1) < 10);
 }
 
 #[test]
 fn a_decision_with_many_classes_stops_without_overtaking_a_priority() {
-    const NODES: usize = 1_000;
+    const NODES: usize = 2_000;
     let mut world = TestCluster::new();
-    let classes = NODE_VISITS_MAX / NODES;
+    let classes = NODE_VISITS_MAX * SINGLE_POD_PARTS / NODES;
     grow(&mut world, NODES);
     for number in 0..=classes {
         world.put("pods", ranked(&format!("p{number:02}"), &format!("{number}m"), 1));
@@ -114,7 +114,7 @@ fn many_unschedulable_classes_look_only_at_changed_nodes() {
             1,
         );
     }
-    schedule(&mut world, &pod("", "1"), 1);
+    schedule(&mut world, &pod("", "1"), 2);
     assert!(schedule(&mut world, &pod("", "1"), 1) < 10);
     grow(&mut world, 501);
     assert_eq!(schedule(&mut world, &Value::Null, 0), CLASSES);
