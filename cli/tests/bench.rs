@@ -196,7 +196,8 @@ fn scale_with_failures() {
         scale(&["--phases=failover,cut-off", "--no-real-node", "--api-port=16953"]);
     let [failover, cut_off] = &phases[..] else { panic!("{found}") };
     assert!(failover["elections"].as_u64() >= Some(1), "{found}");
-    assert!(failover["sessions_lost"].as_u64() >= Some(5), "{found}");
+    assert_eq!(failover["not_ready"], 0, "{found}");
+    assert_numbers(failover, &["reconnect_seconds"]);
     assert_eq!(cut_off["cut_off_not_ready"], 1, "{found}");
 }
 

@@ -13,6 +13,7 @@ use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
 use crate::raft::types::{Record, Term, Types};
 use crate::rpc::codec::{Request, Response};
+use crate::state::sizes::priority::NODE_ACTOR;
 use crate::state::{Leadership, MemberState};
 use crate::submit::timestamps::Timestamps;
 use futures::future::{BoxFuture, join_all};
@@ -75,6 +76,11 @@ struct QueuedCommands {
 }
 
 impl QueuedCommands {
+    /// Whether the commands are the leader's own or reports of nodes, so that no client waits.
+    fn can_wait(&self) -> bool {
+        self.epoch.is_some() || self.commands.iter().all(|one| one.actor.starts_with(NODE_ACTOR))
+    }
+
     /// Why member `me` can neither propose nor forward these commands under `lead`.
     fn refusal(&self, me: u64, lead: Leadership) -> Option<&'static str> {
         if self.epoch.is_some_and(|epoch| !lead.here || lead.term != epoch) {
@@ -394,13 +400,13 @@ impl Batcher {
     /// enough for an entry.
     async fn collect(&mut self, in_flight: &mut FuturesUnordered<InFlightBatch>) {
         let pause = self.pace.pause(rt::now());
-        if pause.is_zero() {
+        if pause.is_zero() || !self.shared.leadership().here {
             return;
         }
         let collecting = async {
             let mut writes = 0;
             let mut bytes = 0;
-            while let Some(last) = self.taken.back().filter(|last| last.epoch.is_some()) {
+            while let Some(last) = self.taken.back().filter(|last| last.can_wait()) {
                 writes += last.commands.iter().map(|command| command.writes.len()).sum::<usize>();
                 bytes += last.bytes;
                 if writes >= PACED_WRITES_MAX || bytes >= BATCH_BYTES_LARGE {

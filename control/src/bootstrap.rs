@@ -153,8 +153,10 @@ impl ClusterBootstrap {
     ) {
         let is_new = rt::now().since(elected) < SERVICE_REPORTS_WAIT;
         let assumed = if is_new { serving_members(&leader.view()) } else { BTreeSet::new() };
-        let serving = leader.serving_members(assumed);
+        let mut serving = leader.serving_members(assumed);
         let members = self.member.members();
+        // Raft still sends heartbeats to a member whose removal is not committed.
+        serving.retain(|id| members.iter().any(|entry| entry.info.id == *id));
         let mut addresses = Vec::new();
         for entry in &members {
             for mut address in resolver.addresses(&entry.info).await {

@@ -64,18 +64,55 @@ pub(crate) const BATCH_WRITES_MIN: usize = 64;
 pub const DECISION_TIMINGS_KEPT: usize = 4_096;
 /// How long a node may be without a session before it stops being Ready.
 pub const NODE_GRACE: Duration = Duration::from_secs(10);
-/// A new leader waits this much longer, because a node may notice the loss of its session late, and
-/// longer for each node, because all of them reconnect at once.
-/// A node may stay with a deposed leader for `MAJORITY_GRACE`, and then lose it without notice.
-pub(crate) const RECONNECT_MIN: Duration = Duration::from_secs(6);
+/// The nodes of a lost member get this much time beyond the grace for a lost majority, and more for
+/// each of them, because all of them reconnect at once.
+pub(crate) const RECONNECT_MIN: Duration = Duration::from_secs(2);
 pub(crate) const RECONNECT_PER_NODE: Duration = Duration::from_millis(8);
 /// The duration of a kubelet's Lease if it names none, and the longest that counts. Its node stops
 /// being Ready `NODE_GRACE` later.
 pub const NODE_LEASE_DEFAULT: Duration = Duration::from_secs(40);
 pub const NODE_LEASE_MAX: Duration = Duration::from_secs(600);
-/// How long a leader may be without a quorum before it redirects its nodes, because another leader
-/// may exist. Together with a node's time to reconnect, it must stay below `NODE_GRACE`.
-pub const MAJORITY_GRACE: Duration = Duration::from_secs(4);
+/// How long a member may be without a majority before it closes its nodes' sessions: at least this
+/// time, and at least this many election timeouts.
+pub(crate) const MAJORITY_GRACE: Duration = Duration::from_secs(4);
+pub(crate) const MAJORITY_GRACE_ELECTIONS: u32 = 6;
+/// How long a new session waits for a linearizable read, before its node tries another member.
+pub(crate) const WELCOME_READ_MAX: Duration = Duration::from_secs(3);
+/// The shortest and the longest pause between two reports of presence, and the nodes in one.
+pub(crate) const PRESENCE_PAUSE_MIN: Duration = Duration::from_millis(20);
+pub(crate) const PRESENCE_PAUSE_MAX: Duration = Duration::from_secs(1);
+pub(crate) const PRESENCE_NODES_MAX: usize = 10_000;
+/// How long a member's last report is recent, and after how long its sessions count as lost.
+pub(crate) const PRESENCE_RECENT: Duration = Duration::from_secs(2);
+pub(crate) const PRESENCE_SILENCE_MAX: Duration = Duration::from_secs(4);
+/// How long the end of a session is remembered at least.
+pub(crate) const SESSION_END_KEPT: Duration = Duration::from_secs(60);
+/// The interval at which a node checks that it hears its member: for each node of the cluster, the
+/// shortest and the longest.
+pub(crate) const CHECK_PER_NODE_MS: u64 = 4;
+pub(crate) const CHECK_MS_MIN: u64 = 400;
+pub(crate) const CHECK_MS_MAX: u64 = 1_400;
+/// Sessions move for balance only to a member that has accepted them for this long.
+pub(crate) const MOVE_TARGET_AGE: Duration = Duration::from_secs(10);
+/// A member keeps sessions beyond its share, up to one in this many.
+pub(crate) const SHARE_TOLERANCE_PARTS: usize = 20;
+/// Nodes that a member asks at once to move, and how long each has been without a report.
+pub(crate) const MOVES_AT_ONCE: usize = 50;
+pub(crate) const MOVE_QUIET_MIN: Duration = Duration::from_secs(2);
+/// How long new streams wait after a node was asked to move, and when it is asked again.
+pub(crate) const MOVE_WAIT: Duration = messages::limits::MOVE_MAX.saturating_add(NODE_POLL);
+pub(crate) const MOVE_AGAIN: Duration = Duration::from_secs(120);
+/// A member that stops: its pause between moves, how long it waits for open streams, and in all.
+pub(crate) const DRAIN_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const DRAIN_STREAMS_WAIT: Duration = Duration::from_secs(5);
+pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(20);
+/// A stream waits for a node's next session: after the node was last heard, in all, and between two
+/// attempts.
+pub(crate) const SESSION_GAP_MAX: Duration = Duration::from_secs(3);
+pub(crate) const SESSION_WAIT_MAX: Duration = Duration::from_secs(20);
+pub(crate) const SESSION_WAIT_POLL: Duration = Duration::from_millis(50);
+/// The writes of one session that are remembered until its node has received their revisions.
+pub(crate) const OWN_WRITES_KEPT: usize = 256;
 /// Nodes without a session whose conditions are written at the same time.
 pub(crate) const SILENT_NODES_AT_ONCE: usize = 256;
 /// How often nodes without a session are checked.
@@ -156,7 +193,7 @@ pub const RELEASE_WAIT_MAX: Duration = Duration::from_secs(3);
 pub const RELEASE_POLL: Duration = Duration::from_millis(20);
 /// Each session sends the shared feed once in a round, which lasts this long for each session. So
 /// sending takes at most a fixed share of a core.
-pub(crate) const ROUND_PER_SESSION: Duration = Duration::from_micros(500);
+pub(crate) const ROUND_PER_SESSION: Duration = Duration::from_millis(1);
 /// A round lasts at most this long, unless less than the minimum would be left for a session.
 pub(crate) const ROUND_USUAL_MAX: Duration = Duration::from_secs(1);
 pub(crate) const ROUND_PER_SESSION_MIN: Duration = Duration::from_micros(200);

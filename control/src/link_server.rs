@@ -309,8 +309,12 @@ impl LinkServer {
             _ if !is_member && !is_open_to_all(&request) => MemberResponse::Refused {
                 why: format!("{from} is not a member of cluster {}", self.cluster),
             },
-            MemberRequest::NodeStream { node, stream } => {
-                return self.node_services()?.nodes.relay(&node, stream, sender, receiver).await;
+            MemberRequest::NodeStream { node, stream, reach } => {
+                let nodes = &self.node_services()?.nodes;
+                return nodes.relay(&node, stream, reach, (sender, receiver)).await;
+            }
+            MemberRequest::Presence => {
+                return self.node_services()?.nodes.report_presence(sender, receiver).await;
             }
             MemberRequest::Status => MemberResponse::Status(Box::new(self.status())),
             MemberRequest::Clock => MemberResponse::Clock(rt::wall()),
@@ -321,7 +325,7 @@ impl LinkServer {
             MemberRequest::Keys(request) => self.encryption.serve(from, request).await,
             MemberRequest::Nodes => MemberResponse::Nodes(self.node_sessions()),
             MemberRequest::Usage(subjects) => {
-                MemberResponse::Usage(self.node_services()?.nodes.samples_as_leader(&subjects))
+                MemberResponse::Usage(self.node_services()?.nodes.own_samples(&subjects))
             }
             MemberRequest::State { index } => MemberResponse::State(self.state_at(index)),
             MemberRequest::Join { name, .. } if name != from => MemberResponse::Refused {
@@ -488,19 +492,7 @@ impl LinkServer {
     /// The nodes that have a session here.
     #[must_use]
     pub fn node_sessions(&self) -> Vec<NodeSession> {
-        let (view, Ok(node_services)) = (self.member.view(), self.node_services()) else {
-            return Vec::new();
-        };
-        let sessions = view.list(Node::RESOURCE, None).filter_map(|node| {
-            let (since, remote, version) = node_services.nodes.session(&node.key.name)?;
-            Some(NodeSession {
-                node: node.key.name.to_string(),
-                since: since.rfc3339(),
-                remote,
-                version,
-            })
-        });
-        sessions.collect()
+        self.node_services().map(|services| services.nodes.sessions()).unwrap_or_default()
     }
 
     /// Serves the join request of a peer without a certificate.

@@ -225,8 +225,8 @@ impl RunningMember {
     /// Shuts down gracefully: background tasks, then the API, then the log. Acknowledged writes are
     /// on disk.
     pub async fn stop(self) {
+        self.wired.withdraw().await;
         let WiredMember { member, stop, tasks, .. } = self.wired;
-        crate::bootstrap::withdraw(&member).await;
         stop.stop();
         if member.leading().is_some() {
             // Spare the others an election timeout. A failure is harmless.

@@ -33,15 +33,17 @@ pub enum MemberRequest {
     Announce { id: u64, link: String },
     /// Asks where the other members may be. Answered by `MemberResponse::Addresses`.
     Addresses,
-    /// Relays this stream to a node that has a session with the receiver.
-    NodeStream { node: String, stream: NodeStream },
+    /// Relays this stream to a node.
+    NodeStream { node: String, stream: NodeStream, reach: Reach },
+    /// Answered by one `PresenceReport` after another, until the sender ends the stream.
+    Presence,
     /// Answered by `MemberResponse::Clock`.
     Clock,
     /// Lists the receiver's node sessions. Answered by `MemberResponse::Nodes`.
     Nodes,
     /// Requests the state hash after this log index. Answered by `MemberResponse::State`.
     State { index: u64 },
-    /// Requests the newest usage samples from the leader. Answered by `MemberResponse::Usage`.
+    /// Requests the receiver's newest usage samples. Answered by `MemberResponse::Usage`.
     Usage(Vec<UsageSubject>),
     /// The cluster was recovered, so members of earlier generations are removed. Answered by
     /// `MemberResponse::Status`.
@@ -71,8 +73,8 @@ pub enum MemberResponse {
     Addresses(Vec<String>),
     /// `None` if the entry is not applied yet or is too old.
     State(Option<StateAt>),
-    /// One item for each subject; `None` if the member is not the leader.
-    Usage(Option<Vec<Option<TimedSample>>>),
+    /// One item for each subject.
+    Usage(Vec<Option<TimedSample>>),
     /// The sender is now a voter, and receives the CA certificate and key (PEM).
     #[serde(rename_all = "camelCase")]
     Joined {
@@ -87,6 +89,28 @@ pub enum MemberResponse {
     Retry {
         why: String,
     },
+}
+
+/// The sessions over which a member relays a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reach {
+    OwnSessions,
+    AnyMember,
+}
+
+/// The sessions of nodes that have begun or ended at a member since its last report.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PresenceReport {
+    pub(crate) member: u64,
+    pub(crate) accepts_sessions: bool,
+    pub(crate) changes: Vec<PresenceChange>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PresenceChange {
+    pub(crate) node: String,
+    pub(crate) is_connected: bool,
+    pub(crate) age_ms: u64,
 }
 
 /// Gives keys to another member, and asks for keys.
@@ -247,6 +271,7 @@ pub struct NodeLine {
 #[serde(rename_all = "camelCase")]
 pub struct NodeSession {
     pub node: String,
+    pub member: String,
     /// RFC 3339.
     pub since: String,
     pub remote: String,

@@ -1,15 +1,19 @@
 //! The member's side of node sessions: sends each node the objects that it needs and receives its
-//! reports. Nodes connect only to the leader. The session is the node's heartbeat, so liveness
-//! causes no writes until it changes.
+//! reports. The session is the node's heartbeat, so liveness causes no writes until it changes.
+//! `docs/internals/design/node-sessions.md` has the design.
 mod certificate;
 mod delivery;
 mod evictable_stream;
+mod fence;
 mod guard;
 mod leases;
 mod liveness;
+mod majority;
 mod members;
 mod metrics_source;
+mod moves;
 mod outbox;
+mod presence;
 mod requests;
 mod resume;
 mod secrets;
@@ -24,21 +28,26 @@ mod writes;
 pub use guard::admit_machine;
 
 use crate::authority::CurrentAuthority;
+use crate::authority::record::Record;
 use crate::leader::while_leading;
 use crate::limits::{
-    HELLO_TIMEOUT, MACHINE_SESSIONS_MAX, NODE_QUEUE_BYTES_MAX, NODE_QUEUE_MAX, POD_STREAMS_MAX,
-    SESSIONS_MAX, VERSION_BYTES_MAX,
+    HELLO_TIMEOUT, MACHINE_SESSIONS_MAX, MAJORITY_GRACE, MAJORITY_GRACE_ELECTIONS,
+    NODE_QUEUE_BYTES_MAX, NODE_QUEUE_MAX, POD_STREAMS_MAX, SESSION_END_KEPT, SESSIONS_MAX,
+    VERSION_BYTES_MAX, WELCOME_READ_MAX,
 };
+use crate::member_protocol::NodeSession;
 use crate::peers::Peers;
 use crate::stop::Stop;
-use apiserver::authentication::agent::{NodeRefusal, token_of};
+use apiserver::authentication::agent::token_of;
 use apiserver::authentication::signer::Signer;
 use apiserver::encryption::Keys;
+use apiserver::encryption::state::EncryptionState;
 use apiserver::node_access::NodeAccess;
 use bytes::Bytes;
-use consensus::{Leader, Member};
+use consensus::Member;
 use delivery::Delivery;
 use feed::frames;
+use fence::ReportFence;
 use futures::FutureExt as _;
 use guard::NodeGuard;
 use link::error::LinkError;
@@ -46,14 +55,18 @@ use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use messages::frame::FrameError;
 use messages::{Features, FromNode, ToNode};
-use model::revision::{Millis, Revision};
+use model::injected_bugs::{Bug, injected};
+use model::revision::Revision;
 use model::usage::UsageReport;
+use presence::Presence;
 use requests::NodeRequests;
 use rt::fair::Slots;
 use rt::{race, when_woken};
-use sessions::SessionTable;
+use sessions::{ConnectedNode, SessionTable};
 use shared::SharedFeed;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 use usage::UsageTable;
 use writes::ReportWriter;
@@ -70,9 +83,11 @@ pub struct Nodes {
     /// Connections to the other members, if there are any.
     peers: Option<Peers>,
     table: Arc<SessionTable>,
+    presence: Arc<Presence>,
+    started: rt::Instant,
     /// Each session holds a clone of its machine's value.
     machines: Arc<parking_lot::Mutex<std::collections::BTreeMap<Machine, Arc<()>>>>,
-    /// The streams to pods that the leader relays for this member, by namespace.
+    /// The streams to pods that other members relay for this one, by namespace.
     relayed: Slots<String>,
     shared: Arc<SharedFeed>,
     first_syncs: Arc<Semaphore>,
@@ -94,6 +109,8 @@ impl Nodes {
             name: name.into(),
             peers,
             table: Arc::default(),
+            presence: Arc::new(Presence::new(MAJORITY_GRACE)),
+            started: rt::now(),
             machines: Arc::default(),
             relayed: Slots::new(POD_STREAMS_MAX),
             shared: Arc::default(),
@@ -104,6 +121,13 @@ impl Nodes {
             access: Arc::default(),
             keys: Keys::default(),
         }
+    }
+
+    /// Makes the sessions outlast an election with this timeout.
+    #[must_use]
+    pub fn with_election_timeout(self, timeout: Duration) -> Self {
+        let grace = MAJORITY_GRACE.max(timeout * MAJORITY_GRACE_ELECTIONS);
+        Self { presence: Arc::new(Presence::new(grace)), ..self }
     }
 
     /// Sets the CA for node certificates and pods' tokens.
@@ -129,13 +153,49 @@ impl Nodes {
         let _ = self.access.set(access);
     }
 
-    /// Monitors leadership and node liveness, and publishes the shared feed, until `stop`. Sessions
-    /// get no objects unless it runs.
+    /// Does the work that all sessions share, until `stop`. They get no objects unless it runs.
     pub async fn run(self, stop: Stop) {
-        let publishing = self.shared.publish(&self.member, &self.table);
-        let lead = |leader| liveness::lead(&self.member, &self.table, leader).boxed();
-        stop.unless(race(while_leading(&self.member, "node monitor", &lead), publishing)).await;
-        self.table.close_all("the member is shutting down");
+        let Self { member, table, presence, .. } = &self;
+        let lead = |leader| liveness::lead(member, table, presence, leader).boxed();
+        let forgetting = async {
+            loop {
+                rt::sleep(SESSION_END_KEPT).await;
+                table.forget_old_ends();
+                presence.forget_old_ends();
+            }
+        };
+        let parts = [
+            while_leading(member, "node monitor", &lead).boxed(),
+            self.shared.publish(member, table).boxed(),
+            presence.follow(member, self.peers.as_ref()).boxed(),
+            majority::monitor(member, table, presence.majority_grace).boxed(),
+            moves::balance(table, presence, || self.lacks_keys()).boxed(),
+            forgetting.boxed(),
+        ];
+        stop.unless(futures::future::join_all(parts.map(when_woken))).await;
+        self.table.suspend("the member is shutting down");
+    }
+
+    fn lacks_keys(&self) -> bool {
+        let view = self.member.view();
+        let is_old =
+            |own: &CurrentAuthority| own.get().lineage().step < Record::read(&view).lineage.step;
+        EncryptionState::of(&view).active().is_some_and(|key| self.keys.get(&key.id).is_none())
+            || self.authority.as_ref().is_some_and(is_old)
+    }
+
+    /// Moves the nodes to other members, and accepts no more.
+    pub(crate) async fn drain(&self) {
+        moves::drain(&self.table, &self.presence).await;
+    }
+
+    /// Answers `MemberRequest::Presence`.
+    pub(crate) async fn report_presence(
+        &self,
+        sender: Sender,
+        receiver: Receiver,
+    ) -> Result<(), LinkError> {
+        presence::report(self.member.id(), &self.table, (sender, receiver)).await
     }
 
     /// Serves one node until its session ends.
@@ -170,11 +230,17 @@ impl Nodes {
         self.table.count()
     }
 
-    /// The start time, remote address and agent version of the node's session.
+    /// The sessions of this member.
     #[must_use]
-    pub fn session(&self, node: &str) -> Option<(Millis, String, String)> {
-        let connected = self.table.get(node)?;
-        Some((connected.since, connected.session.remote().to_owned(), connected.version))
+    pub fn sessions(&self) -> Vec<NodeSession> {
+        let describe = |(node, connected): (String, Arc<ConnectedNode>)| NodeSession {
+            node,
+            member: self.name.to_string(),
+            since: connected.since.rfc3339(),
+            remote: connected.session.remote().to_owned(),
+            version: connected.version.clone(),
+        };
+        self.table.all().into_iter().map(describe).collect()
     }
 
     async fn run_session(&self, session: &Session, node: &str) -> Result<LinkError, LinkError> {
@@ -209,26 +275,27 @@ impl Nodes {
             )));
         }
         // Here and below, a future is boxed if each session would otherwise keep its memory.
-        let seen = Box::pin(resume::revision(&self.member, node, seen, position)).await;
-        // A session that the node will refuse must not count as its heartbeat.
-        let is_accepted = !self.table.is_suspended()
-            && self.table.count() < SESSIONS_MAX
-            && generation <= self.member.view().cluster().generation;
-        let (true, Some(leader)) = (is_accepted, self.member.as_leader()) else {
+        if !Box::pin(self.can_welcome(generation)).await {
             return self.redirect(session, sender).await;
-        };
+        }
+        let seen = Box::pin(resume::revision(&self.member, node, seen, position)).await;
         let features = Features::supported().shared_with(&features);
         let guard = Arc::new(NodeGuard::new(&self.member, session, node)?);
-        if let Some(refusal) = Box::pin(self.refusal(&guard)).await? {
+        let refusal = guard.check(&self.member.view()).err();
+        if let Some(refusal) = refusal {
             let welcome = delivery::welcome(&self.member, &self.name, true, &features);
             let refusing = guard::refuse(session, (sender, receiver), refusal, &welcome);
             return Ok(Box::pin(refusing).await);
         }
         let seen = if seen_features.contains_all(&features) { seen } else { 0 };
-        if !leader.is_current() {
-            return Ok(closed("leadership has changed"));
-        }
-        let generation = self.table.insert(node, session.clone(), &version);
+        let (outbox, queue) = mpsc::channel(NODE_QUEUE_MAX);
+        let connected = Arc::new(ConnectedNode::new(
+            session.clone(),
+            self.member.now(),
+            version.clone(),
+            outbox.clone(),
+        ));
+        let number = self.table.insert(node, connected.clone());
         tracing::info!(
             node,
             remote = session.remote(),
@@ -236,8 +303,7 @@ impl Nodes {
             version,
             "node session started"
         );
-        let (outbox, queue) = mpsc::channel(NODE_QUEUE_MAX);
-        let author = self.begin_work(leader, session, node, &guard, version);
+        let author = self.begin_work(session, node, &guard, version);
         let delivery = Delivery {
             member: &self.member,
             member_name: &self.name,
@@ -247,15 +313,15 @@ impl Nodes {
             first_syncs: &self.first_syncs,
             node,
             seen: Revision(seen),
-            number: generation,
+            number,
             guard: &guard,
             features: &features,
-            outbox: outbox.clone(),
+            outbox,
         };
         let feeding = Box::pin(delivery.run());
-        let error = self.exchange(node, (sender, receiver), (outbox, queue), author, feeding);
+        let error = self.exchange(&connected, (sender, receiver), queue, author, feeding);
         let error = race(Box::pin(error), when_woken(session.closed())).await;
-        self.table.remove(node, generation, rt::now());
+        self.table.remove(node, number);
         Ok(error)
     }
 
@@ -269,44 +335,56 @@ impl Nodes {
         sender.finish().await?;
         // The node disconnects when it has read the redirect.
         let end = rt::timeout(HELLO_TIMEOUT, session.closed()).await;
-        let reason = "this member does not accept node sessions; connect to the leader";
+        let reason = "this member does not accept node sessions now; try another";
         Ok(end.unwrap_or_else(|| LinkError::Closed(reason.into())))
     }
 
     /// Runs the parts of a session until one of them ends.
     async fn exchange(
         &self,
-        node: &str,
+        connected: &ConnectedNode,
         (sender, receiver): (Sender, Receiver),
-        (outbox, queue): (mpsc::Sender<Bytes>, mpsc::Receiver<Bytes>),
+        queue: mpsc::Receiver<Bytes>,
         author: ReportWriter,
         feeding: impl Future<Output = LinkError>,
     ) -> LinkError {
         let (reports, work) = mpsc::channel(NODE_QUEUE_MAX);
-        let record_usage = |report| self.usage.record(&self.member.view(), node, report);
-        let receiving = std::pin::pin!(receive(receiver, reports, outbox.clone(), record_usage));
-        let writing = std::pin::pin!(author.write_reports(work, outbox));
+        let record_usage = |report| {
+            self.usage.record(&self.member.view(), &author.node, report, self.member.now());
+        };
+        let fence = author.fence.as_ref();
+        let receiving = std::pin::pin!(receive(receiver, reports, connected, fence, record_usage));
+        let writing = std::pin::pin!(author.write_reports(work, connected.outbox.clone()));
         let refusal = || author.guard.check(&self.member.view()).err().map(guard::refused);
         let sending = std::pin::pin!(outbox::send(sender, queue, refusal));
         let incoming = race(when_woken(feeding), when_woken(receiving));
         race(incoming, race(when_woken(writing), when_woken(sending))).await
     }
 
-    /// Why the session's certificate does not count, if it does not.
-    async fn refusal(&self, guard: &NodeGuard) -> Result<Option<NodeRefusal>, LinkError> {
-        if guard.check(&self.member.view()).is_ok() {
-            return Ok(None);
+    /// Whether the member takes a node of this generation. If so, its view now has all that the
+    /// node can have received from another member.
+    async fn can_welcome(&self, generation: u64) -> bool {
+        // A session that the node will refuse must not count as its heartbeat.
+        if self.table.count() >= SESSIONS_MAX
+            || generation > self.member.view().cluster().generation
+        {
+            return false;
         }
-        // The view of a new leader may lack the Node.
-        let view = self.member.linearizable().await.map_err(|error| LinkError::Closed(error.0))?;
-        Ok(guard.check(&view).err())
+        if injected(Bug::NodeServedFromOldView) {
+            return true;
+        }
+        let has_better = || !moves::accepting_members(&self.presence, Duration::ZERO).is_empty();
+        if !self.table.accepts_sessions() || self.table.lacks_keys.load(Relaxed) && has_better() {
+            return false;
+        }
+        let read = rt::timeout(WELCOME_READ_MAX, self.member.linearizable()).await;
+        matches!(read, Some(Ok(_))) && self.table.accepts_sessions()
     }
 
     /// Starts to answer the node's requests, and returns the writer of its reports. Both keep the
     /// present CA, because a change of it closes the sessions in the table.
     fn begin_work(
         &self,
-        leader: Leader,
         session: &Session,
         node: &str,
         guard: &Arc<NodeGuard>,
@@ -321,7 +399,7 @@ impl Nodes {
                 session: session.clone(),
                 node: node.to_owned(),
                 guard: guard.clone(),
-                leader: leader.clone(),
+                member: self.member.clone(),
                 authority,
                 signer: signer.clone(),
                 access: access.clone(),
@@ -329,7 +407,15 @@ impl Nodes {
             // The task ends with the session.
             rt::spawn("node requests", requests.serve());
         }
-        ReportWriter::new(leader, signer, access, session, node, guard.clone(), version)
+        ReportWriter::new(
+            self.member.clone(),
+            signer,
+            access,
+            session,
+            node,
+            guard.clone(),
+            version,
+        )
     }
 
     /// The leader's link address, as far as this member knows.
@@ -346,7 +432,8 @@ impl Nodes {
 async fn receive(
     mut receiver: Receiver,
     reports: mpsc::Sender<writes::QueuedReport>,
-    outbox: mpsc::Sender<Bytes>,
+    connected: &ConnectedNode,
+    fence: Option<&ReportFence>,
     record_usage: impl Fn(UsageReport),
 ) -> LinkError {
     receiver.allow_large_frames();
@@ -369,7 +456,13 @@ async fn receive(
         };
         let handled = match message {
             FromNode::Ping { sent } => {
-                outbox::enqueue(&outbox, frames::json(&ToNode::Pong { sent })).await
+                outbox::enqueue(&connected.outbox, frames::json(&ToNode::Pong { sent })).await
+            }
+            FromNode::Received { revision } => {
+                if let Some(fence) = fence {
+                    fence.confirm(Revision(revision));
+                }
+                Ok(())
             }
             FromNode::Resync => Err(LinkError::Closed("the node asks for all objects".into())),
             FromNode::Usage(report) => {
@@ -380,6 +473,7 @@ async fn receive(
                 Err(FrameError::Malformed("duplicate hello message".into()).into())
             }
             report => {
+                *connected.last_report.lock() = rt::now();
                 let share = space.clone().acquire_many_owned(bytes).await;
                 let queued = (Box::new(report), share.expect("the semaphore is never closed"));
                 reports

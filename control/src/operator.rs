@@ -37,6 +37,7 @@ use pki::limits::TOKEN_MAX;
 use pki::token::Role;
 use request::OperatorRequest;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use store::log::frame::Kind;
 use store::replay::{CommandLine, Line, LineResult};
 
@@ -136,9 +137,11 @@ impl Operator {
         let problems = health::problems(&answers);
         let mut notices = health::notices(&answers);
         notices.extend(crate::format::notice(&self.link_server.member, &answers));
+        let answering = answers.iter().filter(|(_, answer)| answer.is_ok());
+        let answering = answering.map(|(entry, _)| *entry).collect();
+        let mut sessions = self.sessions(answering).await;
         let lines = membership.iter().zip(response).zip(states);
         let view = self.link_server.member.view();
-        let sessions = self.sessions(&membership).await;
         let parts = view.get_key(&api::parts::key());
         ClusterStatus {
             cluster: self.link_server.cluster.to_string(),
@@ -159,7 +162,10 @@ impl Operator {
                 .collect(),
             nodes: view
                 .list(Node::RESOURCE, None)
-                .map(|node| node_line(&node.key.name, &sessions))
+                .map(|node| NodeLine {
+                    name: node.key.name.to_string(),
+                    session: sessions.remove(&*node.key.name),
+                })
                 .collect(),
             parts: Part::ALL
                 .map(|part| (part.name().to_owned(), part.choice(parts).to_string()))
@@ -199,13 +205,19 @@ impl Operator {
         self.link_server.member.status().id
     }
 
-    /// The node sessions, from the leader.
-    async fn sessions(&self, membership: &[MembershipEntry]) -> Vec<NodeSession> {
-        let member = &self.link_server.member;
-        let leader = if member.leading().is_some() { None } else { member.status().leader };
-        let leader = membership.iter().find(|entry| Some(entry.info.id) == leader);
-        let Some(leader) = leader else { return self.link_server.node_sessions() };
-        match self.peers.ask(&leader.info.link, &MemberRequest::Nodes, REQUEST_TIMEOUT).await {
+    /// The newest session of each node with one of `members`.
+    async fn sessions(&self, members: Vec<&MembershipEntry>) -> BTreeMap<String, NodeSession> {
+        let lists = members.into_iter().map(|entry| self.sessions_of(entry));
+        let mut sessions = join_all(lists).await.concat();
+        sessions.sort_by(|left, right| left.since.cmp(&right.since));
+        sessions.into_iter().map(|session| (session.node.clone(), session)).collect()
+    }
+
+    async fn sessions_of(&self, entry: &MembershipEntry) -> Vec<NodeSession> {
+        if entry.info.id == self.own_id() {
+            return self.link_server.node_sessions();
+        }
+        match self.peers.ask(&entry.info.link, &MemberRequest::Nodes, REQUEST_TIMEOUT).await {
             Ok(MemberResponse::Nodes(sessions)) => sessions,
             Ok(_) | Err(_) => Vec::new(),
         }
@@ -326,13 +338,6 @@ fn member_line(
         hash_index: state.as_ref().map(|state| state.hash_index),
         hash_revision: state.as_ref().map(|state| state.hash_revision),
         hash: state.map(|state| state.hash),
-    }
-}
-
-fn node_line(name: &str, sessions: &[NodeSession]) -> NodeLine {
-    NodeLine {
-        name: name.to_owned(),
-        session: sessions.iter().find(|session| session.node == name).cloned(),
     }
 }
 

@@ -100,6 +100,11 @@ impl Peers {
         self.shared.announcements.insert(id, link, session.clone());
     }
 
+    /// The link address that the member has announced, or else the recorded one.
+    pub(crate) fn address_of(&self, member: &MemberInfo) -> String {
+        self.shared.announcements.get(member).unwrap_or_else(|| member.link.clone())
+    }
+
     /// The addresses that other members have announced.
     pub(crate) fn announced(&self) -> Vec<String> {
         self.shared.announcements.all()
@@ -292,8 +297,7 @@ impl Transport for Peers {
         class: RequestClass,
         request: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let address = self.shared.announcements.get(to).unwrap_or_else(|| to.link.clone());
-        let purpose = StreamPurpose { to: to.id, class, address };
+        let purpose = StreamPurpose { to: to.id, class, address: self.address_of(to) };
         if class != RequestClass::Rare
             && let Some(stream) = self.standing_stream(&purpose)
         {

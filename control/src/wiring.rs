@@ -127,8 +127,9 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         let member = Member::start(options).await?;
         let own = OwnAddresses::announce(&member, &peers, &info, &addresses.hints).await?;
         let keys = parts.keys.keys.clone();
-        let nodes =
-            Nodes::new(member.clone(), &identity.name, Some(peers.clone())).opening(keys.clone());
+        let nodes = Nodes::new(member.clone(), &identity.name, Some(peers.clone()))
+            .opening(keys.clone())
+            .with_election_timeout(tuning.election_timeout);
         let encryption =
             Encryption::new(parts.keys, member.clone(), peers.clone(), tuning.keep.age);
         let cluster = &identity.cluster;
@@ -212,6 +213,16 @@ impl WiredMember {
             authority: self.authority.clone(),
         };
         self.lead("bootstrap", bootstrap, |task, leader| task.lead(leader).boxed());
+    }
+
+    /// Sends clients and nodes to the other members, before this one stops.
+    pub async fn withdraw(&self) {
+        let moving = async {
+            if let Ok(services) = self.operator.link_server.node_services() {
+                services.nodes.drain().await;
+            }
+        };
+        futures::future::join(crate::bootstrap::withdraw(&self.member), moving).await;
     }
 
     /// Starts the tasks for nodes, for the CA and for the keys of Secrets.

@@ -127,7 +127,8 @@ impl Agent {
                 format!("token {id} {}", result.err().unwrap_or_default())
             }
             ToNode::Elsewhere { leader, .. } => format!("elsewhere {leader:?}"),
-            ToNode::Members { links } => format!("members {links:?}"),
+            ToNode::Move { .. } => "move".into(),
+            ToNode::Members { links, .. } => format!("members {links:?}"),
             ToNode::Pong { sent } => format!("pong {sent}"),
         }
     }

@@ -1,5 +1,6 @@
 //! Three members in one process on loopback: founding, joining, replication, node sessions and the
 //! loss of the leader.
+use crate::nodes::{Agent, put, raw};
 use apiserver::state::operator::{Operation, OperationOutput, Operator as _};
 use control::config::{Config, StartMode};
 use control::error::ControlError;
@@ -7,6 +8,7 @@ use control::member::{RunningMember, start};
 use control::member_protocol::MemberRequest;
 use futures::StreamExt;
 use link::quic::Endpoint;
+use messages::FromNode;
 use pki::authority::Key;
 use pki::token::{Role, Token};
 use serde_json::{Value, json};
@@ -161,6 +163,56 @@ async fn three_members_form_a_cluster_and_survive_the_loss_of_the_leader() {
     assert!(session.is_ok());
     second.stop().await;
     third.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_report_does_not_overwrite_that_of_the_next_session() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let first = start(&config("m1", dir.path(), StartMode::Found)).await.expect("founds");
+    eventually_async("the first leads", async || first.member().leading()).await;
+    let second = join("m2", dir.path(), &first).await;
+    let key = put(
+        first.member(),
+        "nodes",
+        json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}),
+    )
+    .await;
+    let stored = || first.member().view().get_key(&key).expect("exists").clone();
+    let connect = async |member: &RunningMember| {
+        let services = member.operator().link_server.node_services().expect("has joined");
+        let mut agent = Agent::connect(&services.nodes, "n1", 0).await;
+        while agent.receive().await != "through" {}
+        agent
+    };
+    // Returns the answer. The node refuses the member's check unless it has the session.
+    let report = async |agent: &mut Agent, boot: &str, has_session: bool| {
+        let [resource, namespace, name] = ["nodes", "", "n1"].map(String::from);
+        let status = raw(&json!({"nodeInfo": {"bootID": boot}}));
+        let uid = stored().uid.to_string();
+        agent.send(FromNode::Status { id: 1, resource, namespace, name, uid, status }).await;
+        let session = agent.session.clone();
+        rt::spawn("checks", async move {
+            while let Ok((mut sender, mut receiver)) = session.accept().await {
+                while receiver.frame().await.is_ok_and(|frame| frame.is_some()) {}
+                if has_session {
+                    sender.json(&messages::StreamReply::Ready).await.expect("answers");
+                }
+            }
+        });
+        loop {
+            if let Some(answer) = agent.receive().await.strip_prefix("reported 1 ") {
+                return answer.to_owned();
+            }
+        }
+    };
+
+    let mut left = connect(&first).await;
+    left.send(FromNode::Received { revision: first.member().view().revision().0 }).await;
+    assert_eq!(report(&mut connect(&second).await, "new", true).await, "");
+    assert!(report(&mut left, "old", false).await.contains("may have moved"));
+    assert_eq!(stored().value()["status"]["nodeInfo"]["bootID"], "new");
+    second.stop().await;
+    first.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! The node agent, Rutter's kubelet: joins the cluster, keeps a session with the leader, and runs
+//! The node agent, Rutter's kubelet: joins the cluster, keeps a session with a member, and runs
 //! the pods that are bound to its node. Running pods are not affected when the session or this
 //! process ends. The agent needs no open port.
 mod actions;
@@ -58,18 +58,16 @@ pub use known_members::KnownMembers;
 pub use node_address::NodeAddress;
 pub use node_settings::{CloudController, NodeSettings, NodeTaint};
 pub use pull_records::{ImageSharing, PullRecords};
-pub use session::dial::dial;
+pub use session::dial::{Dialled, MemberSearch, shuffled};
 pub use session::identity::{IdentityError, IdentityFiles, IdentityStore, NodeIdentity};
 pub use session::known_log::GenerationFile;
+pub use session::monitor::SessionMonitor;
 pub use session::renewal::{Renewal, join_cluster};
 
 use crate::devices::Devices;
 use crate::dns::ClusterDns;
 use crate::kubelet_port::KubeletPort;
-use crate::limits::{
-    MESSAGE_QUEUE_MAX, RECONNECT_WAIT_FIRST, RECONNECT_WAIT_MAX, REDIRECT_WAIT_FIRST,
-    REDIRECT_WAIT_MAX,
-};
+use crate::limits::MESSAGE_QUEUE_MAX;
 use crate::network::PodNetwork;
 use crate::network::policy::PolicyFilter;
 use crate::network::routes::Routes;
@@ -86,7 +84,6 @@ use link::sessions::Sessions;
 use loop_event::LoopEvent;
 use machine::Machine;
 use messages::{Features, FromNode, ToNode};
-use model::backoff::doubling;
 use network_sync::NetworkInterfaces;
 use node_address::CurrentAddress;
 use offline::{OfflineEvent, StateFiles};
@@ -96,7 +93,6 @@ use session::{Seen, SessionEnd, run_session};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 use sync_loop::SyncLoop;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
@@ -296,7 +292,7 @@ impl Agent {
                 self.machine.clone(),
                 self.meter.clone(),
                 self.state_files.clone(),
-                outbox,
+                outbox.clone(),
                 events.clone(),
             );
             let working = std::pin::pin!(sync_loop.run(
@@ -306,7 +302,7 @@ impl Agent {
                 self.members.clone()
             ));
             let connecting =
-                std::pin::pin!(self.connect(&inbox, &mut outgoing, &events, &revision));
+                std::pin::pin!(self.connect(&inbox, (&outbox, &mut outgoing), &events, &revision));
             // The loop runs for as long as this future.
             let on_move = |address| _ = events.send(LoopEvent::Moved(address));
             let following = rt::race(self.address.follow(moves, on_move), self.members.save());
@@ -340,109 +336,76 @@ impl Agent {
         rt::spawn("certificate", renewal.run(session.clone(), members.to_vec(), on_trust));
     }
 
-    /// Keeps a session with the leader, and reconnects whenever the session ends.
+    /// Keeps a session with a member, and reconnects whenever the session ends.
     async fn connect(
         &self,
         inbox: &mpsc::Sender<ToNode>,
-        outgoing: &mut mpsc::Receiver<FromNode>,
+        (outbox, outgoing): (&mpsc::Sender<FromNode>, &mut mpsc::Receiver<FromNode>),
         events: &UnboundedSender<LoopEvent>,
         revision: &AtomicU64,
     ) {
-        let mut addresses = self.members.addresses();
-        let mut next = 0;
         let mut features = Features::default();
         let log = &mut KnownLog::load(self.generation_file.clone()).await;
-        // Since the last session with a leader: rounds over all members, and redirects.
-        let mut rounds = 0_u32;
-        let mut redirects = 0_u32;
-        let mut is_redirected = false;
+        let members = || self.members.shuffled();
+        // A full queue is being sent, which also makes the member answer.
+        let send = |message| _ = outbox.try_send(message);
+        let mut search = MemberSearch::default();
         loop {
             // The last session's final membership may arrive here after that session has ended.
-            self.members.add_to(&mut addresses);
-            let (index, dialled) = dial(&*self.sessions, &addresses, next, is_redirected).await;
-            is_redirected = false;
-            let address = addresses.get(index).cloned().unwrap_or_default();
-            next = index;
-            let ended = match dialled {
-                Ok(session) => {
-                    let _ = events.send(LoopEvent::Offline(OfflineEvent::MemberAnswered));
-                    let streams = self.serve_streams(session.clone());
-                    self.renew_certificate(&session, &addresses, events);
-                    let mut connected = false;
-                    let revision = revision.load(Ordering::SeqCst);
-                    let seen = Seen { revision, features: &mut features, log };
-                    let ended = run_session(&session, self.name(), seen, inbox, outgoing, || {
-                        if let Some(port) = &self.kubelet_port {
-                            port.set_leader(session.clone());
-                        }
-                        tracing::info!(member = address, "connected to the leader");
-                        connected = true;
-                        let _ = events.send(LoopEvent::Connected);
-                    });
-                    let ended = ended.await;
-                    session.close("the agent is reconnecting");
-                    drop(streams);
-                    if connected {
-                        let _ = events.send(LoopEvent::Disconnected);
-                        rounds = 0;
-                        redirects = 0;
-                        addresses = self.members.addresses();
-                        next = addresses.iter().position(|known| *known == address).unwrap_or(0);
-                    }
-                    ended
-                }
-                Err(error) => SessionEnd::Failed(error),
-            };
-            match ended {
-                SessionEnd::Redirected(Some(leader)) if leader != address => {
-                    // Follow the redirect. The leader may have joined after this node, so its
-                    // address may be new.
-                    next =
-                        addresses.iter().position(|known| *known == leader).unwrap_or_else(|| {
-                            addresses.push(leader);
-                            addresses.len() - 1
-                        });
-                    // Back off, because two members may each name the other as the leader.
-                    let pause = doubling(REDIRECT_WAIT_FIRST, redirects, REDIRECT_WAIT_MAX);
-                    redirects = redirects.saturating_add(1);
-                    is_redirected = true;
-                    rt::sleep(pause).await;
+            search.add(members());
+            let current = match search.next(&*self.sessions).await {
+                Ok(dialled) => dialled,
+                Err(error) => {
+                    log_failure(None, &error);
                     continue;
                 }
-                ended => log_session_end(&address, &ended),
+            };
+            let Dialled { address, session } = &current;
+            let _ = events.send(LoopEvent::Offline(OfflineEvent::MemberAnswered));
+            let streams = self.serve_streams(session.clone());
+            self.renew_certificate(session, &self.members.addresses(), events);
+
+            let mut connected = false;
+            let monitor = &SessionMonitor::default();
+            let revision = revision.load(Ordering::SeqCst);
+            let seen = Seen { revision, features: &mut features, log, monitor };
+            let running = run_session(session, self.name(), seen, inbox, outgoing, || {
+                if let Some(port) = &self.kubelet_port {
+                    port.set_member(session.clone());
+                }
+                tracing::info!(member = address, "connected to a member");
+                connected = true;
+                let _ = events.send(LoopEvent::Connected);
+            });
+            let moving = monitor.successor(&*self.sessions, &current, &members, &send);
+            let ended = rt::race(running, moving.map(SessionEnd::Moved)).await;
+            session.close("the agent is reconnecting");
+            drop(streams);
+            if connected {
+                let _ = events.send(LoopEvent::Disconnected);
+                search = MemberSearch::default();
             }
-            next += 1;
-            rt::sleep(jitter(doubling(RECONNECT_WAIT_FIRST, rounds, RECONNECT_WAIT_MAX))).await;
-            if next % addresses.len().max(1) == 0 {
-                rounds = rounds.saturating_add(1);
+            match ended {
+                SessionEnd::Moved(next) => search = MemberSearch::with(next),
+                SessionEnd::Redirected(leader) => search.add(Vec::from_iter(leader)),
+                SessionEnd::Failed(error) => log_failure(Some(address), &error),
             }
+            search.avoid(address);
         }
     }
 }
 
-fn log_session_end(address: &str, ended: &SessionEnd) {
-    match ended {
-        SessionEnd::Redirected(_) => {
-            tracing::debug!(
-                member = address,
-                "member is not the leader and knows no leader; trying the next member"
-            )
+fn log_failure(member: Option<&str>, error: &LinkError) {
+    match error {
+        LinkError::ForeignCluster(_) => tracing::warn!(
+            member, %error,
+            "peer does not belong to this cluster; trying the next member (after a recovery, see \
+             `rutter status`)"
+        ),
+        LinkError::Clock { .. } | LinkError::Refused(_) => {
+            tracing::warn!(member, %error, "no session; trying the next member")
         }
-        SessionEnd::Failed(error @ LinkError::ForeignCluster(_)) => {
-            tracing::warn!(
-                member = address, %error,
-                "peer does not belong to this cluster; trying the next member (after a recovery, \
-                 see `rutter status`)"
-            )
-        }
-        SessionEnd::Failed(error @ (LinkError::Clock { .. } | LinkError::Refused(_))) => {
-            tracing::warn!(member = address, %error, "no session; trying the next member")
-        }
-        SessionEnd::Failed(error) => {
-            tracing::info!(
-                member = address, %error, "session with the member failed; reconnecting"
-            )
-        }
+        _ => tracing::info!(member, %error, "session with the member failed; reconnecting"),
     }
 }
 
@@ -455,12 +418,4 @@ async fn forward_csi_drivers(
             break;
         }
     }
-}
-
-/// Returns a random time between half of `wait` and `wait`, so that the nodes do not all reconnect
-/// at the same moment.
-#[must_use]
-pub fn jitter(wait: Duration) -> Duration {
-    let half_ms = wait.as_millis() as u64 / 2;
-    Duration::from_millis(half_ms + rt::random() % (half_ms + 1))
 }

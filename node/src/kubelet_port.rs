@@ -6,8 +6,8 @@ use link::session::Session;
 pub trait KubeletPort: Send + Sync {
     /// Renders the page at `path`, such as `/metrics/cadvisor`.
     fn page<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<String, PageError>>;
-    /// Passes on a new session with a leader that answers `PortRequest`.
-    fn set_leader(&self, session: Session);
+    /// Passes on a new session with a member that answers `PortRequest`.
+    fn set_member(&self, session: Session);
     /// Passes on the CAs (PEM) that the cluster trusts now.
     fn set_authority(&self, authority: String);
 }

@@ -33,25 +33,24 @@ pub const EXPANDED_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub const POD_EXPANDED_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Bytes of the expanded command of a probe.
 pub const PROBE_COMMAND_BYTES_MAX: usize = 256 * 1024;
-/// The first and the longest back-off between connection attempts. A node must reach a new leader
-/// before that counts it as silent (10 s).
+/// The first and the longest back-off for one attempt at each member. A node must reach one before
+/// the leader counts it as silent (10 s).
 pub const RECONNECT_WAIT_FIRST: Duration = Duration::from_millis(200);
 pub const RECONNECT_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The first and the longest back-off after a member redirects the agent to the leader.
-pub const REDIRECT_WAIT_FIRST: Duration = Duration::from_millis(50);
-pub const REDIRECT_WAIT_MAX: Duration = Duration::from_secs(2);
+/// Checks in a row without a packet of the member, after which a node looks for another.
+pub(crate) const SILENT_CHECKS_MAX: u32 = 4;
+/// With longer checks, the answers to QUIC's keep-alives suffice, and cost the member less.
+pub(crate) const PING_INTERVAL_MAX: Duration = Duration::from_millis(1_200);
 /// The delay before the agent also tries the next member (RFC 8305 recommends 250 ms for TCP; a
 /// QUIC handshake takes two round trips more on a bad network).
 pub const CONNECT_STAGGER: Duration = Duration::from_millis(500);
-/// That delay after a member has named the leader.
-pub const CONNECT_STAGGER_REDIRECTED: Duration = Duration::from_secs(3);
-/// How long a starting agent waits for a leader before it uses its state file: if no member
+/// How long a starting agent waits for a session before it uses its state file: if no member
 /// answers, and if one does.
-pub const LEADER_WAIT: Duration = Duration::from_secs(10);
+pub const MEMBER_WAIT: Duration = Duration::from_secs(10);
 pub const ELECTION_WAIT: Duration = Duration::from_secs(30);
 /// That wait is counted in steps, so that neither a jump of the clock nor a pause of the process
 /// shortens it.
-pub const LEADER_WAIT_STEP: Duration = Duration::from_secs(1);
+pub const MEMBER_WAIT_STEP: Duration = Duration::from_secs(1);
 /// Changes are collected for at least this long before the state file is written.
 pub const SAVE_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// A large state file is written less often, to stay below this rate. Only the end of a pod is
@@ -135,7 +134,7 @@ pub const MEMORY_RESERVED_BYTES: (u64, u64) = (128 << 20, 1 << 30);
 /// ordinary pod gets the default grace period after `SHUTDOWN_UNREADY_WAIT`.
 pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(45);
 pub const SHUTDOWN_GRACE_CRITICAL: Duration = Duration::from_secs(10);
-/// How long a pod's stop waits until the leader has stored that it is not ready, and after that.
+/// How long a pod's stop waits until the member has stored that it is not ready, and after that.
 pub const SHUTDOWN_UNREADY_WAIT: Duration = Duration::from_secs(5);
 pub const SHUTDOWN_PROXIES_WAIT: Duration = Duration::from_secs(1);
 /// The time after each grace period in which pods are killed and their end is reported.
@@ -187,7 +186,7 @@ pub const ERROR_SHOWN: Duration = Duration::from_secs(2);
 pub const PROBE_BODY_MAX: usize = 10 * 1024;
 /// Requests of one HTTP probe or hook that follows redirects, as in the kubelet.
 pub const PROBE_REQUESTS_MAX: usize = 10;
-/// Messages in each of the queues to and from the leader.
+/// Messages in each of the queues to and from the member.
 pub const MESSAGE_QUEUE_MAX: usize = 1_024;
 /// The default timeout of session affinity (Kubernetes: three hours).
 pub const SERVICE_AFFINITY_SECONDS: u64 = 10_800;

@@ -141,6 +141,7 @@ async fn open(
     }
     let PodStream { namespace, pod, uid, what } = match head {
         NodeStream::Pod(stream) => stream,
+        NodeStream::Check { .. } => return Ok(OpenedStream::Page(String::new())),
         NodeStream::Metrics { path } => {
             let page = match kubelet_port {
                 Some(port) => port.page(&path).await,

@@ -137,6 +137,29 @@ pub struct ServiceEvidence {
     pub from: Revision,
 }
 
+/// What the frames between nodes and members have shown.
+#[derive(Clone, Debug, Default)]
+pub struct SessionEvidence {
+    pub starts: Vec<SessionStart>,
+    pub heard: Vec<HeardNode>,
+}
+
+/// The first `revision` that an agent got in a session, and the newest that it had `before`.
+#[derive(Clone, Debug)]
+pub struct SessionStart {
+    pub node: String,
+    pub before: u64,
+    pub revision: u64,
+}
+
+/// A member heard the node all the time while it applied these revisions.
+#[derive(Clone, Debug)]
+pub struct HeardNode {
+    pub node: String,
+    pub after: Revision,
+    pub until: Revision,
+}
+
 /// The input of the log invariants.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
@@ -163,6 +186,7 @@ pub struct Evidence {
     /// The commands that were written after the cluster had converged.
     pub idle_writes: Vec<String>,
     pub service: ServiceEvidence,
+    pub sessions: SessionEvidence,
     pub versions: versions::Versions,
     /// Statements about timers after the fault `wrong-clocks`, each with its truth.
     pub timers: Vec<(&'static str, bool)>,

@@ -14,6 +14,7 @@ mod keys;
 pub(crate) mod log_client;
 pub(crate) mod log_endpoint;
 mod migration;
+mod node_sessions;
 mod observation;
 mod operator_state;
 mod recovery;
@@ -44,6 +45,7 @@ use crate::adapters::policies::SimulatedPolicies;
 use crate::adapters::quic::{Identities, Quic, Sockets};
 use crate::adapters::runtime::SimulatedRuntime;
 use crate::adapters::services::{Applied, SimulatedServices};
+use crate::adapters::sessions::tap::TappedSessions;
 use crate::adapters::sessions::{Addresses, Endpoint};
 use crate::adapters::state_file::SimulatedStateFile;
 use crate::adapters::volume_plugin::{MountEvent, MountLog, SimulatedPlugin};
@@ -145,6 +147,7 @@ struct HarnessState {
     /// For each member, the term in which it was leading when last observed.
     led: BTreeMap<Node, Option<u64>>,
     versions: Versions,
+    sessions: crate::evidence::SessionEvidence,
     recovery: operator_state::RecoveryState,
     /// The encryption keys of each member, as of its last start.
     keys: BTreeMap<Node, control::encryption::key_store::KeyStore>,
@@ -471,7 +474,7 @@ impl Harness {
         address: &str,
     ) -> Result<Arc<dyn Sessions>, LinkError> {
         let served = matches!(peer, Peer::Member(_)).then_some(address);
-        Ok(match self.scenario.sessions {
+        let sessions: Arc<dyn Sessions> = match self.scenario.sessions {
             SessionKind::Simulated => {
                 Arc::new(Endpoint::new(&self.addresses, node, peer.clone(), served))
             }
@@ -482,7 +485,8 @@ impl Harness {
                 };
                 Arc::new(self.quic.endpoint(node, peer, address.parse().map_err(wrong)?)?)
             }
-        })
+        };
+        Ok(Arc::new(TappedSessions(sessions, self.session_observer(node, peer))))
     }
 
     /// Only the last member gets the scenario's retention limit, so that the logs of the others can

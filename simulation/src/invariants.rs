@@ -36,7 +36,9 @@ mod log_watch;
 mod no_lost_update;
 mod no_panic_no_livelock;
 mod node_capacity;
+mod node_heard;
 pub(crate) mod node_termination;
+mod node_view_monotonic;
 mod pod_bound_once;
 mod pod_group;
 mod pod_stays_ended;
@@ -267,6 +269,8 @@ pub const ALL: &[Invariant] = &[
         "only a nominated pod of higher priority preempts, and it prefers victims without a budget"
     ),
     invariant!(isolated_at_start, "no container starts before its NetworkPolicies isolate its pod"),
+    invariant!(node_heard, "a node that a member of the majority hears is not marked as Unknown"),
+    invariant!(node_view_monotonic, "no node receives an older view than it had"),
     invariant!(pod_group, "a gang is bound together or not at all, and a gated pod is not bound"),
     invariant!(
         node_termination,

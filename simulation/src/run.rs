@@ -131,6 +131,7 @@ pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
     world.enter(|| world.clear());
     let mut coverage = counters::count(scenario, &evidence, time);
     coverage.extend(harness.disk_counters());
+    harness.forget_processes();
     violations.extend(expectations::check(&scenario.expected, &coverage));
     let faults = scenario.plan.len() as u64;
     Run { violations, trace, evidence, time, steps, faults, messages, lines, coverage, disks }
@@ -205,6 +206,7 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
         timers,
         service,
         versions: harness.versions(),
+        sessions: harness.session_evidence(),
         answered: count(&counts.answered),
         unanswered: count(&counts.unanswered),
         ..Evidence::default()

@@ -47,10 +47,10 @@ fn status_text(status: &ClusterStatus) -> String {
     }));
     let mut nodes = vec![vec!["NODE".to_owned(), "SESSION".to_owned()]];
     nodes.extend(status.nodes.iter().map(|node| {
-        let session = node
-            .session
-            .as_ref()
-            .map_or_else(|| "none".into(), |session| format!("since {}", session.since));
+        let session = node.session.as_ref().map_or_else(
+            || "none".into(),
+            |session| format!("since {} with {}", session.since, session.member),
+        );
         vec![node.name.clone(), session]
     }));
     let mut parts = vec![vec!["PART".to_owned(), "IMPLEMENTATION".to_owned()]];

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Three real members behind a switch that holds, delays or drops their packets.
+"""Three real members and three nodes behind a switch that holds, delays or drops their packets.
 
 usage, as root, with `rutter`, kubectl and haproxy on PATH:
     unshare --net --pid --mount-proc --fork member_faults.py EMPTY-DIRECTORY TRIALS
@@ -22,12 +22,15 @@ import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[3] / "tools/testing"))
 import clusters  # noqa: E402
 
-MEMBERS, CLIENT = (1, 2, 3), 254
+MEMBERS, NODES, CLIENT = (1, 2, 3), (11, 12, 13), 254
+PODS = "/api/v1/namespaces/default/pods"
 MAPS = "/api/v1/namespaces/default/configmaps"
 devices, hosts, processes = {}, {}, {}
 rules, held = {}, {}  # (from, to): "hold", "drop" or a delay in seconds; the held packets
@@ -192,6 +195,98 @@ def lose_leader(how):
     return wrote, left
 
 
+def start_node(n):
+    within(lambda: succeeds(f"rutter token --dir m1 --role node >token{n}"))
+    words = f"node --name n{n} --dir n{n} --join 10.77.0.1:6543 --token-file token{n}".split()
+    clusters.start([*hosts[n].split(), "rutter"], *words, "--runtime=process", log=f"n{n}.log")
+
+
+def sessions(member):
+    """The member and the start of each node's session."""
+    nodes = json.loads(within(lambda: call(member, "GET", "/rutter/v1/status")))["nodes"]
+    found = (node["session"] for node in nodes if node["session"])
+    return {int(one["node"][1:]): (int(one["member"][1:]), one["since"]) for one in found}
+
+
+def await_even_spread():
+    within(lambda: {member for member, _ in sessions(1).values()} == set(MEMBERS))
+
+
+def run_pod(member, node, name):
+    port = {"name": "PORT", "value": str(next(clusters.SERVER_PORTS))}
+    container = {"name": "c", "image": "rutter.dev/hello", "env": [port]}
+    spec = {"nodeName": f"n{node}", "containers": [container]}
+    assert call(member, "POST", PODS, {"metadata": {"name": f"{name}{node}"}, "spec": spec})
+    within(lambda: '"phase":"Running"' in call(member, "GET", f"{PODS}/{name}{node}"))
+
+
+def read_log(member, node):
+    assert "hello" in call(member, "GET", f"{PODS}/p{node}/log"), f"n{node} through m{member}"
+
+
+def run_exec(member, node):
+    shell(f"{KUBECTL} -s https://10.77.0.{member}:6443 exec p{node} -- /bin/true")
+
+
+def on_all_nodes(*works):
+    """Does each work on each node at once, and returns the seconds that each work took."""
+    began = time.monotonic()
+
+    def timed(work, node):
+        work(node)
+        return time.monotonic() - began
+
+    with ThreadPoolExecutor(len(works) * len(NODES)) as pool:
+        running = [[pool.submit(timed, work, node) for node in NODES] for work in works]
+        return [max(one.result() for one in group) for group in running]
+
+
+def lose_leader_with_nodes():
+    await_even_spread()
+    old = leader()
+    other = old % 3 + 1
+    kept = {node: session for node, session in sessions(other).items() if session[0] != old}
+    processes[old].kill()
+    logs, execs, pods = on_all_nodes(
+        partial(read_log, other), partial(run_exec, other), partial(run_pod, other, name="q")
+    )
+    print(f"after the leader's loss: logs {logs:.2f} s, exec {execs:.2f} s, new pods {pods:.2f} s")
+    processes[old].wait()
+    start(old, "")
+    assert kept.items() <= sessions(old).items(), "a session of another member has ended"
+
+
+def restart_during_requests(member):
+    await_all()
+    other = member % 3 + 1
+    processes[member].terminate()
+    while processes[member].poll() is None:
+        assert put(other, "x", str(time.monotonic()))
+        on_all_nodes(partial(read_log, other), partial(run_exec, other))
+    start(member, "")
+    within(lambda: call(member, "GET", "/readyz"))
+    on_all_nodes(partial(read_log, member))
+
+
+def cut_nodes_off(member):
+    rules.update({link: "drop" for n in NODES for link in ((n, member), (member, n))})
+    on_all_nodes(partial(read_log, member), partial(run_pod, member, name=f"cut{member}-"))
+    rules.clear()
+
+
+def check_nodes():
+    await_all()
+    for node in NODES:
+        start_node(node)
+    within(lambda: len(sessions(1)) == len(NODES))
+    on_all_nodes(partial(run_pod, 1, name="p"))
+    within(lambda: all("hello" in call(1, "GET", f"{PODS}/p{node}/log") for node in NODES))
+    lose_leader_with_nodes()
+    for step, member in itertools.product((restart_during_requests, cut_nodes_off), MEMBERS):
+        step(member)
+    assert not succeeds("grep 'conditions to Unknown' m?.log")
+
+
 def start_balancer():
     """Runs the configuration of docs/getting-started/machines.md."""
     text = "defaults\n" + PAGE.read_text().split("\ndefaults\n")[1].split("```")[0]
@@ -206,7 +301,7 @@ KUBECTL = "kubectl --cache-dir cache --kubeconfig m1/admin.kubeconfig -s https:/
 os.chdir(sys.argv[1])
 os.umask(0o077)
 trials = range(int(sys.argv[2]))
-for n in (*MEMBERS, CLIENT):
+for n in (*MEMBERS, *NODES, CLIENT):
     add_host(n)
 background(switch)
 
@@ -236,3 +331,4 @@ for how in ("is killed", "is stopped", "receives nothing"):
         f"the leader {how}: a write after {statistics.median(writes):.2f} s (median) and "
         f"{max(writes):.2f} s (longest); out of the Service within {max(removals):.2f} s"
     )
+check_nodes()

@@ -149,8 +149,7 @@ impl Delivery<'_> {
 
     /// Sends `Welcome`, the shared objects that the node lacks, and all its own objects.
     async fn begin(&self, seen: Revision, welcomed: &Notify) -> Result<Delivered<'_>, FeedError> {
-        let newest = self.member.linearizable().await.map(|view| view.revision());
-        let newest = newest.map_err(|error| LinkError::Closed(error.0))?;
+        let newest = self.member.view().revision();
         self.shared.reached(newest).await;
         self.guard.check(&self.member.view()).map_err(guard::refused)?;
 
@@ -328,7 +327,7 @@ impl Delivery<'_> {
     async fn send_through(&self, state: &mut Delivered<'_>) -> Result<(), LinkError> {
         state.through = self.through(state);
         state.through_sent = rt::now();
-        let position = resume::position(self.member, self.member.view().index());
+        let position = resume::position(self.member);
         let through =
             ToNode::Through { revision: state.secrets.resumable(state.through), position };
         enqueue(&self.outbox, frames::json(&through)).await

@@ -1,18 +1,17 @@
-//! Sets a node's conditions to Unknown when it has no session, or when the Lease of a kubelet has
-//! expired. It runs on the leader, which has the sessions. A new leader first gives nodes time to
-//! reconnect.
-use crate::limits::{
-    MAJORITY_GRACE, NODE_GRACE, NODE_POLL, RECONNECT_MIN, RECONNECT_PER_NODE, SILENT_NODES_AT_ONCE,
-};
+//! Sets a node's conditions to Unknown when no member has a session with it, or when the Lease of a
+//! kubelet has expired. It runs on the leader.
+use crate::limits::{MAJORITY_GRACE, NODE_GRACE, NODE_POLL, SILENT_NODES_AT_ONCE};
 use crate::nodes::leases::LeaseMonitor;
+use crate::nodes::presence::Presence;
 use crate::nodes::sessions::SessionTable;
 use crate::submit::Actor;
 use consensus::{Leader, Member};
 use feed::report::{mark_unknown, uses_link};
 use feed::updates::NODES;
 use model::command::Outcome;
+use model::injected_bugs::{Bug, injected};
 use reconciler::MEMBER_ACTOR;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::view::{ResourceSubset, View};
 
@@ -22,58 +21,62 @@ const LIVENESS: Actor<'static> = Actor { actor: MEMBER_ACTOR, agent: "node-liven
 /// changed since.
 #[derive(Default)]
 struct MonitoredNodes {
-    names: BTreeSet<Arc<str>>,
+    /// Each node was heard at this time or later, or had no time to connect before it.
+    names: BTreeMap<Arc<str>, rt::Instant>,
     seen: ResourceSubset,
 }
 
 impl MonitoredNodes {
-    /// Takes time only for the Nodes that have changed.
-    fn follow(&mut self, view: &View) {
+    /// Takes time only for the Nodes that have changed. New ones count as heard at `from`.
+    fn follow(&mut self, view: &View, from: rt::Instant) {
         let nodes = view.part(&[NODES]);
         for (before, after) in self.seen.diff(&nodes) {
-            if let Some(node) = before {
-                self.names.remove(&node.key.name);
+            let heard = before.and_then(|node| self.names.remove(&node.key.name));
+            if let Some(node) = after.filter(|node| uses_link(node)) {
+                self.names.insert(node.key.name.clone(), heard.unwrap_or(from));
             }
-            self.names
-                .extend(after.filter(|node| uses_link(node)).map(|node| node.key.name.clone()));
         }
         self.seen = nodes;
     }
 }
 
 /// Monitors the nodes during one term.
-pub(crate) async fn lead(member: &Member, table: &SessionTable, leader: Leader) {
+pub(super) async fn lead(
+    member: &Member,
+    table: &SessionTable,
+    presence: &Presence,
+    leader: Leader,
+) {
     let leader = &leader;
-    let since = rt::now();
+    let heard_until = |node: &str| match injected(Bug::OtherSessionsIgnored) {
+        true => table.heard_until(node),
+        false => table.heard_until(node).max(presence.heard_until(node)),
+    };
     let mut monitored = MonitoredNodes::default();
     let mut leases = LeaseMonitor::default();
     let mut leaderships = leader.leadership();
-    let mut quorum_seen = since;
+    let mut confirmed: Option<rt::Instant> = None;
     while leader.is_current() {
         if rt::timeout(NODE_POLL, leader.confirm()).await.flatten().is_some() {
-            quorum_seen = rt::now();
-            table.resume();
-            check_nodes(leader, table, since, &mut monitored).await;
+            let mut from = rt::now();
+            // Without a leader, members close their sessions and kubelets cannot renew Leases.
+            if confirmed.is_none_or(|last| from.since(last) >= MAJORITY_GRACE) {
+                from = from.after(presence.reconnect_time(leader.view().count(NODES, None)));
+                monitored = MonitoredNodes::default();
+                leases = LeaseMonitor::default();
+            }
+            monitored.follow(&leader.view(), from);
+
+            let heard = presence.heard_members();
+            let is_heard = |id: &u64| *id == member.id() || heard.iter().any(|one| one.id == *id);
+            if leader.serving_members(BTreeSet::new()).iter().all(is_heard) {
+                check_nodes(leader, &heard_until, &mut monitored).await;
+            }
             check_leases(leader, &mut leases).await;
-        } else if rt::now().since(quorum_seen) >= MAJORITY_GRACE
-            && !table.is_suspended()
-            // Reads are also late while thousands of nodes reconnect, and they must not start over.
-            && !member.majority_answered_within(MAJORITY_GRACE)
-        {
-            tracing::warn!(
-                "the leader cannot reach a majority of members; disconnecting its nodes so that \
-                 they try other members"
-            );
-            table.suspend("this member cannot reach a majority");
-            // Kubelets cannot renew their Leases now.
-            leases = LeaseMonitor::default();
+            confirmed = Some(rt::now());
         }
         rt::timeout(NODE_POLL, leaderships.changed()).await;
     }
-
-    // The nodes' reports would contradict the new leader.
-    table.close_all("leadership has changed");
-    table.resume();
 }
 
 async fn check_leases(leader: &Leader, leases: &mut LeaseMonitor) {
@@ -100,29 +103,24 @@ async fn check_leases(leader: &Leader, leases: &mut LeaseMonitor) {
 
 async fn check_nodes(
     leader: &Leader,
-    table: &SessionTable,
-    elected: rt::Instant,
+    heard_until: &(dyn Fn(&str) -> Option<rt::Instant> + Sync),
     monitored: &mut MonitoredNodes,
 ) {
     let view = leader.view();
     let now = rt::now();
-    monitored.follow(&view);
-    let nodes = u32::try_from(monitored.names.len()).unwrap_or(u32::MAX);
-    let reconnected = elected.after(RECONNECT_MIN + RECONNECT_PER_NODE * nodes);
-    let is_silent = |name: &&Arc<str>| {
-        table.absent_since(name, reconnected).is_some_and(|since| now.since(since) >= NODE_GRACE)
-    };
-    let silent: Vec<_> = monitored
-        .names
-        .iter()
-        .filter(is_silent)
-        .filter_map(|name| view.get(NODES, "", name))
-        .collect();
+    let is_old = |heard: rt::Instant| now.since(heard) >= NODE_GRACE;
+    let mut silent = Vec::new();
+    for (name, heard) in monitored.names.iter_mut().filter(|(_, heard)| is_old(**heard)) {
+        *heard = heard_until(name).unwrap_or(*heard);
+        if is_old(*heard) {
+            silent.extend(view.get(NODES, "", name));
+        }
+    }
     // The controllers then change each Service once, and not once for each of its lost nodes.
     for together in silent.chunks(SILENT_NODES_AT_ONCE) {
         let mut submits = Vec::new();
         // A node may have reconnected during the earlier writes.
-        for node in together.iter().filter(|node| is_silent(&&node.key.name)) {
+        for node in together.iter().filter(|node| heard_until(&node.key.name).is_none_or(is_old)) {
             let Ok(Some(write)) = mark_unknown(node, &leader.now().rfc3339()) else {
                 monitored.names.remove(&node.key.name);
                 continue;

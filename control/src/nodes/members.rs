@@ -1,6 +1,7 @@
 //! Tells a node the link addresses of the members, so that it finds the cluster after those that it
 //! joined have been replaced or have moved.
 use super::outbox::enqueue;
+use crate::limits::{CHECK_MS_MAX, CHECK_MS_MIN, CHECK_PER_NODE_MS};
 use bytes::Bytes;
 use consensus::Member;
 use feed::frames;
@@ -19,7 +20,10 @@ pub(super) async fn send(
     loop {
         members = member.members_other_than(&members).await;
         let links = members.iter().map(|entry| entry.info.link.clone()).collect();
-        let frame = frames::json(&ToNode::Members { links });
+        let nodes = member.view().count(feed::updates::NODES, None) as u64;
+        let interval = (nodes * CHECK_PER_NODE_MS).clamp(CHECK_MS_MIN, CHECK_MS_MAX);
+        let check_ms = (members.len() > 1).then_some(interval);
+        let frame = frames::json(&ToNode::Members { links, check_ms });
         if let Err(error) = enqueue(outbox, frame).await {
             return error;
         }

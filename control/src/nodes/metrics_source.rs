@@ -1,7 +1,5 @@
-//! The built-in `MetricsSource`. The leader answers from the reports of its nodes, and a follower
-//! asks the leader.
-use crate::error::Cause;
-use crate::limits::REQUEST_TIMEOUT;
+//! The built-in `MetricsSource`. It combines the reports that all members have of their nodes.
+use crate::limits::PRESENCE_RECENT;
 use crate::member_protocol::{MemberRequest, MemberResponse};
 use crate::nodes::Nodes;
 use api::parts::{self, Choice, Part};
@@ -10,7 +8,7 @@ use apiserver::state::metrics_source::MetricsSource;
 use futures::future::BoxFuture;
 use model::usage::{TimedSample, UsageSubject};
 
-/// Subjects in one request to the leader, so that the response fits into a frame.
+/// Subjects in one request to a member, so that the response fits into a frame.
 const SUBJECTS_MAX: usize = 500;
 
 impl MetricsSource for Nodes {
@@ -24,15 +22,16 @@ impl MetricsSource for Nodes {
                     "metrics are off; set `metrics: builtin` in the ConfigMap kube-system/parts",
                 ));
             }
-            if let Some(samples) = self.samples_as_leader(subjects) {
-                return Ok(samples);
-            }
-            let failed = |error| {
-                Status::unavailable(format!("cannot get metrics from the leader: {error}; retry"))
-            };
-            let mut samples = Vec::with_capacity(subjects.len());
-            for subjects in subjects.chunks(SUBJECTS_MAX) {
-                samples.extend(self.samples_from_leader(subjects).await.map_err(failed)?);
+            let mut samples = self.own_samples(subjects);
+            let members = self.presence.heard_members();
+            let asking = members.iter().map(|member| self.samples_of(&member.link, subjects));
+            let time = |sample: &Option<TimedSample>| sample.as_ref().map(|sample| sample.time);
+            for others in futures::future::join_all(asking).await {
+                for (sample, other) in samples.iter_mut().zip(others) {
+                    if time(&other) > time(sample) {
+                        *sample = other;
+                    }
+                }
             }
             Ok(samples)
         })
@@ -40,27 +39,22 @@ impl MetricsSource for Nodes {
 }
 
 impl Nodes {
-    /// Returns the sample of each subject, or `None` if this member is not the leader.
-    pub(crate) fn samples_as_leader(
-        &self,
-        subjects: &[UsageSubject],
-    ) -> Option<Vec<Option<TimedSample>>> {
+    /// The sample of each subject that a node has reported to this member.
+    pub(crate) fn own_samples(&self, subjects: &[UsageSubject]) -> Vec<Option<TimedSample>> {
         let view = self.member.view();
-        self.member
-            .leading()
-            .map(|_| subjects.iter().map(|subject| self.usage.sample(&view, subject)).collect())
+        subjects.iter().map(|subject| self.usage.sample(&view, subject)).collect()
     }
 
-    async fn samples_from_leader(
-        &self,
-        subjects: &[UsageSubject],
-    ) -> Result<Vec<Option<TimedSample>>, Cause> {
-        let (peers, leader) =
-            self.peers.as_ref().zip(self.leader_address()).ok_or("no leader is known")?;
-        match peers.ask(&leader, &MemberRequest::Usage(subjects.to_vec()), REQUEST_TIMEOUT).await {
-            Ok(MemberResponse::Usage(Some(samples))) => Ok(samples),
-            Ok(_) => Err("leadership has changed".into()),
-            Err(error) => Err(error.into()),
+    /// The list ends early if the member fails. Its nodes then report to another.
+    async fn samples_of(&self, link: &str, subjects: &[UsageSubject]) -> Vec<Option<TimedSample>> {
+        let mut samples = Vec::new();
+        let Some(peers) = &self.peers else { return samples };
+        for subjects in subjects.chunks(SUBJECTS_MAX) {
+            match peers.ask(link, &MemberRequest::Usage(subjects.to_vec()), PRESENCE_RECENT).await {
+                Ok(MemberResponse::Usage(more)) => samples.extend(more),
+                Ok(_) | Err(_) => break,
+            }
         }
+        samples
     }
 }

@@ -10,7 +10,7 @@ use api::status::Status;
 use apiserver::authentication::signer::Signer;
 use apiserver::authentication::x509;
 use apiserver::node_access::NodeAccess;
-use consensus::Leader;
+use consensus::Member;
 use feed::report::annotate;
 use link::error::LinkError;
 use link::limits::NODE_STREAMS_MAX;
@@ -30,7 +30,7 @@ pub(super) struct NodeRequests {
     pub(super) session: Session,
     pub(super) node: String,
     pub(super) guard: Arc<NodeGuard>,
-    pub(super) leader: Leader,
+    pub(super) member: Member,
     pub(super) authority: Arc<Authority>,
     pub(super) signer: Arc<Signer>,
     pub(super) access: Arc<OnceLock<NodeAccess>>,
@@ -70,7 +70,7 @@ impl NodeRequests {
 
     async fn answer(&self, mut sender: Sender, mut receiver: Receiver) -> Result<(), LinkError> {
         let Some(request) = receiver.json::<Request>().await? else { return Ok(()) };
-        let node = self.guard.check(&self.leader.view()).map(Option::<&_>::cloned);
+        let node = self.guard.check(&self.member.view()).map(Option::<&_>::cloned);
         let known = matches!(node, Ok(Some(_)));
         match request {
             Request::Renewal(request) => {
@@ -96,7 +96,7 @@ impl NodeRequests {
         request: RenewalRequest,
     ) -> Result<RenewalResponse, LinkError> {
         let renew =
-            |key: String| certificate::renew(&self.authority, node, &key, self.leader.now());
+            |key: String| certificate::renew(&self.authority, node, &key, self.member.now());
         let certificate = request.public_key.map(renew).transpose()?;
         let trust = request.trust;
 
@@ -125,14 +125,14 @@ impl NodeRequests {
         let actor = format!("system:node:{}", self.node);
         let by = Actor { actor: &actor, agent: "authority" };
         let outcome =
-            self.leader.submit(by.command(self.leader.view().revision(), vec![write])).await;
+            self.member.submit(by.command(self.member.view().revision(), vec![write])).await;
         matches!(outcome, Ok(Outcome::Done { .. }))
     }
 
     async fn for_port(&self, request: PortRequest) -> PortResponse {
         match request {
             PortRequest::Certificate { public_key, address } => {
-                let api_service = ClusterNetwork::read(&*self.leader.view()).api_address();
+                let api_service = ClusterNetwork::read(&*self.member.view()).api_address();
                 let is_own = certificate::may_serve(
                     self.session.remote(),
                     address,
@@ -150,7 +150,7 @@ impl NodeRequests {
                 let name = self.node.clone();
                 let address = is_own.then_some(address);
                 let subject = CertificateSubject::KubeletPort { name, address };
-                match self.authority.sign(&subject, &public_key, self.leader.now()) {
+                match self.authority.sign(&subject, &public_key, self.member.now()) {
                     Ok(certificate) => PortResponse::Certificate(certificate),
                     Err(error) => PortResponse::Refused(error.to_string()),
                 }

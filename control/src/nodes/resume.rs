@@ -3,26 +3,26 @@
 use consensus::Member;
 use messages::LogPosition;
 
-/// The position of the entry at `index`, which the node names in its next session.
-pub(super) fn position(member: &Member, index: u64) -> Option<LogPosition> {
-    Some(LogPosition { index, chain: member.chain_at(index)?.to_string() })
+/// The position of the newest view, which the node names in its next session.
+pub(super) fn position(member: &Member) -> Option<LogPosition> {
+    let view = member.view();
+    let chain = member.chain_at(view.index())?.to_string();
+    Some(LogPosition { index: view.index(), chain, revision: view.revision().0 })
 }
 
-/// Returns `seen`, or 0 if the node needs all objects again.
+/// Returns `seen`, or 0 if the node needs all objects again. A linearizable read must precede it.
 pub(super) async fn revision(
     member: &Member,
     node: &str,
     seen: u64,
     position: Option<LogPosition>,
 ) -> u64 {
-    // Only the leader's view has all that a node can have seen.
-    let is_leader = member.leading().is_some();
     let view = member.view();
-    if !is_leader || seen <= view.cluster().floor.0 {
+    if seen <= view.cluster().floor.0 {
         return 0;
     }
     // A member names no position for an entry that a snapshot has replaced.
-    let Some(LogPosition { index, chain }) = position else { return seen };
+    let Some(LogPosition { index, chain, .. }) = position else { return seen };
     if index <= view.index() {
         let member = member.clone();
         match rt::blocking("node's position", move || member.chain_at(index)).await {
@@ -66,7 +66,7 @@ mod tests {
             rt::sleep(std::time::Duration::from_millis(10)).await;
         }
 
-        let own = position(&member, member.view().index()).expect("the log has the entry");
+        let own = position(&member).expect("the log has the entry");
         let other_history = LogPosition { chain: "0".repeat(32), ..own.clone() };
         let ahead = LogPosition { index: own.index + 100, ..own.clone() };
         for (named, resumed) in

@@ -1,6 +1,6 @@
 //! The shared feed: the Services, EndpointSlices and routes that all nodes need. One task encodes
-//! each step of changes once, and every session sends the same bytes. It also runs on followers,
-//! so that a new leader knows which objects were deleted while a node had no session.
+//! each step of changes once, and every session sends the same bytes. It also runs without
+//! sessions, so that the member knows which objects were deleted while a node was with another.
 #[cfg(test)]
 mod tests;
 
@@ -52,7 +52,7 @@ pub(super) struct SharedPosition {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SharedStart {
     Nothing,
-    /// A revision of an earlier session, perhaps with another leader.
+    /// A revision of an earlier session, perhaps with another member.
     Revision(Revision),
     Position(SharedPosition),
 }
@@ -230,7 +230,7 @@ impl RecentSteps {
 
 impl SharedState {
     /// The objects that changed after `revision`. A large number is rounded up, so that the nodes
-    /// which return after a change of leader share few encodings.
+    /// which return after the loss of a member share few encodings.
     async fn catch_up(&mut self, revision: Revision) -> Option<Vec<Bytes>> {
         let count = match self.objects.count_after(revision)? {
             count @ ..=CATCH_UP_EXACT_MAX => count,

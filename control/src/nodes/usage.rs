@@ -30,7 +30,7 @@ struct Received {
 
 impl UsageTable {
     /// Replaces the report of `node`. Samples of pods that are not bound to it are never served.
-    pub(crate) fn record(&self, view: &View, node: &str, report: UsageReport) {
+    pub(crate) fn record(&self, view: &View, node: &str, report: UsageReport, time: Millis) {
         let valid = report.pods.into_iter().filter(|(_, sample)| is_within_limits(sample));
         let mut pods: Vec<_> =
             valid.filter_map(|(uid, sample)| Some((Uid::parse(&uid)?, sample))).collect();
@@ -43,7 +43,7 @@ impl UsageTable {
         pods.iter_mut().for_each(|(_, sample)| sample.containers.shrink_to_fit());
         let received = Received {
             at: rt::now(),
-            time: rt::wall(),
+            time,
             node: report.node.filter(is_within_limits),
             pods: pods.into(),
         };

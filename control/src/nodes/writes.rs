@@ -2,17 +2,18 @@
 //! an older status never overwrites a newer one. `report` decides what each report may write.
 use crate::join_tokens;
 use crate::limits::{REPORT_RETRIES, REPORTS_AT_ONCE};
+use crate::nodes::fence::ReportFence;
 use crate::nodes::guard::NodeGuard;
 use crate::nodes::tokens::{self, TokenRequest};
 use crate::submit::Actor;
 use api::admission::configuration::Configuration;
 use api::admission::node_restriction::addresses;
-use api::typed::core_v1::{Node, PersistentVolumeClaim, Pod};
+use api::typed::core_v1::{Event, Node, PersistentVolumeClaim, Pod};
 use apiserver::authentication::agent::JOIN_ANNOTATION;
 use apiserver::authentication::signer::Signer;
 use apiserver::node_access::NodeAccess;
 use bytes::Bytes;
-use consensus::Leader;
+use consensus::{Member, SubmitError};
 use feed::report::{self, Rejection};
 use feed::volumes;
 use futures::future::join_all;
@@ -35,19 +36,21 @@ pub(super) type QueuedReport = (Box<FromNode>, tokio::sync::OwnedSemaphorePermit
 
 /// Writes the reports of one session, with the node as the actor.
 pub(crate) struct ReportWriter {
-    pub(crate) leader: Leader,
+    pub(crate) member: Member,
     pub(crate) signer: Arc<Signer>,
     access: Arc<OnceLock<NodeAccess>>,
     pub(crate) node: String,
     pub(crate) version: String,
     pub(super) guard: Arc<NodeGuard>,
+    /// `None` if the member has no peers.
+    pub(super) fence: Option<ReportFence>,
     /// The node connects over loopback, so it may report loopback addresses.
     local: bool,
 }
 
 impl ReportWriter {
     pub(super) fn new(
-        leader: Leader,
+        member: Member,
         signer: Arc<Signer>,
         access: Arc<OnceLock<NodeAccess>>,
         session: &Session,
@@ -57,7 +60,8 @@ impl ReportWriter {
     ) -> Self {
         let remote: Option<SocketAddr> = session.remote().parse().ok();
         let local = remote.is_some_and(|remote| remote.ip().to_canonical().is_loopback());
-        Self { leader, signer, access, node: node.to_owned(), version, guard, local }
+        let fence = (!member.is_standalone()).then(|| ReportFence::new(session.clone()));
+        Self { member, signer, access, node: node.to_owned(), version, guard, fence, local }
     }
 
     /// Writes reports until the session ends, and returns the reason.
@@ -119,6 +123,7 @@ impl ReportWriter {
             }
             FromNode::Hello { .. }
             | FromNode::Ping { .. }
+            | FromNode::Received { .. }
             | FromNode::Usage(_)
             | FromNode::Resync => {}
         }
@@ -159,10 +164,7 @@ impl ReportWriter {
         let node = self.node.as_str();
         let event = parsed(event);
         if let Ok(event) = &event {
-            crate::metrics::count_event(
-                self.leader.monitor(),
-                api::typed::core_v1::Event::new(event),
-            );
+            crate::metrics::count_event(self.member.monitor(), Event::new(event));
         }
         let record = |view: &View| report::event(view, node, event.as_ref().map_err(Clone::clone)?);
         if let Err(error) = self.write(record).await {
@@ -172,7 +174,7 @@ impl ReportWriter {
 
     async fn record_reclaim(&self, volume: &str, revision: Revision, result: &Result<(), String>) {
         let node = self.node.as_str();
-        let now = self.leader.now();
+        let now = self.member.now();
         let record = |view: &View| report::reclaimed(view, node, volume, revision, result, now);
         if let Err(error) = self.write(record).await {
             tracing::debug!(
@@ -194,8 +196,8 @@ impl ReportWriter {
     }
 
     fn issue_token(&self, request: &TokenRequest<'_>) -> Result<IssuedToken, Rejection> {
-        let view = self.leader.view();
-        let now = self.leader.now();
+        let view = self.member.view();
+        let now = self.member.now();
         self.guard.check(&view).map_err(|refusal| refusal.to_string())?;
         let issued = tokens::for_pod(&view, &self.signer, &self.node, request, now, rt::unique())?;
         Ok(IssuedToken { token: issued.token, expires: issued.expires })
@@ -211,8 +213,9 @@ impl ReportWriter {
         &self,
         make: impl Fn(&View) -> Result<Option<Write>, Rejection>,
     ) -> Result<Revision, Rejection> {
+        let mut failure = "too many write conflicts on this object; retry".to_owned();
         for _ in 0..REPORT_RETRIES {
-            let view = self.leader.view();
+            let view = self.member.view();
             self.guard.check(&view).map_err(|refusal| refusal.to_string())?;
             let Some(write) = make(&view)? else { return Ok(view.revision()) };
             let is_node = &*write.key.resource == Node::RESOURCE;
@@ -220,6 +223,15 @@ impl ReportWriter {
                 && write.change.body().is_some_and(|body| body.text.len() > OWN_NODE_BYTES_MAX)
             {
                 return Err(format!("a node may give its Node at most {OWN_NODE_BYTES_MAX} bytes"));
+            }
+            // Nothing depends on the order of an Event's updates.
+            let is_event = &*write.key.resource == Event::RESOURCE;
+            let fence = if is_event { None } else { self.fence.as_ref() };
+            if let (Some(fence), Condition::Revision(version)) = (fence, &write.condition)
+                && !fence.allows(*version, view.revision()).await
+            {
+                failure = "the node may have moved to another member".into();
+                continue;
             }
             let mut writes = vec![self.admit(&view, write).await?];
             // In the same command, because the node can end its session between two.
@@ -232,13 +244,22 @@ impl ReportWriter {
             let command = by.command(view.revision(), writes);
             // A view keeps replaced objects in memory.
             drop(view);
-            match self.leader.submit(command).await {
-                Ok(Outcome::Done { last, .. }) => return Ok(last),
+            match self.member.submit(command).await {
+                Ok(Outcome::Done { last, objects, .. }) => {
+                    if let (Some(fence), Some(written)) = (fence, objects.first()) {
+                        fence.record_write(written.revision);
+                    }
+                    return Ok(last);
+                }
                 Ok(Outcome::Refused { .. }) => {}
+                // The session outlasts a change of leader, and not every report is repeated.
+                Err(error @ (SubmitError::Unavailable(_) | SubmitError::Unknown(_))) => {
+                    failure = format!("cannot commit the report: {error}");
+                }
                 Err(error) => return Err(format!("cannot commit the report: {error:?}")),
             }
         }
-        Err("too many write conflicts on this object; retry".into())
+        Err(failure)
     }
 
     /// Webhooks and policies see a new Node or CSINode. A kubelet makes its other writes through

@@ -116,7 +116,7 @@ impl SharedObjects {
         let changed = changed.map(|one| SharedVersion::new(&one.key, one.revision, Some(one)));
 
         let versions: Vec<_> = deleted.chain(changed).collect();
-        // An object may have come and gone during the missed events, and another leader may have
+        // An object may have come and gone during the missed events, and another member may have
         // sent it.
         self.complete_after = view.revision();
         versions.into_iter().map(|version| self.insert(version)).collect()

@@ -14,6 +14,9 @@ pub const MEMBER_STREAMS_MAX: u32 = 256;
 /// here.
 pub const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 pub const SESSION_WINDOW_BYTES: u32 = 1024 * 1024;
+/// The window of a session that may carry clients' streams. Those that nobody reads must not fill
+/// it, because they would block Raft or a node's reports.
+pub(crate) const ALL_STREAMS_WINDOW_BYTES: u32 = 4 * MEMBER_STREAMS_MAX * STREAM_WINDOW_BYTES;
 /// The keep-alive interval of the connecting side, and the idle timeout.
 pub const KEEP_ALIVE: Duration = Duration::from_secs(3);
 pub const IDLE_MAX: Duration = Duration::from_secs(7);

@@ -99,4 +99,9 @@ impl SessionTransport for MemoryTransport {
     fn close(&self, why: &str) {
         self.end.set(why);
     }
+
+    /// A peer in the same process is never silent.
+    fn received(&self) -> u64 {
+        rt::now().0
+    }
 }

@@ -5,9 +5,9 @@ use crate::datagrams::{self, Datagrams, Socket};
 use crate::error::LinkError;
 use crate::handshake_rate::{HandshakeRate, Verdict};
 use crate::limits::{
-    CONNECT_MAX, DATAGRAM_BYTES_MAX, HANDSHAKES_MAX, IDLE_MAX, KEEP_ALIVE, MEMBER_STREAMS_MAX,
-    NODE_DATAGRAM_BYTES_MAX, NODE_STREAMS_MAX, SESSION_WINDOW_BYTES, STREAM_WINDOW_BYTES,
-    UNVALIDATED_HANDSHAKES_MAX,
+    ALL_STREAMS_WINDOW_BYTES, CONNECT_MAX, DATAGRAM_BYTES_MAX, HANDSHAKES_MAX, IDLE_MAX,
+    KEEP_ALIVE, MEMBER_STREAMS_MAX, NODE_DATAGRAM_BYTES_MAX, NODE_STREAMS_MAX,
+    SESSION_WINDOW_BYTES, STREAM_WINDOW_BYTES, UNVALIDATED_HANDSHAKES_MAX,
 };
 use crate::peer::Peer;
 use crate::quinn_runtime::QuinnRuntime;
@@ -439,6 +439,9 @@ fn session(
         Peer::Node(_) => streams,
         Peer::Member(_) => MEMBER_STREAMS_MAX,
     };
+    if matches!(peer, Peer::Member(_)) {
+        connection.set_receive_window(VarInt::from_u32(ALL_STREAMS_WINDOW_BYTES));
+    }
     connection.set_max_concurrent_bi_streams(VarInt::from_u32(streams));
     let session = Session::new(peer, &remote.to_string(), transport);
     Ok(match shown.as_deref().and_then(|chain| chain.first()) {
@@ -461,6 +464,7 @@ struct QuicTransport(quinn::Connection);
 impl SessionTransport for QuicTransport {
     fn open(&self) -> BoxFuture<'_, Result<(Writer, Reader), LinkError>> {
         Box::pin(async move {
+            self.0.set_receive_window(VarInt::from_u32(ALL_STREAMS_WINDOW_BYTES));
             let (send, receive) = self.0.open_bi().await.map_err(|why| self.error(&why))?;
             Ok((Box::new(send) as Writer, Box::new(receive) as Reader))
         })
@@ -479,6 +483,10 @@ impl SessionTransport for QuicTransport {
 
     fn close(&self, why: &str) {
         self.0.close(VarInt::from_u32(0), why.as_bytes());
+    }
+
+    fn received(&self) -> u64 {
+        self.0.stats().udp_rx.datagrams
     }
 }
 

@@ -38,6 +38,8 @@ pub trait SessionTransport: Send + Sync {
     fn closed(&self) -> BoxFuture<'_, LinkError>;
     /// Closes the session and sends the reason to the peer.
     fn close(&self, why: &str);
+    /// A number that grows when packets of the peer arrive, including acknowledgements.
+    fn received(&self) -> u64;
 }
 
 /// A session. Cloning it clones the handle.
@@ -128,6 +130,21 @@ impl Session {
     /// Closes the session and sends the reason to the peer.
     pub fn close(&self, why: &str) {
         self.wire.close(why);
+    }
+
+    /// A number that grows when packets of the peer arrive, whether or not their data is read.
+    #[must_use]
+    pub fn received(&self) -> u64 {
+        self.wire.received()
+    }
+
+    /// Replaces the transport with one that wraps it.
+    #[must_use]
+    pub fn wrap(
+        self,
+        wrap: impl FnOnce(Arc<dyn SessionTransport>) -> Arc<dyn SessionTransport>,
+    ) -> Self {
+        Self { wire: wrap(self.wire), ..self }
     }
 }
 

@@ -118,6 +118,28 @@ async fn sessions_over_quic() {
     check_session_contract(dialled.expect("connects"), accepted.expect("accepts")).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn streams_that_nobody_reads_block_no_other() {
+    let authority = Authority::generate("c1", now()).expect("founds");
+    let (serving, address) = serve(&member(&authority, "m1"));
+    let dialling = Endpoint::dial(&node(&authority, "n1")).expect("dials");
+    let (accepted, dialled) = connect_pair(&serving, &dialling, &address).await;
+    let member = accepted.expect("accepts");
+    let node = dialled.expect("connects");
+    let body = vec![0; link::limits::STREAM_WINDOW_BYTES as usize - 16];
+    let mut unread = Vec::new();
+    let filling = async {
+        for _ in 0..16 {
+            let mut ours = member.open().await.expect("opens");
+            ours.0.frame(&body).await.expect("sends");
+            let mut theirs = node.accept().await.expect("accepts");
+            theirs.0.frame(&body).await.expect("sends");
+            unread.push((ours, theirs));
+        }
+    };
+    assert!(rt::timeout(IDLE_MAX * 3, filling).await.is_some(), "after {}", unread.len());
+}
+
 #[tokio::test]
 async fn sessions_in_memory() {
     let (held_by_node, held_by_member) =

@@ -1,4 +1,4 @@
-//! What a node asks the leader for the clients of its kubelet port. Each request has its own
+//! What a node asks the member for the clients of its kubelet port. Each request has its own
 //! stream.
 use core::net::IpAddr;
 use serde::{Deserialize, Serialize};

@@ -68,7 +68,9 @@ pub enum FromNode {
     Token { id: u64, namespace: String, pod: String, uid: String, audience: String, seconds: u64 },
     /// The CPU and memory usage of the node and its pods. It is not answered.
     Usage(model::usage::UsageReport),
-    /// Keeps the session alive and measures the round trip.
+    /// The node has read a `Through` whose position has this revision. It is not answered.
+    Received { revision: u64 },
+    /// Tests whether the member is reachable.
     Ping { sent: u64 },
     /// An `Edit` did not fit the node's copy of the object. The member ends the session, and the
     /// node asks for all objects in its next one.
@@ -87,6 +89,8 @@ pub struct IssuedToken {
 pub struct LogPosition {
     pub index: u64,
     pub chain: String,
+    /// The revision after the entry.
+    pub revision: u64,
 }
 
 /// A pod and its `resourceVersion`.
@@ -157,7 +161,7 @@ pub enum ToNode {
         /// The cluster's generation, which grows with each recovery.
         generation: u64,
     },
-    /// This member is not the leader. The node should try `leader` first.
+    /// This member takes no session now. `leader` is a link address, which the node may not know.
     Elsewhere {
         leader: Option<String>,
         generation: u64,
@@ -165,6 +169,13 @@ pub enum ToNode {
     /// The link addresses of all members, after `Welcome` and after each change.
     Members {
         links: Vec<String>,
+        /// How often the node checks that it hears this member. `None` if there is no other.
+        check_ms: Option<u64>,
+    },
+    /// The node should continue with the member at this link address, if it can connect to it
+    /// within `limits::MOVE_MAX`.
+    Move {
+        to: String,
     },
     /// The full state of an object that this node needs.
     Set {
@@ -236,6 +247,11 @@ impl ToNode {
 #[serde(rename_all = "camelCase")]
 pub enum NodeStream {
     Pod(PodStream),
+    /// Answered like `Metrics`, with an empty page. That shows that the node still has the session.
+    Check {
+        /// The namespace against whose share of streams it counts.
+        namespace: Option<String>,
+    },
     /// Answered by a `StreamReply`, then one frame with the page that the node's kubelet port has
     /// at `path`.
     Metrics {

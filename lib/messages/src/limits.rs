@@ -6,3 +6,6 @@ pub const FRAME_BYTES_MAX: usize = 24 * 1024 * 1024;
 pub(crate) const BATCH_BYTES: usize = 64 * 1024;
 /// Messages with fewer bytes fit into one packet, and are not compressed.
 pub(crate) const BATCH_BYTES_MIN: usize = 1_024;
+
+/// How long a node tries to connect to the member that `ToNode::Move` names.
+pub const MOVE_MAX: std::time::Duration = std::time::Duration::from_millis(1_500);

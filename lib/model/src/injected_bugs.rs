@@ -98,6 +98,10 @@ bugs! {
         "a decision that did not reach the log is not retried",
     InitialSyncSkipped "initial-sync-skipped"
         "a new leader reconciles only objects that change after its election",
+    NodeServedFromOldView "node-served-from-old-view"
+        "a member begins a node's session without a linearizable read",
+    OtherSessionsIgnored "other-sessions-ignored"
+        "the leader counts only its own sessions as signs of life",
     OrphansNotRemoved "orphans-not-removed"
         "an agent does not remove pods that were deleted while it was down",
     StatusNotResent "status-not-resent"

@@ -1,8 +1,8 @@
 //! The HTTPS port of a kubelet, with its metrics and `/healthz` only (kubelet:
-//! `pkg/kubelet/server`). The leader signs its certificate and reviews its clients.
+//! `pkg/kubelet/server`). The member signs its certificate and reviews its clients.
 mod access;
 mod certificate;
-mod leader;
+mod member;
 
 use crate::limits::{
     KUBELET_ACCEPT_PAUSE, KUBELET_CONNECTIONS_MAX, KUBELET_HANDSHAKE_WAIT, KUBELET_HEAD_BYTES_MAX,
@@ -19,8 +19,8 @@ use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE};
 use hyper::{Method, Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use leader::Leader;
 use link::session::Session;
+use member::Member;
 use messages::{Credential, Subresource};
 use node::kubelet_port::{KubeletPort, PageError};
 use rt::fair::{Slot, Slots, address_holder};
@@ -71,7 +71,7 @@ pub(crate) async fn listen(ip: &str, wanted: Option<u16>) -> Option<TcpListener>
 
 pub(crate) struct Server {
     metrics: Metrics,
-    leader: Leader,
+    member: Member,
     reviews: Reviews,
 }
 
@@ -90,18 +90,18 @@ impl KubeletPort for Server {
         Box::pin(self.metrics.page(path))
     }
 
-    fn set_leader(&self, session: Session) {
-        self.leader.set(session);
+    fn set_member(&self, session: Session) {
+        self.member.set(session);
     }
 
     fn set_authority(&self, authority: String) {
-        self.leader.set_authority(authority);
+        self.member.set_authority(authority);
     }
 }
 
 impl Server {
     pub(crate) fn new(metrics: Metrics) -> Self {
-        Self { metrics, leader: Leader::default(), reviews: Reviews::default() }
+        Self { metrics, member: Member::default(), reviews: Reviews::default() }
     }
 
     /// Accepts connections until the future is dropped. `authority` (PEM) signs the certificates of
@@ -140,7 +140,7 @@ impl Server {
         certificate: &ServingCertificate,
     ) -> std::io::Result<()> {
         let handshake = async {
-            let acceptor = certificate.acceptor(&self.leader, socket.local_addr()?.ip()).await;
+            let acceptor = certificate.acceptor(&self.member, socket.local_addr()?.ip()).await;
             let missing = || std::io::Error::other("the port has no certificate yet");
             let (acceptor, authority) = acceptor.ok_or_else(missing)?;
             client.authority = Some(authority);
@@ -171,11 +171,11 @@ impl Server {
         };
         let certificate = client.certificate.clone().map(Credential::Certificate);
         let is_retired =
-            client.authority.as_deref().is_some_and(|trusted| self.leader.has_retired(trusted));
+            client.authority.as_deref().is_some_and(|trusted| self.member.has_retired(trusted));
         let checked = match certificate.or_else(|| bearer_token(&request)) {
             Some(Credential::Certificate(_)) if is_retired => Err(Refusal::Unauthenticated),
             Some(credential) => {
-                self.reviews.check(&self.leader, client.address, credential, subresource).await
+                self.reviews.check(&self.member, client.address, credential, subresource).await
             }
             None => Err(Refusal::Unauthenticated),
         };

@@ -153,8 +153,8 @@ pub const KUBELET_HEAD_BYTES_MAX: usize = 32 * 1024;
 /// The age at which the port's certificate is renewed, and the pause after a failed attempt.
 pub const KUBELET_CERTIFICATE_AGE: Duration = Duration::from_secs(24 * 3_600);
 pub const KUBELET_CERTIFICATE_PAUSE: Duration = Duration::from_secs(1);
-/// How long the port waits for an answer of the leader.
-pub const KUBELET_LEADER_WAIT: Duration = Duration::from_secs(5);
+/// How long the port waits for an answer of its member.
+pub const KUBELET_MEMBER_WAIT: Duration = Duration::from_secs(5);
 /// Reviews of clients in flight, shared fairly between addresses. One that does not allow its
 /// client counts for the pause too, which limits their rate.
 pub const REVIEWS_MAX: usize = 8;

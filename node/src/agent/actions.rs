@@ -133,7 +133,7 @@ pub(crate) struct ActionRequest {
     pub(crate) pod_cidr: Option<String>,
     /// The address that a new sandbox asks for.
     pub(crate) previous_address: Option<Ipv4Addr>,
-    /// The agent has no session with a leader.
+    /// The agent has no session with a member.
     pub(crate) offline: bool,
     /// The pod's sandbox and address, if it has them.
     pub(crate) sandbox: String,

@@ -24,7 +24,7 @@ pub(super) struct NodeContext {
     pub(super) machine: Machine,
     pub(super) defaults: PodDefaults,
     pub(super) cache: ObjectCache,
-    /// A leader has sent all objects at least once. Only then may the agent remove pods that are
+    /// A member has sent all objects at least once. Only then may the agent remove pods that are
     /// not in the cache.
     pub(super) cache_synced: bool,
     /// When the shutdown of the machine began.

@@ -1,5 +1,5 @@
 //! Frees a resource that is low: removes unused images and the data of ended pods, and evicts one
-//! pod at a time (kubelet: `pkg/kubelet/eviction`). It needs neither a leader nor a free disk.
+//! pod at a time (kubelet: `pkg/kubelet/eviction`). It needs neither a member nor a free disk.
 use super::consumption::{self, Consumption, EvictionEvent, MeasuredPod, Measurement};
 use super::context::NodeContext;
 use super::events::Event;

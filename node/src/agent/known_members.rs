@@ -1,4 +1,4 @@
-//! The link addresses at which the agent looks for the leader. The leader sends each membership,
+//! The link addresses at which the agent looks for a member. Each session brings the membership,
 //! and the agent saves it for its next start.
 use crate::limits::{MAKE_WAIT_FIRST, MAKE_WAIT_MAX};
 use crate::state_file::StateFile;
@@ -44,21 +44,24 @@ impl KnownMembers {
         learned.iter().chain(others).cloned().collect()
     }
 
+    /// Like [`Self::addresses`], with each of the two groups in random order.
+    pub(super) fn shuffled(&self) -> Vec<String> {
+        let learned = self.0.learned.lock().clone();
+        let mut others = self.0.configured.clone();
+        others.retain(|address| !learned.contains(address));
+        [learned, others].map(super::session::dial::shuffled).concat()
+    }
+
     /// The configured addresses, followed by the learned ones that they lack.
     #[must_use]
     pub fn configured_first(&self) -> Vec<String> {
         let mut list = self.0.configured.clone();
-        self.add_to(&mut list);
-        list
-    }
-
-    /// Appends the addresses that `list` lacks.
-    pub(super) fn add_to(&self, list: &mut Vec<String>) {
         for address in self.addresses() {
             if !list.contains(&address) {
                 list.push(address);
             }
         }
+        list
     }
 
     pub(super) fn learn(&self, links: Vec<String>) {

@@ -19,7 +19,7 @@ impl CurrentAddress {
         Self(Mutex::new((ip, None)))
     }
 
-    /// Returns the address. The session is closed when the address changes, because the leader
+    /// Returns the address. The session is closed when the address changes, because the member
     /// signs the certificate of the kubelet port only for the address from which a session began.
     pub(super) fn for_session(&self, session: &Session) -> String {
         let mut current = self.0.lock();

@@ -1,4 +1,4 @@
-//! The node's copy of the objects and routes that the leader has sent to it, like the store of an
+//! The node's copy of the objects and routes that the member has sent to it, like the store of an
 //! informer. Pure.
 use super::service_cache::ServiceCache;
 use crate::limits::ROUTE_BYTES;
@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// The resource name under which the leader sends the routes to other nodes.
+/// The resource name under which the member sends the routes to other nodes.
 pub(crate) const ROUTES: &str = "routes";
 /// The resources from which the node computes the rules of NetworkPolicies.
 pub(crate) const POLICY_RESOURCES: [&str; 3] =
@@ -69,7 +69,7 @@ pub(crate) struct ObjectCache {
     routes: BTreeMap<String, (Cidr, Ipv4Addr)>,
     /// The JSON of `objects`, so that saving them needs no serialization.
     texts: BTreeMap<ObjectKey, Arc<str>>,
-    /// During a full resync: the keys that the leader has not sent again yet.
+    /// During a full resync: the keys that the member has not sent again yet.
     unconfirmed: BTreeSet<ObjectKey>,
     /// The cache has all changes up to this revision.
     pub(crate) revision: u64,
@@ -91,7 +91,7 @@ struct RouteMetadata {
 }
 
 impl ObjectCache {
-    /// With `full`, the leader sends all objects again. Otherwise it sends the changes of the
+    /// With `full`, the member sends all objects again. Otherwise it sends the changes of the
     /// shared feed, and all other objects.
     pub(crate) fn begin_session(&mut self, full: bool) {
         self.unconfirmed = self.texts.keys().cloned().collect();
@@ -139,7 +139,7 @@ impl ObjectCache {
         Ok(key)
     }
 
-    /// Keeps an object that the leader does not send again. If the cache has another version, it
+    /// Keeps an object that the member does not send again. If the cache has another version, it
     /// needs a full resync, and until then it keeps what it has.
     pub(crate) fn confirm(&mut self, key: &ObjectKey, revision: u64) {
         self.unconfirmed.remove(key);
@@ -150,8 +150,8 @@ impl ObjectCache {
         }
     }
 
-    /// Adds the saved objects that no leader has sent, and returns their keys. The next
-    /// [`Self::advance`] removes them unless a leader has sent them by then.
+    /// Adds the saved objects that no member has sent, and returns their keys. The next
+    /// [`Self::advance`] removes them unless a member has sent them by then.
     pub(crate) fn restore(&mut self, saved: Vec<(String, Arc<str>)>) -> Vec<ObjectKey> {
         let mut keys = Vec::new();
         for (resource, json) in saved {
@@ -180,7 +180,7 @@ impl ObjectCache {
         text.map(Arc::as_ref)
     }
 
-    /// All objects as the leader sent them, except those of [`Self::cluster_wide_texts`].
+    /// All objects as the member sent them, except those of [`Self::cluster_wide_texts`].
     pub(crate) fn texts(&self) -> impl Iterator<Item = (&ObjectKey, &Arc<str>)> {
         self.texts.iter()
     }
@@ -305,18 +305,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn saved_objects_never_replace_or_outlive_those_of_a_leader() {
+    fn saved_objects_never_replace_or_outlive_those_of_a_member() {
         let pod =
             |name: &str, from: &str| json!({"metadata": {"name": name}, "from": from}).to_string();
         let mut cache = ObjectCache::default();
         cache.begin_session(true);
-        let sent = cache.insert("pods".into(), &pod("a", "leader")).expect("the object is valid");
+        let sent = cache.insert("pods".into(), &pod("a", "member")).expect("the object is valid");
         let restored =
             cache.restore(["a", "b"].map(|name| ("pods".into(), pod(name, "file").into())).into());
         assert_eq!(restored, [ObjectKey::new("pods", "", "b")]);
         assert_eq!(cache.advance(1), restored);
-        assert_eq!(cache.get(&sent).expect("it stays")["from"], "leader");
-        assert_eq!(cache.texts().collect::<Vec<_>>(), [(&sent, &pod("a", "leader").into())]);
+        assert_eq!(cache.get(&sent).expect("it stays")["from"], "member");
+        assert_eq!(cache.texts().collect::<Vec<_>>(), [(&sent, &pod("a", "member").into())]);
     }
 
     #[test]

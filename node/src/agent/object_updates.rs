@@ -1,4 +1,4 @@
-//! Applies the leader's messages about objects to the cache. Pure.
+//! Applies the member's messages about objects to the cache. Pure.
 use super::object_cache::{ObjectCache, ObjectKey, ROUTES};
 use api::typed::core_v1::Pod;
 use messages::{PodVersion, ToNode};
@@ -37,7 +37,7 @@ impl ObjectCache {
         };
 
         let ignore = |error| {
-            tracing::warn!(error, "cannot parse an object from the leader; ignoring it");
+            tracing::warn!(error, "cannot parse an object from the member; ignoring it");
         };
         let key = inserted.map_err(ignore).ok()?;
         // All nodes receive the same routes.

@@ -1,4 +1,4 @@
-//! The sync loop's events for running without a leader, and the calls that it makes in
+//! The sync loop's events for running without a member, and the calls that it makes in
 //! separate tasks.
 use super::health;
 use super::save_schedule::SaveResult;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) enum OfflineEvent {
-    /// The agent has waited for a leader for this long.
+    /// The agent has waited for a member for this long.
     Waited(Duration),
     /// A member has accepted a connection.
     MemberAnswered,

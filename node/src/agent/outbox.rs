@@ -1,4 +1,4 @@
-//! The queue of messages to the leader. Sending never waits: a full queue drops the message.
+//! The queue of messages to the member. Sending never waits: a full queue drops the message.
 use super::clock;
 use super::events::{Event, EventRecorder};
 use super::network_sync::{NetworkPart, NetworkSync};
@@ -14,7 +14,7 @@ pub(super) struct Outbox {
     recorder: EventRecorder,
     /// The id of the last report or token request.
     last_request: u64,
-    /// The agent has a session with a leader.
+    /// The agent has a session with a member.
     pub(super) connected: bool,
 }
 
@@ -29,7 +29,7 @@ impl Outbox {
         self.queue.try_send(message).is_ok()
     }
 
-    /// Returns a new id, which the leader repeats in its response.
+    /// Returns a new id, which the member repeats in its response.
     pub(super) fn next_request_id(&mut self) -> u64 {
         self.last_request += 1;
         self.last_request

@@ -255,7 +255,7 @@ impl PodState {
             && self.pod.as_ref().is_ok_and(|pod| stage(pod, &self.observed, now) == Stage::Evicted)
     }
 
-    /// Whether the shutdown has stopped a pod that can complete, and no leader has stored its end.
+    /// Whether the shutdown has stopped a pod that can complete, and no member has stored its end.
     /// After the boot, its exit codes alone could make it count as `Succeeded`.
     pub(crate) fn is_interrupted(&self, now: Millis) -> bool {
         let cause = self.observed.evicted.as_ref().map(|eviction| eviction.cause);

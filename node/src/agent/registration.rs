@@ -83,6 +83,8 @@ impl Registration {
         };
 
         let mut outdated = node_object::has_new_resources(node.status());
+        // The leader may have set Unknown just when this session began.
+        outdated |= node_object::is_ready(node).is_none();
         if context.interfaces.network.is_some()
             && let Some(cidr) = context.pod_cidr()
         {

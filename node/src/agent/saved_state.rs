@@ -15,13 +15,13 @@ pub(crate) struct SavedState {
     pub(crate) domain: String,
     /// The pods that should run, by uid.
     pub(crate) pods: BTreeMap<String, SavedPod>,
-    /// The uids of the pods that a shutdown has ended for good, until a leader has stored that.
+    /// The uids of the pods that a shutdown has ended for good, until a member has stored that.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) interrupted: BTreeSet<String>,
     /// The Services, slices and routes are in the second file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_split: bool,
-    /// The resource and the JSON of each object, as the leader sent them.
+    /// The resource and the JSON of each object, as the member sent them.
     #[serde(skip)]
     pub(crate) objects: Vec<(String, Arc<str>)>,
 }

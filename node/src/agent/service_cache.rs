@@ -1,4 +1,4 @@
-//! The cluster's Services and EndpointSlices as the leader sent them, and the keys of the Services
+//! The cluster's Services and EndpointSlices as the member sent them, and the keys of the Services
 //! that have changed. No change costs more with more Services. Pure.
 use crate::service_objects::{ServiceMap, ServiceObjects, service_key, split_service_key};
 use crate::service_proxy::table::{count_by_namespace, is_wide};

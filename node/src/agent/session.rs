@@ -3,6 +3,7 @@
 pub(crate) mod dial;
 pub(crate) mod identity;
 pub(crate) mod known_log;
+pub(crate) mod monitor;
 pub(crate) mod renewal;
 
 use known_log::KnownLog;
@@ -10,6 +11,7 @@ use link::error::LinkError;
 use link::session::{Receiver, Sender, Session};
 use messages::frame::FrameError;
 use messages::{Features, FromNode, ToNode};
+use monitor::SessionMonitor;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -19,9 +21,10 @@ const WELCOME_MAX: Duration = Duration::from_secs(10);
 /// How a session ended.
 #[derive(Debug)]
 pub(crate) enum SessionEnd {
-    /// The member is not the leader. It names the leader if it knows one.
+    /// The member takes no session now. It names the leader if it knows one.
     Redirected(Option<String>),
     Failed(LinkError),
+    Moved(dial::Dialled),
 }
 
 /// What the node has received in earlier sessions.
@@ -30,6 +33,8 @@ pub(crate) struct Seen<'a> {
     /// The features of which the node has all objects. The session updates them.
     pub(crate) features: &'a mut Features,
     pub(crate) log: &'a mut KnownLog,
+    /// Takes the messages of the new session.
+    pub(crate) monitor: &'a SessionMonitor,
 }
 
 /// Runs a session until it ends. Passes the member's messages to `inbox`, and sends the messages of
@@ -96,8 +101,10 @@ async fn exchange_messages(
     // A lost feature counts at once, and a new one when all its objects have arrived.
     *seen.features = seen.features.shared_with(&features);
     let on_bookmark = || seen.features.clone_from(&features);
-    let exchanging =
-        rt::race(receive(receiver, inbox, seen.log, on_bookmark), send(sender, outbox));
+    let exchanging = rt::race(
+        receive(receiver, inbox, seen.log, seen.monitor, on_bookmark),
+        send(sender, outbox, seen.monitor),
+    );
     Ok(SessionEnd::Failed(rt::race(exchanging, session.closed()).await))
 }
 
@@ -105,6 +112,7 @@ async fn receive(
     mut receiver: Receiver,
     inbox: &mpsc::Sender<ToNode>,
     log: &mut KnownLog,
+    monitor: &SessionMonitor,
     mut on_bookmark: impl FnMut(),
 ) -> LinkError {
     loop {
@@ -114,14 +122,18 @@ async fn receive(
                     Ok(message) => message,
                     Err(error) => return error.into(),
                 };
-                log.note(&message);
-                let is_bookmark = matches!(message, ToNode::Through { .. });
-                if inbox.send(message).await.is_err() {
-                    return LinkError::Closed("the agent is stopping".into());
+                monitor.note(&message);
+                if matches!(message, ToNode::Pong { .. }) {
+                    continue;
                 }
-                if is_bookmark {
+                let Ok(place) = inbox.reserve().await else {
+                    return LinkError::Closed("the agent is stopping".into());
+                };
+                log.note(&message);
+                if matches!(message, ToNode::Through { .. }) {
                     on_bookmark();
                 }
+                place.send(message);
             }
             Ok(None) => return LinkError::Closed("the member closed the stream".into()),
             Err(error) => return error,
@@ -129,11 +141,16 @@ async fn receive(
     }
 }
 
-/// Drops the messages that the member would not understand.
-async fn send(mut sender: Sender, outbox: &mut mpsc::Receiver<FromNode>) -> LinkError {
+async fn send(
+    mut sender: Sender,
+    outbox: &mut mpsc::Receiver<FromNode>,
+    monitor: &SessionMonitor,
+) -> LinkError {
     while let Some(message) = outbox.recv().await {
-        if let Err(error) = sender.json(&message).await {
-            return error;
+        for message in monitor.receipt().into_iter().chain([message]) {
+            if let Err(error) = sender.json(&message).await {
+                return error;
+            }
         }
     }
     LinkError::Closed("the agent is stopping".into())
@@ -161,7 +178,12 @@ mod tests {
             }
             theirs.close("done");
         };
-        let seen = Seen { revision: 1, features: seen, log: &mut KnownLog::default() };
+        let seen = Seen {
+            revision: 1,
+            features: seen,
+            log: &mut KnownLog::default(),
+            monitor: &SessionMonitor::default(),
+        };
         futures::future::join(run_session(&ours, "n", seen, &inbox, &mut outgoing, || ()), member)
             .await;
     }
@@ -181,7 +203,12 @@ mod tests {
             sender.finish().await.expect("finishes");
             seen
         };
-        let seen = Seen { revision: 1, features: &mut Features::default(), log };
+        let seen = Seen {
+            revision: 1,
+            features: &mut Features::default(),
+            log,
+            monitor: &SessionMonitor::default(),
+        };
         futures::future::join(member, run_session(&ours, "n", seen, &inbox, &mut outgoing, || ()))
             .await
     }

@@ -59,7 +59,7 @@ pub(super) fn end_interrupted(state: &mut PodState, context: &NodeContext) {
 }
 
 /// A pod that serves is first reported as not ready. Its hooks and stop signals wait until the
-/// leader has stored that, and the Service proxies have had time to follow.
+/// member has stored that, and the Service proxies have had time to follow.
 fn stop(state: &mut PodState, kill_at: Millis, context: &NodeContext, now: Millis) {
     let Ok(pod) = &state.pod else { return };
     let mut conditions = pod.status().conditions().iter();
@@ -80,7 +80,7 @@ fn stop(state: &mut PodState, kill_at: Millis, context: &NodeContext, now: Milli
     }
 }
 
-/// With a leader, the pod's end must be stored and its volumes unmounted, so that another node can
+/// With a member, the pod's end must be stored and its volumes unmounted, so that another node can
 /// take over.
 fn is_finished(state: &PodState, context: &NodeContext) -> bool {
     let is_stored = state.pod.as_ref().is_ok_and(|pod| terminal_phase(pod).is_some());

@@ -1,9 +1,9 @@
-//! Saves the loop's objects in the state file, and reads them if no leader answers when the agent
+//! Saves the loop's objects in the state file, and reads them if no member answers when the agent
 //! starts. The Services, slices and routes of a large cluster go to a second file, which has its
 //! own schedule.
 //!
 //! Restored objects may be outdated. They start only pods that already have a sandbox here, and the
-//! agent removes no orphan and reports no status until a leader has sent all objects again.
+//! agent removes no orphan and reports no status until a member has sent all objects again.
 use super::context::NodeContext;
 use super::events::Event;
 use super::loop_event::LoopEvent;
@@ -15,7 +15,7 @@ use super::save_schedule::{SaveResult, SaveSchedule};
 use super::saved_state::{SavedPod, SavedState};
 use super::shutdown;
 use crate::limits::{
-    ELECTION_WAIT, LEADER_WAIT, LEADER_WAIT_STEP, SAVE_SLOW, SAVE_TOGETHER_BYTES_MAX,
+    ELECTION_WAIT, MEMBER_WAIT, MEMBER_WAIT_STEP, SAVE_SLOW, SAVE_TOGETHER_BYTES_MAX,
 };
 use api::kinds::core::persistent_volume::node_secrets;
 use api::kinds::core::pod::references;
@@ -82,7 +82,7 @@ impl StateFileSync {
         self.is_split = Some(is_split);
     }
 
-    /// Reads the interrupted pods, which no leader knows of, and begins to wait for a leader.
+    /// Reads the interrupted pods, which no member knows of, and begins to wait for a member.
     pub(super) fn start(&self, context: &NodeContext) {
         let file = self.files.node.clone();
         context.tasks.spawn("state file read", async move {
@@ -90,7 +90,7 @@ impl StateFileSync {
             let saved = read(&*file).await.ok().flatten().unwrap_or_default();
             LoopEvent::Offline(OfflineEvent::Interrupted(saved.interrupted))
         });
-        self.wait_for_leader(Duration::ZERO, context);
+        self.wait_for_member(Duration::ZERO, context);
     }
 
     /// Ends the interrupted pods whose objects have arrived.
@@ -106,19 +106,19 @@ impl StateFileSync {
     pub(super) fn handle(&mut self, event: OfflineEvent, context: &NodeContext) -> FollowUp {
         match event {
             OfflineEvent::Waited(_) | OfflineEvent::Read(..) if context.cache_synced => {}
-            OfflineEvent::Waited(waited) => self.wait_for_leader(waited, context),
+            OfflineEvent::Waited(waited) => self.wait_for_member(waited, context),
             OfflineEvent::MemberAnswered => self.member_answered = true,
             OfflineEvent::Read(..) if context.outbox.connected => {
-                self.wait_for_leader(Duration::ZERO, context);
+                self.wait_for_member(Duration::ZERO, context);
             }
             OfflineEvent::Read(Ok(Some(saved)), sandboxes) => {
                 return FollowUp::Restore(saved, sandboxes);
             }
             OfflineEvent::Read(Ok(None), _) => tracing::info!(
-                "no leader answers and there is no state file; pods start when a leader answers"
+                "no member answers and there is no state file; pods start when a member answers"
             ),
             OfflineEvent::Read(Err(error), _) => {
-                let effect = "pods start only when a leader answers, and the file is then \
+                let effect = "pods start only when a member answers, and the file is then \
                     replaced; check the node's disk";
                 self.warn("StateFileUnreadable", &error, effect);
             }
@@ -129,7 +129,7 @@ impl StateFileSync {
             OfflineEvent::ClusterSaved(result) => {
                 if let SaveResult::Removed(error) | SaveResult::Outdated(error) = &result {
                     let effect = "after a reboot, Services may be outdated or pods may wait for a \
-                        leader; check the node's disk";
+                        member; check the node's disk";
                     self.warn("StateFileNotSaved", error, effect);
                 }
                 self.cluster_saves.finish(&result);
@@ -139,11 +139,11 @@ impl StateFileSync {
     }
 
     /// Waits one more step, or reads the file if the agent has waited long enough.
-    fn wait_for_leader(&self, waited: Duration, context: &NodeContext) {
-        let limit = if self.member_answered { ELECTION_WAIT } else { LEADER_WAIT };
+    fn wait_for_member(&self, waited: Duration, context: &NodeContext) {
+        let limit = if self.member_answered { ELECTION_WAIT } else { MEMBER_WAIT };
         if context.outbox.connected || waited < limit {
-            let event = OfflineEvent::Waited(waited + LEADER_WAIT_STEP);
-            return send_after(LEADER_WAIT_STEP, event, context);
+            let event = OfflineEvent::Waited(waited + MEMBER_WAIT_STEP);
+            return send_after(MEMBER_WAIT_STEP, event, context);
         }
 
         let files = self.files.clone();
@@ -228,7 +228,7 @@ impl StateFileSync {
             SaveResult::Saved { .. } => {}
             SaveResult::Removed(error) => {
                 let effect =
-                    "after a reboot, pods would wait for a leader; free space on the node's disk";
+                    "after a reboot, pods would wait for a member; free space on the node's disk";
                 self.warn("StateFileNotSaved", error, effect);
             }
             SaveResult::Outdated(error) => {
@@ -266,7 +266,7 @@ fn state_to_save(
     saved.interrupted.extend(pods.select(|state| state.is_interrupted(now)));
 
     let mut needed = BTreeSet::new();
-    // Without a leader, nothing replaces a server that the shutdown stops, so it must run again.
+    // Without a member, nothing replaces a server that the shutdown stops, so it must run again.
     let is_kept = |state: &&PodState| {
         let returns = state.is_shutting_down(now) && !state.is_interrupted(now);
         state.should_run(now) || (!context.outbox.connected && returns)

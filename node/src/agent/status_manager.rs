@@ -1,4 +1,4 @@
-//! Generates the statuses of pods, and reports them until the leader acknowledges them (kubelet:
+//! Generates the statuses of pods, and reports them until the member acknowledges them (kubelet:
 //! `pkg/kubelet/status`).
 use super::clock;
 use super::context::NodeContext;
@@ -62,7 +62,12 @@ impl StatusManager {
             state.status = Some(status.clone());
         }
 
-        let reports = self.reports.entry(state.uid.clone()).or_default();
+        let stored = state.pod.as_ref().map_or(&Value::Null, |pod| pod.status().json());
+        // A report of an earlier agent may also be on its way.
+        let was_reported = PodStatus::new(stored).phase() == PodPhase::Running;
+        let new = || Reports { watched: was_reported.then_some(Value::Null), ..Reports::default() };
+        let reports = self.reports.entry(state.uid.clone()).or_insert_with(new);
+        reports.follow(stored);
         if !reports.is_due(status.as_ref(), now)
             || (state.has_new_end() && saves.defer_report(&state.uid))
         {
@@ -101,7 +106,7 @@ impl StatusManager {
         })
     }
 
-    /// Handles the leader's response to the report `id`. A refusal schedules the pod's next sync.
+    /// Handles the member's response to the report `id`. A refusal schedules the pod's next sync.
     pub(super) fn handle_response(
         &mut self,
         id: u64,
@@ -119,7 +124,7 @@ impl StatusManager {
                 pod = state.full_name(),
                 error,
                 wait_ms = retry_at.since(now).as_millis(),
-                "the leader refused the pod's status report; will retry"
+                "the member refused the pod's status report; will retry"
             );
             state.sync_at = retry_at;
         }
@@ -131,7 +136,9 @@ impl StatusManager {
             return;
         }
         for reports in self.reports.values_mut() {
-            reports.sent = None;
+            if reports.sent.take().is_some() {
+                reports.doubt();
+            }
             reports.refused = None;
         }
     }
@@ -172,11 +179,13 @@ fn is_preparing(status: PodStatus<'_>) -> bool {
 /// The reports of one pod. A report without a status tells of the pod's removal.
 #[derive(Default)]
 struct Reports {
-    /// The last status that the leader acknowledged.
+    /// The last status that the member acknowledged.
     acknowledged: Option<Value>,
     sent: Option<SentReport>,
     refused: Option<RefusedReport>,
     delayed_until: Option<Millis>,
+    /// The stored status, if a report with an unknown outcome may still replace it.
+    watched: Option<Value>,
 }
 
 /// A report that has no response yet.
@@ -195,6 +204,20 @@ struct RefusedReport {
 }
 
 impl Reports {
+    /// A report may have been written, or may be written after a later one that changes nothing.
+    fn doubt(&mut self) {
+        self.acknowledged = None;
+        self.watched.get_or_insert_default();
+    }
+
+    /// In doubt, each change of the stored status makes the present one due again.
+    fn follow(&mut self, stored: &Value) {
+        if self.sent.is_none() && self.watched.as_ref().is_some_and(|last| last != stored) {
+            self.acknowledged = None;
+            self.watched = Some(stored.clone());
+        }
+    }
+
     /// Whether to send `status` now: it has changed, or its acknowledgement is overdue.
     fn is_due(&self, status: Option<&Value>, now: Millis) -> bool {
         match (&self.sent, &self.refused) {
@@ -237,6 +260,7 @@ impl Reports {
     /// Returns the time of the retry.
     fn refuse(&mut self, now: Millis) -> Millis {
         let status = self.sent.take().and_then(|sent| sent.status);
+        self.doubt();
         let count = self.refused.as_ref().map_or(0, |refused| refused.count);
         let until = now + doubling(MAKE_WAIT_FIRST, count, MAKE_WAIT_MAX);
         self.refused = Some(RefusedReport { status, count: count + 1, until });
@@ -299,5 +323,18 @@ mod tests {
         ] {
             assert_eq!(delay(&mut Reports::default(), &status, stored, 0), None, "{status}");
         }
+    }
+
+    #[test]
+    fn a_status_is_sent_again_when_a_late_report_has_replaced_it() {
+        let [ready, late] = ["ready", "late"].map(Value::from);
+        let mut reports = Reports::default();
+        reports.doubt();
+        reports.follow(&ready);
+        reports.acknowledged = Some(ready.clone());
+        reports.follow(&ready);
+        assert!(!reports.is_due(Some(&ready), Millis(0)));
+        reports.follow(&late);
+        assert!(reports.is_due(Some(&ready), Millis(0)));
     }
 }

@@ -1,4 +1,4 @@
-//! The agent's event loop (kubelet: `syncLoop`). It turns the leader's messages and the runtime's
+//! The agent's event loop (kubelet: `syncLoop`). It turns the member's messages and the runtime's
 //! changes into pod actions and status reports. `pod::plan` decides the actions and `pod::status`
 //! the status. The loop only passes each event to the parts that it concerns.
 //!
@@ -131,7 +131,7 @@ impl SyncLoop {
                 Pin::new(&mut timer).poll(task).map(|()| None)
             });
             match next.await {
-                Some(LoopEvent::Message(ToNode::Members { links })) => members.learn(links),
+                Some(LoopEvent::Message(ToNode::Members { links, .. })) => members.learn(links),
                 Some(event) => self.handle(event),
                 None => {}
             }
@@ -298,11 +298,12 @@ impl SyncLoop {
                 self.statuses.handle_response(id, result, &mut self.pods);
             }
             ToNode::Token { id, result } => self.handle_token(id, result),
-            ToNode::Pong { .. } | ToNode::Elsewhere { .. } | ToNode::Members { .. } => {}
+            ToNode::Pong { .. } | ToNode::Elsewhere { .. } => {}
+            ToNode::Members { .. } | ToNode::Move { .. } => {}
         }
     }
 
-    /// The leader has sent all changes up to `revision`.
+    /// The member has sent all changes up to `revision`.
     fn handle_bookmark(&mut self, revision: u64) {
         for key in self.context.cache.advance(revision) {
             self.handle_change(&key);
@@ -470,7 +471,7 @@ impl SyncLoop {
         }
     }
 
-    /// Uses the objects of the state file until a leader answers.
+    /// Uses the objects of the state file until a member answers.
     fn restore(&mut self, saved: SavedState, sandboxes: &BTreeSet<String>) {
         self.context.defaults.domain = saved.domain;
         self.restored = true;
@@ -492,7 +493,7 @@ impl SyncLoop {
         self.network.schedule(&NetworkPart::ALL, clock::now());
         tracing::warn!(
             pods = self.pods.iter().count(),
-            "no leader answers; using the objects of the state file until one does"
+            "no member answers; using the objects of the state file until one does"
         );
     }
 }

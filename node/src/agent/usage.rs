@@ -1,4 +1,4 @@
-//! Samples the CPU and memory usage of the node and its pods, and reports it to the leader
+//! Samples the CPU and memory usage of the node and its pods, and reports it to the member
 //! (kubelet: `/metrics/resource`).
 use super::health::with_timeout;
 use super::pressure::ResourceMeter;
@@ -43,7 +43,7 @@ impl UsageReporter {
         }
     }
 
-    /// Requests an early report, because a container has started or the leader may be new.
+    /// Requests an early report, because a container has started or the member may be new.
     pub(crate) fn report_soon(&self) {
         // A full channel means that a report is already requested.
         let _ = self.requests.try_send(());
@@ -70,7 +70,7 @@ async fn run(
             (std::mem::replace(&mut failing, containers.is_err()), &containers)
         {
             tracing::warn!(%error, "reading the usage of containers failed; will retry");
-            // After a single failure the leader keeps the last report. Later reports have only the
+            // After a single failure the member keeps the last report. Later reports have only the
             // node's own usage.
             continue;
         }

@@ -105,7 +105,7 @@ impl VolumeManager {
         }
     }
 
-    /// Reports the result of a reclaim to the leader.
+    /// Reports the result of a reclaim to the member.
     fn finish_reclaim(
         &mut self,
         volume: PersistentVolume<'_>,

@@ -8,6 +8,7 @@ mod endpoint_state;
 mod ordering;
 mod routing;
 mod stream;
+pub(crate) mod tap;
 
 use crate::world::trace::Node;
 use connection::Connection;

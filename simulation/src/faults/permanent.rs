@@ -98,6 +98,17 @@ impl PermanentFaults {
         !self.has(process, &KINDS)
     }
 
+    /// Whether the agent is healthy, or only cut off from some members while it reaches a healthy
+    /// one.
+    pub(crate) fn can_be_served(&self, agent: Process, members: u16) -> bool {
+        let own: Vec<_> = self.0.iter().filter(|step| step.impaired().contains(&agent)).collect();
+        let is_reached = |member| {
+            own.iter().all(|step| step.is(&[&network::CUT]) && !step.targets.contains(&member))
+        };
+        let mut members = (1..=members).map(Process::Member);
+        own.is_empty() || members.any(|member| self.is_healthy(member) && is_reached(member))
+    }
+
     /// Whether the process works at some moments, and not at others.
     pub(crate) fn is_intermittent(&self, process: Process) -> bool {
         self.has(process, &[&process::STARVE, &network::FLAP])

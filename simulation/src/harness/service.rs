@@ -79,7 +79,10 @@ impl Probe<'_> {
     }
 
     fn healthy_agents(&self) -> impl Iterator<Item = Node> {
-        self.agents().filter(|agent| self.faults.is_healthy(*agent)).map(Process::node)
+        let members = self.harness.scenario.size.members;
+        self.agents()
+            .filter(move |agent| self.faults.can_be_served(*agent, members))
+            .map(Process::node)
     }
 
     fn running(&self) -> impl Iterator<Item = consensus::Member> {

@@ -19,6 +19,7 @@ file_cases! { two_seeds_pass:
     damaged_history_alone,
     damaged_only_member,
     dead_member,
+    node_sessions,
     stalled_leader,
     deleted_segment,
     disks,

@@ -27,6 +27,7 @@ file_cases! { the_seed_passes:
     seed_41011355_member_without_writes_is_healthy,
     seed_41011464_second_deletion_changes_the_policy,
     seed_41012241_stalled_follower_stays_in_the_service,
+    seed_41014504_removed_member_counts_as_serving,
     seed_52900056_lost_packets_end_a_distant_lease,
     seed_52400066_terminating_pod_on_a_dead_node,
 }

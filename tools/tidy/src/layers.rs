@@ -39,7 +39,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     (
         "simulation",
         "model api rt store link consensus apiserver control node node-ingress scheduler \
-         controllers debugger pki reconciler cloud client",
+         controllers debugger pki reconciler cloud client messages",
     ),
     (
         "cli",

@@ -24,7 +24,7 @@ pub(super) enum Priority {
 pub const NOTICE_ACTOR: &str = "system:rutter:limits";
 
 /// The actor of a node's commands, without its name.
-pub(super) const NODE_ACTOR: &str = "system:node:";
+pub(crate) const NODE_ACTOR: &str = "system:node:";
 
 pub(super) const NODES: &str = "nodes";
 const EVENTS: &str = "events";

@@ -1,6 +1,6 @@
-//! Asks the leader whether a client may read a page, and caches the answers (kubelet: webhook
+//! Asks the member whether a client may read a page, and caches the answers (kubelet: webhook
 //! authentication and authorization). A client that cannot be checked is refused.
-use super::leader::Leader;
+use super::member::Member;
 use crate::limits::{
     REVIEW_ALLOWED_FOR, REVIEW_DENIED_FOR, REVIEW_DENIED_PAUSE, REVIEWS_CACHED_MAX, REVIEWS_MAX,
 };
@@ -27,7 +27,7 @@ pub(super) enum Refusal {
     Forbidden(String, String),
     #[error("too many clients are being checked; retry later")]
     Busy,
-    #[error("the node cannot check the client, because no leader answers; retry later")]
+    #[error("the node cannot check the client, because no member answers; retry later")]
     Unchecked,
 }
 
@@ -56,7 +56,7 @@ impl Default for Reviews {
 impl Reviews {
     pub(super) async fn check(
         &self,
-        leader: &Leader,
+        member: &Member,
         address: IpAddr,
         credential: Credential,
         subresource: Subresource,
@@ -69,7 +69,7 @@ impl Reviews {
                 let is_known = self.cache().allowed.contains_key(&key);
                 let holder = if is_known { Holder::Known } else { Holder::Address(address) };
                 let slot = self.in_flight.acquire_busy(holder).ok_or(Refusal::Busy)?;
-                let access = slot.run(review(leader, credential, subresource)).await;
+                let access = slot.run(review(member, credential, subresource)).await;
                 let access = access.ok_or(Refusal::Busy)??;
                 self.cache().insert(key, access.clone(), rt::now());
                 if access != Access::Allowed {
@@ -96,11 +96,11 @@ impl Reviews {
 }
 
 async fn review(
-    leader: &Leader,
+    member: &Member,
     credential: Credential,
     subresource: Subresource,
 ) -> Result<Access, Refusal> {
-    match leader.ask(&PortRequest::Review { credential, subresource }).await {
+    match member.ask(&PortRequest::Review { credential, subresource }).await {
         Ok(PortResponse::Reviewed(access)) => Ok(access),
         answer => {
             tracing::debug!(?answer, "cannot review a client of the kubelet port; refusing it");
@@ -159,11 +159,11 @@ mod tests {
 
     const ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
-    fn connect() -> (Leader, Session) {
+    fn connect() -> (Member, Session) {
         let (ours, theirs) = link::memory::pair(Peer::Node("n".into()), Peer::Member("m".into()));
-        let leader = Leader::default();
-        leader.set(ours);
-        (leader, theirs)
+        let member = Member::default();
+        member.set(ours);
+        (member, theirs)
     }
 
     fn token(text: &str) -> Credential {
@@ -171,18 +171,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_a_leader_only_a_cached_review_allows_a_client() {
+    async fn without_a_member_only_a_cached_review_allows_a_client() {
         let reviews = Reviews::default();
-        let (leader, member) = connect();
-        let check = |credential, wanted| reviews.check(&leader, ADDRESS, credential, wanted);
+        let (member, remote) = connect();
+        let check = |credential, wanted| reviews.check(&member, ADDRESS, credential, wanted);
         let allow = async {
-            let (mut sender, mut receiver) = member.accept().await.expect("a stream");
+            let (mut sender, mut receiver) = remote.accept().await.expect("a stream");
             while receiver.frame().await.expect("reads").is_some() {}
             sender.json(&PortResponse::Reviewed(Access::Allowed)).await.expect("sends");
         };
         let first = check(token("a"), Subresource::Metrics);
         assert_eq!(futures::future::join(first, allow).await.0, Ok(()));
-        member.close("the leader is gone");
+        remote.close("the member is gone");
 
         assert_eq!(check(token("a"), Subresource::Metrics).await, Ok(()));
         for (credential, wanted) in [
@@ -197,17 +197,17 @@ mod tests {
     #[tokio::test]
     async fn a_flood_of_reviews_does_not_block_a_known_client_at_the_same_address() {
         let reviews = Reviews::default();
-        let (leader, _silent) = connect();
+        let (member, _silent) = connect();
         let expired = (rt::Instant(0), Access::Allowed);
         reviews.cache().allowed.insert((digest(&token("known")), Subresource::Metrics), expired);
         let check = |text: &str| {
-            Box::pin(reviews.check(&leader, ADDRESS, token(text), Subresource::Metrics))
+            Box::pin(reviews.check(&member, ADDRESS, token(text), Subresource::Metrics))
         };
         let mut flood: Vec<_> = (0..REVIEWS_MAX).map(|number| check(&number.to_string())).collect();
         assert!(flood.iter_mut().all(|review| review.now_or_never().is_none()));
 
         assert_eq!(check("one more").await, Err(Refusal::Busy));
-        assert_eq!(check("known").now_or_never(), None, "the review waits for the leader");
+        assert_eq!(check("known").now_or_never(), None, "the review waits for the member");
         assert_eq!(flood.remove(0).await, Err(Refusal::Busy));
     }
 

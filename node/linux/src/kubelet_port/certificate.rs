@@ -1,6 +1,6 @@
-//! The TLS settings of the kubelet port. The key stays in memory, and the leader signs it when a
+//! The TLS settings of the kubelet port. The key stays in memory, and the member signs it when a
 //! client comes, so a cluster without clients pays nothing.
-use super::leader::Leader;
+use super::member::Member;
 use crate::limits::{KUBELET_CERTIFICATE_AGE, KUBELET_CERTIFICATE_PAUSE};
 use messages::{PortRequest, PortResponse};
 use model::revision::Millis;
@@ -41,22 +41,22 @@ impl ServingCertificate {
         }
     }
 
-    /// Returns the acceptor and the CAs (PEM) that it trusts; `None` until the leader has signed a
+    /// Returns the acceptor and the CAs (PEM) that it trusts; `None` until the member has signed a
     /// first certificate.
     pub(super) async fn acceptor(
         &self,
-        leader: &Leader,
+        member: &Member,
         address: IpAddr,
     ) -> Option<(TlsAcceptor, String)> {
         let mut state = self.state.lock().await;
-        if let Some(authority) = leader.authority().filter(|new| *new != state.authority) {
+        if let Some(authority) = member.authority().filter(|new| *new != state.authority) {
             *state =
                 Issued { authority, acceptor: None, renew_at: rt::now(), requested: rt::wall() };
         }
         let jump = Duration::from_millis(rt::wall().0.abs_diff(state.requested.0));
         if state.renew_at <= rt::now() || jump > KUBELET_CERTIFICATE_AGE {
             state.requested = rt::wall();
-            let pause = match Self::request(leader, &state.authority, address).await {
+            let pause = match Self::request(member, &state.authority, address).await {
                 Ok(config) => {
                     state.acceptor = Some(Arc::new(config).into());
                     KUBELET_CERTIFICATE_AGE
@@ -76,14 +76,14 @@ impl ServingCertificate {
     }
 
     async fn request(
-        leader: &Leader,
+        member: &Member,
         authority: &str,
         address: IpAddr,
     ) -> Result<ServerConfig, Box<dyn Error + Send + Sync>> {
         let key = Key::generate()?;
         let request = PortRequest::Certificate { public_key: key.public_pem, address };
-        let PortResponse::Certificate(certificate) = leader.ask(&request).await? else {
-            return Err("the leader's answer is no certificate".into());
+        let PortResponse::Certificate(certificate) = member.ask(&request).await? else {
+            return Err("the member's answer is no certificate".into());
         };
 
         let provider = https::PROVIDER.clone();

@@ -21,7 +21,7 @@ pub(super) struct ImageRequest<'a> {
     pub(super) pull_records: &'a PullRecords,
     pub(super) pod: &'a Pod,
     pub(super) sources: &'a Sources,
-    /// The agent has no session with a leader.
+    /// The agent has no session with a member.
     pub(super) offline: bool,
 }
 
@@ -95,11 +95,11 @@ pub(super) async fn ensure(
     warn("Failed", format!("Failed to pull image \"{image}\": {error}"));
 
     match inspection.present {
-        // Without a leader, nothing could replace the pod.
+        // Without a member, nothing could replace the pod.
         Some(present) if request.offline && has_used(request, image, &present).await => {
             tracing::warn!(
                 image, %error,
-                "the pull failed and no leader answers; using the image on this node"
+                "the pull failed and no member answers; using the image on this node"
             );
             Ok(PresentImage { id: present.id, pulled: false })
         }

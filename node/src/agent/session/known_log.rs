@@ -60,7 +60,7 @@ impl KnownLog {
         )))
     }
 
-    /// Accepts the leader's generation, and saves it.
+    /// Accepts the member's generation, and saves it.
     pub(crate) async fn follow(&mut self, generation: u64) {
         self.generation = generation;
         let Some(GenerationFile { file, cluster }) = &self.file else { return };

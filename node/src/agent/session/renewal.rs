@@ -51,7 +51,7 @@ pub async fn join_cluster(
     Ok(identity)
 }
 
-/// What the leader has said about the cluster's CA.
+/// What the member has said about the cluster's CA.
 pub(crate) struct ClusterTrust {
     /// The trusted CAs (PEM).
     pub(crate) authority: String,
@@ -68,7 +68,7 @@ pub struct Renewal {
 
 struct RenewalState {
     identity: NodeIdentity,
-    /// The token from the command line, kept until the leader confirms that the Node exists.
+    /// The token from the command line, kept until the member confirms that the Node exists.
     token: Option<String>,
     failed_joins: u32,
     /// The deletion of the Node object has been logged.
@@ -148,10 +148,10 @@ impl Renewal {
         let is_rotating = pki::authority::pins(&trust.authority).len() > 1;
         on_trust(trust);
         if is_rotating && before != state.token_header {
-            // The next request tells the leader that the node no longer needs the old CA.
+            // The next request tells the member that the node no longer needs the old CA.
             return Ok(CERTIFICATE_ASK_FIRST);
         }
-        // A new certificate is due if this machine's clock and the leader's differ.
+        // A new certificate is due if this machine's clock and the member's differ.
         let due = node_is_due(&state.identity.certificate, rt::wall());
         Ok(if due { CERTIFICATE_ASK_AGAIN } else { CERTIFICATE_ASK_EVERY })
     }
@@ -166,7 +166,7 @@ impl Renewal {
         let authority = authority.unwrap_or_else(|| identity.authority.clone());
         let newest = pin(&authority)?;
         if newest != pin(&identity.authority)? && identity.knows(&newest) {
-            return Err("the leader does not have the newest certificate authority yet".into());
+            return Err("the member does not have the newest certificate authority yet".into());
         }
 
         let retired = identity.retired_with(&authority);

@@ -76,4 +76,8 @@ impl SessionTransport for Connection {
     fn close(&self, reason: &str) {
         self.end().close(reason);
     }
+
+    fn received(&self) -> u64 {
+        self.end().lock().last_received
+    }
 }

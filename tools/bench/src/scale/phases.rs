@@ -359,8 +359,7 @@ impl<'a> ScaleRun<'a> {
         let leader = self.leadership().await;
         let leader = leader.ok_or_else(|| Failure::new("the cluster has no leader", SEE_LOGS))?;
         let pid = self.processes.members[leader.index];
-        let lost_before = self.tally.sessions_lost.get();
-        let sessions = self.sessions();
+        let mut synced = self.tally.sessions_synced.get();
         let began = rt::now();
         self.killed.set(Some(pid));
         kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL)
@@ -368,9 +367,15 @@ impl<'a> ScaleRun<'a> {
 
         self.set_step("waiting until the protocol nodes have reconnected");
         let all = (self.plan.nodes.len() - self.fleet.proxies.len()) as u64;
-        until(|| self.tally.sessions_lost.get() >= lost_before + sessions).await;
-        until(|| self.sessions() >= all).await;
-        let reconnected = rt::now().since(began);
+        // By then, every node has noticed the loss.
+        let noticed = began.after(link::limits::IDLE_MAX + link::limits::KEEP_ALIVE);
+        let mut reconnected = Duration::ZERO;
+        while rt::now() < noticed || self.sessions() < all {
+            rt::sleep(POLL).await;
+            if std::mem::replace(&mut synced, self.tally.sessions_synced.get()) != synced {
+                reconnected = rt::now().since(began);
+            }
+        }
 
         self.set_step("waiting for the grace period, and until all nodes are Ready");
         rt::sleep_until(began.after(FAILOVER_MIN)).await;

@@ -1,22 +1,17 @@
-//! A hollow node that only speaks the protocol: keeps a session with the leader, with the agent's
-//! redirects and back-off.
+//! A hollow node that only speaks the protocol: keeps a session with a member, as an agent does.
 use super::frames::{FrameReader, Received};
 use super::limits::WELCOME_MAX;
 use super::plan::PlannedNode;
 use super::reporter::Reporter;
 use super::tally::{Tally, print_first};
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _};
+use futures::{FutureExt as _, Stream, StreamExt as _};
 use link::error::LinkError;
 use link::quic::Endpoint;
 use link::session::{Receiver, Sender, Session};
 use messages::{FromNode, RenewalRequest, ToNode};
-use model::backoff::doubling;
-use node::agent::{dial, jitter};
-use node::limits::{
-    CERTIFICATE_ASK_EVERY, CERTIFICATE_ASK_FIRST, RECONNECT_WAIT_FIRST, RECONNECT_WAIT_MAX,
-    REDIRECT_WAIT_FIRST, REDIRECT_WAIT_MAX,
-};
+use node::agent::{Dialled, MemberSearch, SessionMonitor, shuffled};
+use node::limits::{CERTIFICATE_ASK_EVERY, CERTIFICATE_ASK_FIRST};
 use std::pin::pin;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
@@ -30,8 +25,9 @@ pub(super) struct ProtocolNode {
 }
 
 enum SessionResult {
-    Redirected(Option<String>),
-    /// The leader had welcomed the node.
+    Refused,
+    Moved(Dialled),
+    /// The member had welcomed the node.
     Lost(LinkError),
 }
 
@@ -54,46 +50,27 @@ impl ProtocolNode {
 
     /// Runs forever. `members` are the link addresses of all members.
     pub(super) async fn run(mut self, endpoint: Endpoint, members: Arc<[String]>) {
-        let mut next = 0;
-        let mut rounds = 0;
-        let mut redirects = 0;
-        let mut is_redirected = false;
+        let members = || shuffled(members.to_vec());
+        let mut search = MemberSearch::default();
         loop {
-            let (index, dialled) = dial(&endpoint, &members, next, is_redirected).await;
-            is_redirected = false;
-            let result = match dialled {
-                Ok(session) => {
-                    let result = self.run_session(&session).await;
-                    session.close("the agent is reconnecting");
-                    self.reporter.end_session();
-                    result
-                }
-                Err(error) => Err(error),
+            search.add(members());
+            let dialled = search.next(&endpoint).await;
+            let Ok(current) = dialled.inspect_err(|error| self.print_error(error)) else {
+                continue;
             };
+            let result = self.run_session(&endpoint, &current, &members).await;
+            current.session.close("the agent is reconnecting");
+            self.reporter.end_session();
             match result {
-                Ok(SessionResult::Redirected(leader)) => {
-                    let leader = members.iter().position(|link| Some(link) == leader.as_ref());
-                    if let Some(leader) = leader.filter(|leader| *leader != index) {
-                        next = leader;
-                        rt::sleep(doubling(REDIRECT_WAIT_FIRST, redirects, REDIRECT_WAIT_MAX))
-                            .await;
-                        redirects += 1;
-                        is_redirected = true;
-                        continue;
-                    }
-                }
+                Ok(SessionResult::Refused) => {}
+                Ok(SessionResult::Moved(next)) => search = MemberSearch::with(next),
                 Ok(SessionResult::Lost(error)) => {
-                    rounds = 0;
-                    redirects = 0;
+                    search = MemberSearch::default();
                     self.print_error(&error);
                 }
                 Err(error) => self.print_error(&error),
             }
-            next = index + 1;
-            rt::sleep(jitter(doubling(RECONNECT_WAIT_FIRST, rounds, RECONNECT_WAIT_MAX))).await;
-            if next == members.len() {
-                rounds += 1;
-            }
+            search.avoid(&current.address);
         }
     }
 
@@ -102,29 +79,41 @@ impl ProtocolNode {
         print_first(&self.tally.first_session_error, message);
     }
 
-    async fn run_session(&mut self, session: &Session) -> Result<SessionResult, LinkError> {
+    async fn run_session(
+        &mut self,
+        endpoint: &Endpoint,
+        current: &Dialled,
+        members: &(dyn Fn() -> Vec<String> + Sync),
+    ) -> Result<SessionResult, LinkError> {
+        let session = &current.session;
         let (mut sender, receiver) = session.open().await?;
         sender.json(&self.reporter.hello()).await?;
         let mut frames = pin!(frames(receiver, self.tally.clone()));
         let first = rt::timeout(WELCOME_MAX, frames.next()).await.flatten();
         match first.ok_or_else(|| closed("the member did not answer in time"))?? {
-            Received::Message(ToNode::Elsewhere { leader, .. }) => {
-                return Ok(SessionResult::Redirected(leader));
-            }
+            Received::Message(ToNode::Elsewhere { .. }) => return Ok(SessionResult::Refused),
             welcome @ Received::Message(ToNode::Welcome { .. }) => self.reporter.handle(welcome),
             _ => return Err(closed("the first message of a member must be Welcome")),
         }
 
-        // The node must keep reading while a write waits, or it could block the leader's answers.
+        // The node must keep reading while a write waits, or it could block the member's answers.
         let (outbox, queue) = mpsc::unbounded_channel();
-        let others = rt::when_woken(rt::race(send(sender, queue), check_certificate(session)));
-        Ok(SessionResult::Lost(rt::race(self.work(frames, outbox), others).await))
+        let monitor = &SessionMonitor::default();
+        let ping = |message| _ = outbox.send(vec![message]);
+        let moving = monitor.successor(endpoint, current, members, &ping);
+        let requests = rt::race(check_certificate(session), answer_checks(session));
+        let others =
+            rt::race(rt::when_woken(send(sender, queue, monitor)), rt::when_woken(requests));
+        let working = rt::race(self.work(frames, outbox.clone(), monitor), others);
+        let moved = rt::when_woken(moving).map(SessionResult::Moved);
+        Ok(rt::race(working.map(SessionResult::Lost), moved).await)
     }
 
     async fn work(
         &mut self,
         mut frames: impl Stream<Item = Result<Received, LinkError>> + Unpin,
         outbox: mpsc::UnboundedSender<Vec<FromNode>>,
+        monitor: &SessionMonitor,
     ) -> LinkError {
         let mut is_repeating = self.tally.is_repeating.subscribe();
         let mut timer_at = rt::now();
@@ -152,7 +141,12 @@ impl ProtocolNode {
             };
             let order = rt::race(readiness_change(&mut self.readiness), repeat);
             match rt::race(order, rt::race(frame, timeout)).await {
-                Wakeup::Frame(Ok(received)) => self.reporter.handle(received),
+                Wakeup::Frame(Ok(received)) => {
+                    if let Received::Message(message) = &received {
+                        monitor.note(message);
+                    }
+                    self.reporter.handle(received);
+                }
                 Wakeup::Frame(Err(error)) => return error,
                 Wakeup::Readiness => self.reporter.follow_readiness_probe(),
                 Wakeup::Repeat => self.reporter.repeat_report(),
@@ -189,10 +183,15 @@ async fn readiness_change(readiness: &mut Option<watch::Receiver<bool>>) -> Wake
     std::future::pending().await
 }
 
-async fn send(mut sender: Sender, mut queue: mpsc::UnboundedReceiver<Vec<FromNode>>) -> LinkError {
+async fn send(
+    mut sender: Sender,
+    mut queue: mpsc::UnboundedReceiver<Vec<FromNode>>,
+    monitor: &SessionMonitor,
+) -> LinkError {
     while let Some(messages) = queue.recv().await {
+        let receipt = monitor.receipt();
         let encode = |message| serde_json::to_vec(message).expect("a report can be encoded").into();
-        let frames: Vec<Bytes> = messages.iter().map(encode).collect();
+        let frames: Vec<Bytes> = receipt.iter().chain(&messages).map(encode).collect();
         if let Err(error) = sender.send_frames(&frames).await {
             return error;
         }
@@ -210,4 +209,14 @@ async fn check_certificate(session: &Session) -> LinkError {
         let _ = session.call(&request).await;
         rt::sleep(CERTIFICATE_ASK_EVERY).await;
     }
+}
+
+/// Members open no other streams to a hollow node.
+async fn answer_checks(session: &Session) -> LinkError {
+    while let Ok((mut sender, mut receiver)) = session.accept().await {
+        // The member repeats a failed check.
+        let _ = receiver.frame().await;
+        let _ = sender.json(&messages::StreamReply::Ready).await;
+    }
+    session.closed().await
 }

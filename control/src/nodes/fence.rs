@@ -1,0 +1,63 @@
+//! Keeps a late report of a session from overwriting one of the node's next session. All writes of
+//! the next session are committed after the node has closed this one.
+use crate::limits::{OWN_WRITES_KEPT, REQUEST_TIMEOUT};
+use link::session::Session;
+use messages::NodeStream;
+use model::revision::Revision;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+
+pub(super) struct ReportFence {
+    session: Session,
+    safe: Mutex<SafeRevisions>,
+    /// One check serves all waiting reports.
+    checking: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct SafeRevisions {
+    /// The node still had this session after this revision was committed.
+    confirmed: Revision,
+    /// Later writes of this session.
+    own: BTreeSet<Revision>,
+}
+
+impl ReportFence {
+    pub(super) fn new(session: Session) -> Self {
+        Self { session, safe: Mutex::default(), checking: tokio::sync::Mutex::default() }
+    }
+
+    pub(super) fn confirm(&self, revision: Revision) {
+        let mut safe = self.safe.lock();
+        safe.confirmed = safe.confirmed.max(revision);
+        safe.own.retain(|own| *own > revision);
+    }
+
+    pub(super) fn record_write(&self, revision: Revision) {
+        let mut safe = self.safe.lock();
+        safe.own.insert(revision);
+        if safe.own.len() > OWN_WRITES_KEPT {
+            safe.own.pop_first();
+        }
+    }
+
+    /// Whether a report may replace the `version` of an object, which a view at `newest` has.
+    pub(super) async fn allows(&self, version: Revision, newest: Revision) -> bool {
+        let is_safe = || {
+            let safe = self.safe.lock();
+            version <= safe.confirmed || safe.own.contains(&version)
+        };
+        let checking = async {
+            let _turn = self.checking.lock().await;
+            let head = serde_json::to_vec(&NodeStream::Check { namespace: None })
+                .expect("a header has a JSON form");
+            if !is_safe() && self.session.call(&head).await.is_ok() {
+                self.confirm(newest);
+            }
+        };
+        if !is_safe() {
+            rt::timeout(REQUEST_TIMEOUT, checking).await;
+        }
+        is_safe()
+    }
+}

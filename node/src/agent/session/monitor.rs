@@ -1,0 +1,122 @@
+//! Decides when a node leaves its member: if that is silent, or has named another. The session
+//! lasts until the next connection stands.
+use super::dial::{Dialled, dial};
+use crate::limits::{PING_INTERVAL_MAX, RECONNECT_WAIT_MAX, SILENT_CHECKS_MAX};
+use link::session::Session;
+use link::sessions::Sessions;
+use messages::limits::MOVE_MAX;
+use messages::{FromNode, ToNode};
+use model::backoff::doubling;
+use parking_lot::Mutex;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// What the member has said about one session.
+#[derive(Default)]
+pub struct SessionMonitor {
+    state: Mutex<MonitorState>,
+    has_interval: Notify,
+    has_target: Notify,
+}
+
+#[derive(Default)]
+struct MonitorState {
+    interval: Option<Duration>,
+    target: Option<String>,
+    /// The member's newest revision, until the node has repeated it.
+    revision: Option<u64>,
+}
+
+impl SessionMonitor {
+    /// Takes each message of the member.
+    pub fn note(&self, message: &ToNode) {
+        match message {
+            ToNode::Members { check_ms, .. } => {
+                self.state.lock().interval = check_ms.map(Duration::from_millis);
+                self.has_interval.notify_one();
+            }
+            ToNode::Move { to } => {
+                self.state.lock().target = Some(to.clone());
+                self.has_target.notify_one();
+            }
+            ToNode::Through { position: Some(position), .. } => {
+                self.state.lock().revision = Some(position.revision);
+            }
+            _ => {}
+        }
+    }
+
+    /// The message to send before the next report. It saves the member a round trip.
+    pub fn receipt(&self) -> Option<FromNode> {
+        self.state.lock().revision.take().map(|revision| FromNode::Received { revision })
+    }
+
+    /// Returns the connection that replaces `current`. The caller must close that first. `members`
+    /// gives the link addresses to try, and `send` queues a message for the present member.
+    pub async fn successor(
+        &self,
+        sessions: &dyn Sessions,
+        current: &Dialled,
+        members: &(dyn Fn() -> Vec<String> + Sync),
+        send: &(dyn Fn(FromNode) + Sync),
+    ) -> Dialled {
+        let searching = async || {
+            let mut failures = 0;
+            loop {
+                let mut others = members();
+                others.retain(|address| *address != current.address);
+                if let Ok(next) = dial(sessions, &others).await {
+                    tracing::info!(member = current.address, "the member is silent; leaving it");
+                    return Some(next);
+                }
+                rt::sleep(doubling(MOVE_MAX, failures, RECONNECT_WAIT_MAX)).await;
+                failures += 1;
+            }
+        };
+        let after_silence = async {
+            loop {
+                let mut silent = 0;
+                while silent < SILENT_CHECKS_MAX {
+                    silent = if self.hears(&current.session, send).await { 0 } else { silent + 1 };
+                }
+                let returned = async {
+                    while !self.hears(&current.session, send).await {}
+                    None
+                };
+                let received = current.session.received();
+                // After a loss of the node's own network, all members answer again.
+                if let Some(next) = rt::race(returned, searching()).await
+                    && current.session.received() == received
+                {
+                    return next;
+                }
+            }
+        };
+        rt::race(self.named_member(sessions), after_silence).await
+    }
+
+    /// Whether a packet arrives in the next interval. If not, it may send a ping.
+    async fn hears(&self, session: &Session, send: &(dyn Fn(FromNode) + Sync)) -> bool {
+        let Some(interval) = self.state.lock().interval else {
+            self.has_interval.notified().await;
+            return true;
+        };
+        let before = session.received();
+        rt::sleep(interval).await;
+        let hears = session.received() != before;
+        if !hears && interval <= PING_INTERVAL_MAX {
+            send(FromNode::Ping { sent: 0 });
+        }
+        hears
+    }
+
+    async fn named_member(&self, sessions: &dyn Sessions) -> Dialled {
+        loop {
+            self.has_target.notified().await;
+            let target = Vec::from_iter(self.state.lock().target.take());
+            if let Some(Ok(next)) = rt::timeout(MOVE_MAX, dial(sessions, &target)).await {
+                return next;
+            }
+        }
+    }
+}

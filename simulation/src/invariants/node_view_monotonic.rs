@@ -1,0 +1,11 @@
+//! A node that changes its member never receives an older view than it had.
+use crate::evidence::{Evidence, SessionStart};
+
+pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+    match evidence.sessions.starts.iter().find(|start| start.revision < start.before) {
+        Some(SessionStart { node, before, revision }) => {
+            Err(format!("node {node} went back from revision {before} to {revision}"))
+        }
+        None => Ok(()),
+    }
+}
