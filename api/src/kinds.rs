@@ -191,8 +191,10 @@ pub(crate) static STRATEGIES: &[&Strategy] = &[
     &crate::kinds::storage::volume_attributes_class::STRATEGY,
 ];
 
-static BY_RESOURCE: LazyLock<BTreeMap<&str, &Strategy>> =
-    LazyLock::new(|| STRATEGIES.iter().map(|strategy| (strategy.resource, *strategy)).collect());
+/// The length comes first, so a lookup compares few names.
+static BY_RESOURCE: LazyLock<BTreeMap<(usize, &str), &Strategy>> = LazyLock::new(|| {
+    STRATEGIES.iter().map(|one| ((one.resource.len(), one.resource), *one)).collect()
+});
 
 /// All built-in kinds in the order of discovery, the core group first.
 #[must_use]
@@ -206,14 +208,14 @@ pub fn strategy(kind: &Kind) -> &'static Strategy {
     if kind.custom() {
         return &custom::STRATEGY;
     }
-    BY_RESOURCE.get(&*kind.resource).copied().unwrap_or(&Strategy::NONE)
+    BY_RESOURCE.get(&(kind.resource.len(), &*kind.resource)).copied().unwrap_or(&Strategy::NONE)
 }
 
 /// Returns the strategy of a storage resource (`pods`, `deployments.apps`). An unknown resource is
 /// a custom one.
 #[must_use]
 pub fn strategy_of(resource: &str) -> &'static Strategy {
-    BY_RESOURCE.get(resource).copied().unwrap_or(&custom::STRATEGY)
+    BY_RESOURCE.get(&(resource.len(), resource)).copied().unwrap_or(&custom::STRATEGY)
 }
 
 /// Fills in missing fields, as Kubernetes does when it decodes an object. A built-in kind with

@@ -106,7 +106,7 @@ pub fn record_update(
         return managers.write(old, new);
     }
     let difference = without_unowned(merge::compare(schema, old, new));
-    managers.update(&Manager::updater(writer), &difference);
+    managers.update(&Manager::updater(writer), difference);
     managers.write(old, new);
 }
 

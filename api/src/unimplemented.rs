@@ -66,13 +66,16 @@ fn warning_for(row: &UnimplementedField, object: &Value, path: &str) -> Option<S
     if row.field.is_empty() {
         return Some(row.warning.to_owned());
     }
+    let path = &|| path.to_owned();
     if let Some(other) = row.only_with {
         find_use(object, other, "", path)?;
     }
     let field_path = find_use(object, row.field, row.values, path).or_else(|| {
         let rest = row.field.strip_prefix("spec.containers")?;
-        ["init", "ephemeral"].iter().find_map(|kind| {
-            find_use(object, &format!("spec.{kind}Containers{rest}"), row.values, path)
+        let mut lists = ["initContainers", "ephemeralContainers"].into_iter();
+        lists.find_map(|list| {
+            object["spec"].get(list)?;
+            find_use(object, &format!("spec.{list}{rest}"), row.values, path)
         })
     });
     field_path.map(|field_path| format!("{field_path}: {}", row.warning))
@@ -80,7 +83,7 @@ fn warning_for(row: &UnimplementedField, object: &Value, path: &str) -> Option<S
 
 /// Returns the path of the first occurrence of `field` that has one of `values`, or is set if
 /// `values` is empty.
-fn find_use(value: &Value, field: &str, values: &str, path: &str) -> Option<String> {
+fn find_use(value: &Value, field: &str, values: &str, path: &dyn Fn() -> String) -> Option<String> {
     if field.is_empty() {
         if let Some(fields) = value.as_object()
             && !values.is_empty()
@@ -88,7 +91,7 @@ fn find_use(value: &Value, field: &str, values: &str, path: &str) -> Option<Stri
             return values
                 .split(',')
                 .find(|name| fields.contains_key(*name))
-                .map(|name| field_path::member(path, name));
+                .map(|name| field_path::member(&path(), name));
         }
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let named = if values.is_empty() {
@@ -96,18 +99,18 @@ fn find_use(value: &Value, field: &str, values: &str, path: &str) -> Option<Stri
         } else {
             values.split(',').any(|named| named == text)
         };
-        return named.then(|| path.to_owned());
+        return named.then(path);
     }
     let (name, rest) = field.split_once('.').unwrap_or((field, ""));
     let Some(list) = name.strip_suffix("[]") else {
-        return find_use(value.get(name)?, rest, values, &field_path::member(path, name));
+        return find_use(value.get(name)?, rest, values, &|| field_path::member(&path(), name));
     };
-    let here = field_path::member(path, list);
+    let here = || field_path::member(&path(), list);
     let items = value.get(list)?.as_array()?;
     items
         .iter()
         .enumerate()
-        .find_map(|(at, item)| find_use(item, rest, values, &field_path::item(&here, at)))
+        .find_map(|(at, item)| find_use(item, rest, values, &|| field_path::item(&here(), at)))
 }
 
 fn is_set(value: &Value) -> bool {

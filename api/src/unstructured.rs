@@ -7,8 +7,14 @@ static NULL: Value = Value::Null;
 /// Returns the value at `path`, or null. A path is the name of one field, or a JSON pointer
 /// (RFC 6901) if it is empty or begins with a slash.
 pub fn at<'a>(value: &'a Value, path: &str) -> &'a Value {
-    let is_pointer = path.is_empty() || path.starts_with('/');
-    let found = if is_pointer { value.pointer(path) } else { value.get(path) };
+    let found = match path.strip_prefix('/') {
+        None if !path.is_empty() => value.get(path),
+        // `pointer` allocates twice for each step.
+        Some(steps) if !steps.bytes().any(|byte| byte == b'~' || byte.is_ascii_digit()) => {
+            steps.split('/').try_fold(value, |value, name| value.get(name))
+        }
+        _ => value.pointer(path),
+    };
     found.unwrap_or(&NULL)
 }
 

@@ -29,14 +29,20 @@ pub const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// A server that stops waits this long for the requests in flight.
 pub const SHUTDOWN_MAX: Duration = Duration::from_secs(5);
 /// Approximate size of the chunks in which lists and watches are sent.
-pub const CHUNK_BYTES: usize = 64 * 1024;
+/// Most of them then fit into the 64 KiB that the TLS library sends in one write.
+pub const CHUNK_BYTES: usize = 56 * 1024;
+/// The protobuf of listed objects that is kept, and how long a full cache keeps it at least.
+pub const ITEM_CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const ITEM_CACHE_AGE_MIN: Duration = Duration::from_secs(60);
 /// A list whose objects have more bytes is sent in chunks.
-pub const WHOLE_LIST_BYTES_MAX: usize = 4 * CHUNK_BYTES;
+pub const WHOLE_LIST_BYTES_MAX: usize = 256 * 1024;
 /// Responses of at least this size are sent in pieces, and compressed if the client accepts gzip,
 /// as in kube-apiserver.
 pub const LARGE_RESPONSE_BYTES_MIN: usize = 128 * 1024;
 /// Size of such a piece. Compressing it takes about one `TURN`.
 pub const PIECE_BYTES: usize = 16 * 1024;
+/// The same for a response that is only encrypted.
+pub const PLAIN_PIECE_BYTES: usize = 63 * 1024;
 /// How long a list or a large response computes before other requests run.
 pub const TURN: Duration = Duration::from_micros(100);
 /// Objects that a list selects from before it looks at the clock.

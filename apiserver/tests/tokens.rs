@@ -245,7 +245,12 @@ async fn forged_and_expired_tokens_are_rejected() {
     let late = signed(&Claims { expires: Some(now - 61), ..good.clone() });
     let early = signed(&Claims { not_before: now + 120, ..good.clone() });
     let forged = AuthenticationConfig::default().signer.sign(&good.to_value());
+    let cached = signed(&good);
+    assert!(who(&server, &cached).await.is_ok());
+    let dot = |token: &str| token.rfind('.').expect("a token has three parts");
+    let other_claims = [&late[..dot(&late)], &cached[dot(&cached)..]].concat();
     for (token, why) in [
+        (&other_claims, "invalid bearer token"),
         (&late, "service account token has expired"),
         (&early, "service account token is not valid yet"),
         (&forged, "invalid bearer token"),

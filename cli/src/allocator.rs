@@ -1,8 +1,40 @@
 //! The program's allocator, and its settings for a member.
-use libmimalloc_sys::{mi_option_set_default, mi_option_t};
+use libmimalloc_sys::{mi_malloc, mi_option_set_default, mi_option_t};
+use mimalloc::MiMalloc;
+use std::alloc::{GlobalAlloc, Layout};
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
+
+/// `MiMalloc` always asks for an alignment, which doubles the instructions of a small allocation.
+struct Allocator;
+
+// SAFETY: all blocks are mimalloc's, and each of those is aligned to a word at least.
+unsafe impl GlobalAlloc for Allocator {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        if layout.align() <= size_of::<usize>() {
+            // SAFETY: any size is allowed.
+            return unsafe { mi_malloc(layout.size()) }.cast();
+        }
+        // SAFETY: the caller's contract is the same.
+        unsafe { MiMalloc.alloc(layout) }
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the caller's contract is the same.
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        // SAFETY: the caller's contract is the same.
+        unsafe { MiMalloc.dealloc(block, layout) }
+    }
+
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        // SAFETY: the caller's contract is the same.
+        unsafe { MiMalloc.realloc(block, layout, size) }
+    }
+}
 
 /// `mi_option_purge_delay`, for which the bindings have no constant.
 const PURGE_DELAY: mi_option_t = 15;

@@ -265,7 +265,7 @@ impl Manager<'_> {
 
     fn enqueue_affected(&mut self, batch: Batch) {
         // A view is published before its events, so this view includes all of them.
-        let view = self.view();
+        let view = if self.reviews.has_keys() { self.view() } else { self.leader.view() };
         let now = self.leader.now();
         for event in batch.events {
             let key = &event.object.key;
@@ -473,7 +473,9 @@ fn affected_keys(
         let keys = catch_panic(reconciler.name(), &event.object.key, || {
             reconciler.affected_keys(event, view)
         });
-        all.extend(keys.into_iter().flatten().map(|key| (number, key)));
+        if let Some(keys) = keys.filter(|keys| !keys.is_empty()) {
+            all.extend(keys.into_iter().map(|key| (number, key)));
+        }
     }
     all
 }

@@ -5,11 +5,9 @@ too. CREATES is the size of a round."""
 
 import base64
 import concurrent.futures
-import contextlib
 import http.server
 import json
 import os
-import re
 import ssl
 import statistics
 import subprocess
@@ -20,7 +18,7 @@ import time
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from measured import Measured, clusters, encode, kubernetes, rutter, servers  # noqa: E402
+from measured import connect, encode, kubernetes, rutter, servers, under_callgrind  # noqa: E402
 
 RUTTER = os.path.abspath(sys.argv[1])
 BASELINE = os.environ.get("BENCH_BASELINE")
@@ -146,51 +144,6 @@ def add_other_namespaces(target):
     for kind in ("mutating", "validating"):
         config, one = {"url": "https://127.0.0.1:1/"}, rule("", "configmaps")
         add_webhook(target, kind, "selective", config, one, namespaceSelector=selector)
-
-
-def connect(target, count):
-    """Connections of a service account that may create everything in its namespace."""
-    rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/default"
-    accounts, metadata = "/api/v1/namespaces/default/serviceaccounts", {"name": "bench"}
-    rules = [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["create"]}]
-    binding = {
-        "subjects": [{"kind": "ServiceAccount", "name": "bench", "namespace": "default"}],
-        "roleRef": {"kind": "Role", "name": "bench"},
-    }
-    target.send("POST", accounts, {"metadata": metadata})
-    target.send("POST", f"{rbac}/roles", {"metadata": metadata, "rules": rules})
-    target.send("POST", f"{rbac}/rolebindings", {"metadata": metadata, **binding})
-    token = target.send("POST", f"{accounts}/bench/token", {"spec": {}})["status"]["token"]
-    url, context = f"https://127.0.0.1:{target.server.connection.port}", servers.unverified()
-    return [Measured(servers.Server(url, context, token), {}) for _ in range(count)]
-
-
-@contextlib.contextmanager
-def under_callgrind(program):
-    """Runs one member. Yields it, and a function that returns the instructions of some work."""
-    with tempfile.TemporaryDirectory(prefix="rutter-bench-") as home:
-        (port,) = servers.free_ports(1)
-        line = ["valgrind", "-q", "--tool=callgrind", "--instr-atstart=no", "--fair-sched=yes"]
-        line += [f"--callgrind-out-file={home}/counts", program]
-        with clusters.member(line, f"{home}/m1", port, "--found") as member:
-
-            def command(*words):
-                line = ["vgdb", f"--pid={member.pid}", *words]
-                subprocess.run(line, check=True, capture_output=True)
-
-            def count(work):
-                command("zero")
-                work()
-                command("dump")
-                (dump,) = Path(home).glob("counts.*")
-                total = int(re.search(r"^totals: (\d+)", dump.read_text(), re.MULTILINE)[1])
-                dump.unlink()
-                return total
-
-            target = Measured(servers.cluster(f"{home}/m1/admin.kubeconfig"), {})
-            target.wait_for("/api/v1/namespaces/default/serviceaccounts/default")
-            command("instrumentation", "on")
-            yield target, count
 
 
 def instructions(program):

@@ -35,7 +35,15 @@ kube-controller-manager and kube-scheduler ({" and ".join(servers.PACKAGES)} fro
 On both sides, a write is acknowledged when two of three replicas have synced it to the same disk.
 They run one after the other, and share the cores only with the client. CPU time and memory (PSS)
 are sums over all these processes, so light loads also bear the cost of their background work.
-Figures of loads are medians of {ROUNDS} rounds.
+Figures of loads are medians of {ROUNDS} rounds, except for the creates with {workloads.WRITERS}
+clients.
+
+The last column is the ratio for one member against one kube-apiserver with one etcd. There the
+controller manager and the scheduler run but are not counted, while Rutter's are.
+
+An informer starts with a list as protobuf, or with a stream of all objects as watch events. Rutter
+keeps up to 64 MiB of such items, so only the first list encodes them. With this etcd,
+kube-apiserver lacks `sendInitialEvents`, so both streams are watches from `resourceVersion=0`.
 
 Both get the same requests over HTTP/1.1 with TLS, at the API server beside the Raft leader, with a
 service account's token. RBAC and flow control are on, and auditing is off. Objects are ConfigMaps
@@ -57,8 +65,9 @@ operation is a replaced pod. In the watch, an operation is a delivered event, at
 [test of write throughput](https://github.com/kubernetes/perf-tests/pull/4253), but with
 {LARGE_PODS} pods instead of 10,000, and {workloads.WRITERS} writers without a rate limit.
 
-The client is `rutter-bench api`, except for lists, the rollout and the status patches. Their client
-is written in Python, and its own CPU time lowers the rates, most of all on the faster side.
+The client is `rutter-bench api`, except for lists, custom objects, large pods and the rollout.
+Their client is written in Python, and its own CPU time lowers the rates,
+most of all on the faster side.
 """
 
 
@@ -98,13 +107,21 @@ def cases(plane):
     time.sleep(IDLE_SECONDS)
     yield "memory after the start", [MEMORY], {"memory": plane.memory()}
 
-    lists = workloads.Lists(plane, token, OBJECTS)
+    path = workloads.create_namespace(plane, "lists") + "/configmaps"
+    lists = workloads.Lists(plane, token, OBJECTS, path, {})
     time.sleep(IDLE_SECONDS)
     yield f"memory with {OBJECTS:,} objects", [MEMORY], {"memory": plane.memory()}
 
     for name, accept in (("JSON", workloads.JSON), ("protobuf", workloads.PROTOBUF)):
         found = median_round(lambda: lists.round(accept, SECONDS))
         yield f"list {OBJECTS:,} as {name}, 1 client", [RATE, CPU], found
+    found = median_round(lambda: lists.stream(SECONDS))
+    yield f"stream {OBJECTS:,} as protobuf, 1 client", [RATE, CPU], found
+
+    custom = workloads.Lists(plane, token, OBJECTS // 5, *workloads.define_kind(plane))
+    yield f"create a custom object, {workloads.WRITERS} clients", REQUESTS, custom.creates
+    found = median_round(lambda: custom.round(workloads.JSON, SECONDS))
+    yield f"list {custom.count:,} custom objects, 1 client", [RATE, CPU], found
 
     yield "create, 1 client", REQUESTS, bench_api(plane, "create", "--clients", 1)
     for name in ("create", "get", "patch"):
@@ -121,7 +138,7 @@ def cases(plane):
     yield f"roll out {PODS} pods", [TIME, CPU], found
 
     patches = workloads.StatusPatches(plane, token, LARGE_PODS, watchers=10)
-    plane.settle()
+    yield f"create a 30 KB pod, {workloads.WRITERS} clients", REQUESTS, patches.creates
     found = median_round(lambda: patches.round(SECONDS))
     if not 29_000 < patches.pod_bytes < 32_000:
         sys.exit(f"a large pod has {patches.pod_bytes} bytes instead of 30 KB")
@@ -143,16 +160,25 @@ def number(value):
     return f"{value:,.{0 if value >= 100 else 1 if value >= 1 else 2}f}"
 
 
-def main():
-    theirs = measure("Kubernetes", control_planes.kubernetes())
-    ours = measure("Rutter", control_planes.rutter(RUTTER))
+def compare(replicas):
+    theirs = measure("Kubernetes", control_planes.kubernetes(replicas))
+    ours = measure("Rutter", control_planes.rutter(RUTTER, replicas))
+    return [(*our, their[2]) for our, their in zip(ours, theirs, strict=True)]
 
-    print("| case | figure | Rutter | Kubernetes | ratio |\n" + "| --- " * 5 + "|")
-    for (case, figures, our), (_, _, their) in zip(ours, theirs, strict=True):
+
+def ratio(figure, our, their):
+    key = figure[1]
+    return our[key] / their[key] if figure is RATE else their[key] / our[key]
+
+
+def main():
+    rows = zip(compare(3), compare(1), strict=True)
+    print("| case | figure | Rutter | Kubernetes | ratio | one member |\n" + "| --- " * 6 + "|")
+    for (case, figures, our, their), (_, _, *single) in rows:
         for figure in figures:
             name, key, factor = figure
-            ratio = our[key] / their[key] if figure is RATE else their[key] / our[key]
-            cells = [number(value) for value in (our[key] * factor, their[key] * factor, ratio)]
+            ratios = ratio(figure, our, their), ratio(figure, *single)
+            cells = [number(value) for value in (our[key] * factor, their[key] * factor, *ratios)]
             print(f"| {case if figure is figures[0] else ''} | {name} | {' | '.join(cells)} |")
     print(f"\n{METHOD}")
 

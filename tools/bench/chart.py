@@ -13,7 +13,7 @@ def read_cases(section):
     """{case: {series: ratio}}. The speed is the first figure of a case."""
     cases = {}
     for row in [line for line in section.splitlines() if line.startswith("|")][2:]:
-        case, figure, _, _, ratio = (cell.strip() for cell in row.split("|")[1:-1])
+        case, figure, _, _, ratio, *_ = (cell.strip() for cell in row.split("|")[1:-1])
         if case:
             bars = cases[case] = {}
         series = "CPU time" if "CPU" in figure else "memory" if figure == "MiB" else "speed"

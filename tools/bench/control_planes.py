@@ -13,7 +13,6 @@ from pathlib import Path
 
 from measured import Measured, clusters, servers
 
-REPLICAS = 3
 RUTTER_PORT = 8643
 WAIT_SECONDS, POLL_SECONDS = 180, 0.05
 # The client's rate limit of the controller manager and the scheduler. The defaults are 20 and 50.
@@ -59,9 +58,9 @@ class ControlPlane(Measured):
 
 
 @contextlib.contextmanager
-def rutter(program):
+def rutter(program, count):
     began = time.monotonic()
-    with clusters.up([program], members=REPLICAS, nodes=0, port=RUTTER_PORT, below=".") as cluster:
+    with clusters.up([program], members=count, nodes=0, port=RUTTER_PORT, below=".") as cluster:
         processes = {member["name"]: member["pid"] for member in cluster.members()}
         yield ControlPlane(
             cluster.kubeconfig, processes, lambda: f"https://{cluster.leader()['api']}", began
@@ -169,16 +168,17 @@ def write_credentials(home):
 
 
 @contextlib.contextmanager
-def kubernetes():
-    """Raises servers.Unavailable if the programs cannot be installed."""
+def kubernetes(count):
+    """Raises servers.Unavailable if the programs cannot be installed. Of a single replica, only
+    etcd and kube-apiserver are measured."""
     path = os.pathsep.join(str(servers.install(package)) for package in servers.PACKAGES)
     with contextlib.ExitStack() as stack:
         # On the same disk as Rutter's directory.
         scratch = tempfile.TemporaryDirectory(dir=os.getcwd(), prefix=".rutter-bench-")
         home = Path(stack.enter_context(scratch))
         write_credentials(home)
-        ports = servers.free_ports(3 * REPLICAS)
-        replicas = [Replica(home, number, ports[number::REPLICAS]) for number in range(REPLICAS)]
+        ports = servers.free_ports(3 * count)
+        replicas = [Replica(home, number, ports[number::count]) for number in range(count)]
         children = {}
 
         def start(replica, line):
@@ -213,7 +213,10 @@ def kubernetes():
                 wait_until("kube-apiserver", replica.is_ready)
                 start(replica, replica.controller_manager())
                 start(replica, replica.scheduler())
-            processes = {name: child.pid for name, child in children.items()}
+            measured = ("etcd", "kube-apiserver") if count == 1 else ""
+            processes = {
+                name: one.pid for name, one in children.items() if name.startswith(measured)
+            }
             yield ControlPlane(str(home / "kubeconfig"), processes, leader, began)
         finally:
             check_children()

@@ -3,11 +3,15 @@
 import contextlib
 import json
 import os
+import re
+import shutil
+import subprocess
 import sys
+import tempfile
 import time
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "compat/kube-apiserver"))
+sys.path.append(str(Path(__file__).resolve().parents[1] / "compat/kube-apiserver"))
 sys.path.append(str(Path(__file__).resolve().parents[1] / "testing"))
 import clusters  # noqa: E402
 import servers  # noqa: E402
@@ -73,3 +77,50 @@ def rutter():
 def kubernetes():
     with servers.kube_apiserver(production=True) as server:
         yield Measured(server, dict(zip(["etcd", "kube-apiserver"], server.pids)))
+
+
+def connect(target, count):
+    """Connections of a service account that may do everything in its namespace."""
+    rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/default"
+    accounts, metadata = "/api/v1/namespaces/default/serviceaccounts", {"name": "bench"}
+    rules = [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}]
+    binding = {
+        "subjects": [{"kind": "ServiceAccount", "name": "bench", "namespace": "default"}],
+        "roleRef": {"kind": "Role", "name": "bench"},
+    }
+    target.send("POST", accounts, {"metadata": metadata})
+    target.send("POST", f"{rbac}/roles", {"metadata": metadata, "rules": rules})
+    target.send("POST", f"{rbac}/rolebindings", {"metadata": metadata, **binding})
+    token = target.send("POST", f"{accounts}/bench/token", {"spec": {}})["status"]["token"]
+    url, context = f"https://127.0.0.1:{target.server.connection.port}", servers.unverified()
+    return [Measured(servers.Server(url, context, token), {}) for _ in range(count)]
+
+
+@contextlib.contextmanager
+def under_callgrind(program):
+    """Runs one member. Yields it, and a function that returns the instructions of some work."""
+    with tempfile.TemporaryDirectory(prefix="rutter-bench-") as home:
+        (port,) = servers.free_ports(1)
+        line = ["valgrind", "-q", "--tool=callgrind", "--instr-atstart=no", "--fair-sched=yes"]
+        line += [f"--callgrind-out-file={home}/counts", program]
+        with clusters.member(line, f"{home}/m1", port, "--found") as member:
+
+            def command(*words):
+                line = ["vgdb", f"--pid={member.pid}", *words]
+                subprocess.run(line, check=True, capture_output=True)
+
+            def count(work, profile=None):
+                command("zero")
+                work()
+                command("dump")
+                (dump,) = Path(home).glob("counts.*")
+                total = int(re.search(r"^totals: (\d+)", dump.read_text(), re.MULTILINE)[1])
+                if profile:
+                    shutil.copy(dump, profile)
+                dump.unlink()
+                return total
+
+            target = Measured(servers.cluster(f"{home}/m1/admin.kubeconfig"), {})
+            target.wait_for("/api/v1/namespaces/default/serviceaccounts/default")
+            command("instrumentation", "on")
+            yield target, count

@@ -19,6 +19,7 @@ from measured import encode, servers
 JSON, PROTOBUF = "application/json", "application/vnd.kubernetes.protobuf"
 STRATEGIC = "application/strategic-merge-patch+json"
 WRITERS = 16
+GROUP = "bench.rutter.dev"
 # Precedes a number of eight digits, which can be found in either encoding without decoding.
 MARK = "bench-mark-"
 
@@ -53,13 +54,36 @@ def in_parallel(work, arguments):
         return list(pool.map(work, arguments))
 
 
-def create_all(url, token, path, objects):
-    def create(first):
-        client = Client(url, token)
-        for one in objects[first::WRITERS]:
-            client.send("POST", path, one)
+def create_all(plane, token, path, objects, accept=PROTOBUF):
+    """Returns the figures of the creates."""
+    url = plane.leader()
+    clients = [Client(url, token, accept) for _ in range(WRITERS)]
 
-    in_parallel(create, range(WRITERS))
+    def create(first):
+        times = [time.monotonic()]
+        for one in objects[first::WRITERS]:
+            clients[first].send("POST", path, one)
+            times.append(time.monotonic())
+        return [end - start for start, end in itertools.pairwise(times)]
+
+    began, cpu = time.monotonic(), plane.cpu_seconds()
+    latencies = sum(in_parallel(create, range(WRITERS)), [])
+    return figures(latencies, time.monotonic() - began, plane.cpu_seconds() - cpu)
+
+
+def define_kind(plane):
+    """Defines a custom kind with the field `data`. Returns its path and its type fields."""
+    admin, path = plane.administrator(), f"/apis/{GROUP}/v1/namespaces/default/things"
+    data = {"type": "object", "additionalProperties": {"type": "string"}}
+    schema = {"openAPIV3Schema": {"type": "object", "properties": {"data": data}}}
+    spec = {"group": GROUP, "scope": "Namespaced", "names": {"kind": "Thing", "plural": "things"}}
+    spec["versions"] = [{"name": "v1", "served": True, "storage": True, "schema": schema}]
+    definition = {"metadata": {"name": f"things.{GROUP}"}, "spec": spec}
+    admin.send("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+    wait_until(path, lambda: admin.server.send("GET", path)["code"] == 200)
+    # kube-apiserver delays each create in the first five seconds of a definition.
+    time.sleep(5)
+    return path, {"apiVersion": f"{GROUP}/v1", "kind": "Thing"}
 
 
 def create_namespace(plane, name):
@@ -72,12 +96,13 @@ def create_namespace(plane, name):
 
 
 def authorize(plane):
-    """Lets all service accounts use ConfigMaps and pods, and returns the token of one. The role
+    """Lets all service accounts use the loads' objects, and returns the token of one. The role
     that `rutter-bench api` creates may reach kube-apiserver's cache after the first request."""
     admin, group = plane.administrator(), "rbac.authorization.k8s.io"
     rule = {"apiGroups": [""], "resources": ["configmaps", "pods", "pods/status"], "verbs": ["*"]}
+    custom = {"apiGroups": [GROUP], "resources": ["*"], "verbs": ["*"]}
     metadata = {"metadata": {"name": "bench"}}
-    admin.send("POST", f"/apis/{group}/v1/clusterroles", {**metadata, "rules": [rule]})
+    admin.send("POST", f"/apis/{group}/v1/clusterroles", {**metadata, "rules": [rule, custom]})
     binding = {
         "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": "bench"},
         "subjects": [{"apiGroup": group, "kind": "Group", "name": "system:serviceaccounts"}],
@@ -106,16 +131,30 @@ def repeat(request, seconds):
 
 
 class Lists:
-    """A namespace with ConfigMaps of 1 KiB."""
+    """A collection of objects of 1 KiB."""
 
-    def __init__(self, plane, token, count):
-        self.plane, self.token, self.count = plane, token, count
-        self.path = create_namespace(plane, "lists") + "/configmaps"
-        objects = [
-            {"metadata": {"name": f"c{number}"}, "data": {"padding": MARK.ljust(910, "x")}}
-            for number in range(count)
-        ]
-        create_all(plane.leader(), token, self.path, objects)
+    def __init__(self, plane, token, count, path, type_fields):
+        self.plane, self.token, self.count, self.path = plane, token, count, path
+        fields = type_fields | {"data": {"padding": MARK.ljust(910, "x")}}
+        objects = [{"metadata": {"name": f"c{number}"}, **fields} for number in range(count)]
+        self.creates = create_all(plane, token, path, objects, JSON)
+        plane.settle()
+
+    def stream(self, seconds):
+        """Reads all objects as the first events of a watch, each time on a new connection."""
+        url, mark = self.plane.leader(), MARK.encode()
+
+        def request():
+            client, count, tail = Client(url, self.token), 0, b""
+            response = client.open("GET", f"{self.path}?watch=true&resourceVersion=0")
+            while count < self.count:
+                text = tail + (response.read1() or sys.exit(f"a watch ended after {count} objects"))
+                count, tail = count + text.count(mark), text[1 - len(mark) :]
+            client.connection.close()
+
+        began, cpu = time.monotonic(), self.plane.cpu_seconds()
+        latencies = repeat(request, seconds)
+        return figures(latencies, time.monotonic() - began, self.plane.cpu_seconds() - cpu)
 
     def round(self, accept, seconds):
         client, sizes = Client(self.plane.leader(), self.token, accept), []
@@ -279,7 +318,7 @@ class StatusPatches:
         self.plane, self.token, self.watchers = plane, token, watchers
         self.path = create_namespace(plane, "patches") + "/pods"
         self.names, self.numbers = [f"pod-{at}" for at in range(count)], itertools.count(1)
-        create_all(plane.leader(), token, self.path, [large_pod(name) for name in self.names])
+        self.creates = create_all(plane, token, self.path, [large_pod(name) for name in self.names])
 
     def patch(self, client, name, number):
         condition = {"type": "Ready", "status": "False", "message": f"{MARK}{number:08}"}

@@ -80,9 +80,10 @@ fn set_priority(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), S
 
 /// Returns the default class. If a race created two, the one with the lower value is used.
 fn default_class(request: &AdmissionRequest<'_>) -> Option<Value> {
-    let classes = request.cluster.list(CLASSES, None).into_iter().map(|class| class.value());
+    let classes = request.cluster.list(CLASSES, None).into_iter();
     classes
-        .filter(|class| class["globalDefault"] == true)
+        .filter(|class| class.value_at(&["globalDefault"]) == true)
+        .map(|class| class.value())
         .min_by_key(|class| class["value"].as_i64().unwrap_or(0))
 }
 

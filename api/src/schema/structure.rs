@@ -15,7 +15,8 @@ static STRUCTURE: LazyLock<Structure> = LazyLock::new(|| Structure::read(TEXT));
 /// All messages by name.
 #[derive(Debug)]
 struct Structure {
-    messages: BTreeMap<&'static str, Message>,
+    /// Sorted by name.
+    messages: Vec<Message>,
 }
 
 #[derive(Debug)]
@@ -35,6 +36,8 @@ pub struct MessageField {
     pub name: &'static str,
     pub shape: Shape,
     pub kind: Type,
+    /// The position of the message that `kind` names.
+    message: Option<usize>,
     /// An explicit zero differs from unset.
     pub keeps_zero: bool,
     /// Go encodes it even when it is unset, so unset and zero are the same.
@@ -92,7 +95,8 @@ pub struct Patch {
 #[must_use]
 pub fn message(name: &str) -> Option<&'static Message> {
     let structure: &'static Structure = &STRUCTURE;
-    structure.messages.get(name)
+    let at = structure.messages.binary_search_by_key(&name, |message| message.name).ok()?;
+    structure.messages.get(at)
 }
 
 /// Returns a hash of the whole table, as a cache key for documents built from it.
@@ -106,7 +110,7 @@ pub fn fingerprint() -> &'static str {
 /// Every message, by name.
 pub fn messages() -> impl Iterator<Item = &'static Message> {
     let structure: &'static Structure = &STRUCTURE;
-    structure.messages.values()
+    structure.messages.iter()
 }
 
 impl Message {
@@ -155,10 +159,7 @@ const STATUS: &str = "apimachinery.pkg.apis.meta.v1.Status";
 impl MessageField {
     #[must_use]
     pub fn message(&self) -> Option<&'static Message> {
-        match self.kind {
-            Type::Message(name) => message(name),
-            _ => None,
-        }
+        STRUCTURE.messages.get(self.message?)
     }
 }
 
@@ -190,7 +191,14 @@ impl Structure {
                 message.fields.push(field);
             }
         }
-        Self { messages }
+
+        let names: Vec<&str> = names.into_keys().collect();
+        for field in messages.values_mut().flat_map(|message| &mut message.fields) {
+            if let Type::Message(name) = field.kind {
+                field.message = names.binary_search(&name).ok();
+            }
+        }
+        Self { messages: messages.into_values().collect() }
     }
 }
 
@@ -245,6 +253,7 @@ fn field(
         name,
         shape,
         kind: kind(text, owner, names)?,
+        message: None,
         keeps_zero,
         always,
         patch,

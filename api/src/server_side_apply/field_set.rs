@@ -16,9 +16,9 @@ pub enum PathElement {
 impl PathElement {
     fn text(&self) -> String {
         match self {
-            Self::Field(name) => format!("f:{name}"),
-            Self::Key(keys) => format!("k:{keys}"),
-            Self::Value(value) => format!("v:{value}"),
+            Self::Field(name) => ["f:", name].concat(),
+            Self::Key(keys) => ["k:", keys].concat(),
+            Self::Value(value) => ["v:", value].concat(),
         }
     }
 
@@ -74,12 +74,20 @@ impl FieldSet {
     #[must_use]
     pub fn union(&self, other: &Self) -> Self {
         let mut all = self.clone();
-        all.member |= other.member;
-        for (step, below) in &other.below {
-            let mine = all.below.entry(step.clone()).or_default();
-            *mine = mine.union(below);
-        }
+        all.add(other.clone());
         all
+    }
+
+    /// Like `union`, without copies.
+    pub fn add(&mut self, other: Self) {
+        self.member |= other.member;
+        if self.below.is_empty() {
+            self.below = other.below;
+            return;
+        }
+        for (step, below) in other.below {
+            self.at(step).add(below);
+        }
     }
 
     /// Whether `other` is a subset of this set.
@@ -126,21 +134,6 @@ impl FieldSet {
         Self {
             member: self.member && !other.member,
             below: below.filter(|(_, set)| !set.is_empty()).collect(),
-        }
-    }
-
-    /// Removes `path`, but keeps the paths below it.
-    pub fn drop_path(&mut self, path: &[&str]) {
-        let [first, rest @ ..] = path else {
-            self.member = false;
-            return;
-        };
-        let step = PathElement::Field((*first).to_owned());
-        if let Some(below) = self.below.get_mut(&step) {
-            below.drop_path(rest);
-            if below.is_empty() {
-                self.below.remove(&step);
-            }
         }
     }
 
@@ -222,7 +215,7 @@ impl Difference {
     }
 
     /// Adds the differences found below `step`.
-    pub(crate) fn put(&mut self, step: PathElement, below: Self) {
+    pub(crate) fn put(&mut self, step: impl Fn() -> PathElement, below: Self) {
         let parts = [
             (&mut self.added, below.added),
             (&mut self.modified, below.modified),
@@ -230,7 +223,7 @@ impl Difference {
         ];
         for (all, below) in parts {
             if !below.is_empty() {
-                all.below.insert(step.clone(), below);
+                all.below.insert(step(), below);
             }
         }
     }

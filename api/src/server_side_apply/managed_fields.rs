@@ -260,15 +260,19 @@ impl<'o> ManagedFields<'o> {
     }
 
     /// Makes the updater `own` the only owner of the fields that it changed.
-    pub(crate) fn update(&mut self, own: &Manager, difference: &Difference) {
-        let changed = difference.set();
+    pub(crate) fn update(&mut self, own: &Manager, difference: Difference) {
+        let mut changed = difference.added;
+        changed.add(difference.modified);
         self.remove_from_others(own, &changed);
         self.remove_from_others(own, &difference.removed);
         let same =
             |set: &&FieldSet| set.is_superset(&changed) && !set.intersects(&difference.removed);
         if self.get(own).filter(same).is_none() {
-            let before = self.get(own).cloned().unwrap_or_default();
-            let owned = before.union(&changed).difference(&difference.removed);
+            let mut owned = self.get(own).cloned().unwrap_or_default();
+            owned.add(changed);
+            if !difference.removed.is_empty() {
+                owned = owned.difference(&difference.removed);
+            }
             if owned.is_empty() {
                 self.owners.retain(|owner| !owner.manager.is(own));
             } else {

@@ -206,7 +206,7 @@ fn compare_optional<'v>(
                     fields.and_then(|fields| fields.get(name))
                 };
                 let below = compare_optional(schema.field(name).0, at(old), at(new));
-                difference.put(PathElement::Field(name.clone()), below);
+                difference.put(|| PathElement::Field(name.clone()), below);
             }
         }
         (old @ (None | Some(TypedValue::Items(_))), new @ (None | Some(TypedValue::Items(_)))) => {
@@ -220,7 +220,7 @@ fn compare_optional<'v>(
                     SchemaPath::Atomic
                 };
                 let below = compare_optional(inner, old.get(step).copied(), new.get(step).copied());
-                difference.put(step.clone(), below);
+                difference.put(|| step.clone(), below);
             }
         }
         (Some(_), Some(_)) => difference.modified.member = true,

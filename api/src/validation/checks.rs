@@ -124,7 +124,7 @@ pub(crate) fn go_selector(selector: &Value) -> String {
 
 /// Appends a field name to a path, which is empty at the root.
 pub(crate) fn child_path(path: &str, field: &str) -> String {
-    if path.is_empty() { field.to_owned() } else { format!("{path}.{field}") }
+    if path.is_empty() { field.to_owned() } else { [path, ".", field].concat() }
 }
 
 /// Returns a required string field, and reports an error if it is missing.

@@ -24,10 +24,16 @@ use store::view::View;
 pub struct ServiceAccounts {
     member: Member,
     keys: SharedKeys,
-    /// Claims whose signature was checked, and the keys of that check.
-    verified: TokenCache<(Arc<Claims>, Arc<ClusterKeys>)>,
+    /// By signature. The rest of a token is no secret, and comparing it costs less than a digest.
+    verified: TokenCache<Arc<VerifiedToken>>,
     /// The keys that open the Secret of a legacy token.
     secrets: Keys,
+}
+
+struct VerifiedToken {
+    signed: Box<str>,
+    claims: Arc<Claims>,
+    keys: Arc<ClusterKeys>,
 }
 
 impl ServiceAccounts {
@@ -38,10 +44,12 @@ impl ServiceAccounts {
 
     /// Returns `Ok(None)` for a token of another issuer.
     fn verify_signature(&self, token: &str) -> Result<Option<Arc<Claims>>, TokenError> {
-        if let Some((known, keys)) = self.verified.get(token)
-            && self.keys.is(&keys)
+        let Some((signed, signature)) = token.rsplit_once('.') else { return Ok(None) };
+        if let Some(known) = self.verified.get(signature)
+            && *known.signed == *signed
+            && self.keys.is(&known.keys)
         {
-            return Ok(Some(known));
+            return Ok(Some(known.claims.clone()));
         }
         let own = ClusterNetwork::read(&*self.member.view()).issuer();
         let Some(read) =
@@ -52,7 +60,8 @@ impl ServiceAccounts {
         let keys = self.keys.get();
         let claims = read.verify(keys.public()).and_then(Claims::read).map(Arc::new);
         let claims = claims.ok_or_else(|| Invalid("invalid bearer token".into()))?;
-        self.verified.insert(token, (claims.clone(), keys), SIGNATURE_CACHE_TTL);
+        let verified = VerifiedToken { signed: signed.into(), claims: claims.clone(), keys };
+        self.verified.insert(signature, Arc::new(verified), SIGNATURE_CACHE_TTL);
         Ok(Some(claims))
     }
 

@@ -1,5 +1,6 @@
 //! Encodes objects in the requested version and format: JSON, YAML, protobuf, Table or metadata
 //! only. Stored JSON is sent unchanged when possible.
+use crate::encoding::item_cache::ItemCache;
 use crate::encoding::negotiation::{MetaVersion, ResponseFormat, error_format};
 use crate::http::request::{Content, Response, YAML};
 use crate::request::resource::ResourceRequest;
@@ -199,6 +200,8 @@ pub struct ProtobufEncoder {
     api_version: String,
     kind: String,
     list_kind: String,
+    /// `None` if objects may be decrypted, redacted or converted on their way here.
+    cache: Option<Arc<ItemCache>>,
 }
 
 impl ProtobufEncoder {
@@ -209,6 +212,9 @@ impl ProtobufEncoder {
     pub fn of(request: &ResourceRequest) -> Result<Self, Status> {
         let kind = &request.kind;
         let version = VersionEncoder::of(request);
+        let is_as_stored =
+            !kind.custom() && kind.stored() && !crate::encryption::applies_to(&kind.resource);
+        let cache = is_as_stored.then(|| request.state.listed_items.clone());
         if request.format == ResponseFormat::MetadataProtobuf {
             let api_version = META_VERSION.to_owned();
             let printer = Encoder::metadata();
@@ -218,6 +224,7 @@ impl ProtobufEncoder {
                 api_version,
                 kind: PARTIAL.into(),
                 list_kind: format!("{PARTIAL}List"),
+                cache,
             });
         }
         let printer = kind.message().and_then(Encoder::of);
@@ -225,7 +232,7 @@ impl ProtobufEncoder {
             .ok_or_else(|| Status::internal(format!("{} has no protobuf form", kind.kind)))?;
         let api_version = kind.api_version();
         let list_kind = kind.list_kind.to_string();
-        Ok(Self { printer, version, api_version, kind: kind.kind.to_string(), list_kind })
+        Ok(Self { printer, version, api_version, kind: kind.kind.to_string(), list_kind, cache })
     }
 
     /// Encodes a stored object.
@@ -248,8 +255,18 @@ impl ProtobufEncoder {
     ///
     /// # Errors
     /// 500 if the object cannot be read.
-    pub fn item(&self, object: &Object) -> Result<Vec<u8>, Status> {
-        self.printer.item(&self.version.bytes(object))
+    pub fn item(&self, object: &Object) -> Result<Bytes, Status> {
+        match &self.cache {
+            Some(cache) if self.version.needs_no_conversion(object) => {
+                cache.item(self.printer, object)
+            }
+            _ => Ok(self.printer.item(&self.version.bytes(object))?.into_boxed_slice().into()),
+        }
+    }
+
+    /// Appends the watch event for a result of `item`.
+    pub fn item_event(&self, buffer: &mut Vec<u8>, event_type: &str, item: &[u8]) {
+        encode::item_event(buffer, event_type, (&self.api_version, &self.kind), item);
     }
 
     /// The bytes before and after the items of a list, which have `length` bytes.

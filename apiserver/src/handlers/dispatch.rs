@@ -49,15 +49,15 @@ async fn main_resource(request: ResourceRequest, verb: &str) -> Result<Response,
     }
     match verb {
         "get" => get::get(&request).await,
-        "list" => list::list(&request, &list_options(&request.query, false)?).await,
+        "list" => Box::pin(list::list(&request, &list_options(&request.query, false)?)).await,
         "watch" => {
             let options = list_options(&request.query, true)?;
-            watch::watch(request, &options).await
+            Box::pin(watch::watch(request, &options)).await
         }
-        "create" => write::create(&request).await,
-        "update" if !request.target.name.is_empty() => write::update(&request).await,
-        "patch" if !request.target.name.is_empty() => write::patch(&request).await,
-        "delete" => write::delete(&request).await,
+        "create" => Box::pin(write::create(&request)).await,
+        "update" if !request.target.name.is_empty() => Box::pin(write::update(&request)).await,
+        "patch" if !request.target.name.is_empty() => Box::pin(write::patch(&request)).await,
+        "delete" => Box::pin(write::delete(&request)).await,
         "deletecollection" => Box::pin(delete_collection::delete_collection(&request)).await,
         _ => Err(not_allowed()),
     }

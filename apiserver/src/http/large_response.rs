@@ -3,7 +3,7 @@
 use crate::encoding::pretty;
 use crate::filters::holder::Holder;
 use crate::http::request::{Chunks, Content, Request, Response};
-use crate::limits::{LARGE_RESPONSE_BYTES_MIN, PIECE_BYTES};
+use crate::limits::{LARGE_RESPONSE_BYTES_MIN, PIECE_BYTES, PLAIN_PIECE_BYTES};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -41,14 +41,18 @@ pub fn applies(response: &Response) -> bool {
 
 /// The response, with a body that takes turns with other large ones.
 pub fn send(mut response: Response, preferences: Preferences, pace: Pace<Holder>) -> Response {
+    let mut size = PLAIN_PIECE_BYTES;
     if preferences.indent || preferences.gzip {
+        size = PIECE_BYTES;
         response.headers.remove(CONTENT_LENGTH);
     } else if let Content::Whole(bytes) = &response.content {
         response.headers.insert(CONTENT_LENGTH, bytes.len().into());
     }
     response.content = match response.content {
-        Content::Whole(bytes) => Content::Chunks(pieces(bytes, stream::empty().boxed(), pace)),
-        Content::Chunks(chunks) => Content::Chunks(pieces(Bytes::new(), chunks, pace)),
+        Content::Whole(bytes) => {
+            Content::Chunks(pieces(bytes, stream::empty().boxed(), size, pace))
+        }
+        Content::Chunks(chunks) => Content::Chunks(pieces(Bytes::new(), chunks, size, pace)),
         upgrade @ Content::Upgrade(_) => upgrade,
     };
     if preferences.indent {
@@ -66,15 +70,18 @@ pub fn send(mut response: Response, preferences: Preferences, pace: Pace<Holder>
 }
 
 /// The bytes of `first` and `rest`. What the consumer does with a piece counts for the same turn.
-fn pieces(first: Bytes, rest: Chunks, pace: Pace<Holder>) -> Chunks {
-    Box::pin(stream::unfold((first, rest, pace), |(mut bytes, mut rest, mut pace)| async move {
-        while bytes.is_empty() {
-            bytes = rest.next().await?;
-        }
-        pace.step().await;
-        let piece = bytes.split_to(bytes.len().min(PIECE_BYTES));
-        Some((piece, (bytes, rest, pace)))
-    }))
+fn pieces(first: Bytes, rest: Chunks, size: usize, pace: Pace<Holder>) -> Chunks {
+    Box::pin(stream::unfold(
+        (first, rest, pace),
+        move |(mut bytes, mut rest, mut pace)| async move {
+            while bytes.is_empty() {
+                bytes = rest.next().await?;
+            }
+            pace.step().await;
+            let piece = bytes.split_to(bytes.len().min(size));
+            Some((piece, (bytes, rest, pace)))
+        },
+    ))
 }
 
 fn compress(chunks: Chunks) -> Chunks {

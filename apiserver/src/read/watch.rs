@@ -14,7 +14,8 @@ use crate::filters::seat::Seat;
 use crate::http::request::{Chunks, Content, JSON, PROTOBUF_WATCH, Response};
 use crate::http::websocket::{self, Handshake};
 use crate::limits::{
-    BOOKMARK_BEFORE_END, BOOKMARK_EVERY, CHUNK_BYTES, WATCH_END_MAX, WATCH_SECONDS_MIN,
+    BOOKMARK_BEFORE_END, BOOKMARK_EVERY, CHUNK_BYTES, OBJECTS_PER_STEP, WATCH_END_MAX,
+    WATCH_SECONDS_MIN,
 };
 use crate::read::list;
 use crate::read::selection::Selection;
@@ -257,6 +258,9 @@ impl WatchStream {
             return None;
         }
         let mut chunk = Chunk::default();
+        if self.initial.len() > OBJECTS_PER_STEP {
+            chunk.buffer().reserve(CHUNK_BYTES + CHUNK_BYTES / 8);
+        }
         for object in self.initial.by_ref() {
             self.pace.step().await;
             self.encoder.object(chunk.buffer(), "ADDED", &object);

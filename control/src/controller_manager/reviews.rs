@@ -88,6 +88,11 @@ impl Reviews {
         paused.collect()
     }
 
+    /// Whether `update` can return a key.
+    pub(super) fn has_keys(&self) -> bool {
+        !self.keys.is_empty()
+    }
+
     /// The inputs of the key's next decision. `view` is that of the last `update`.
     pub(super) fn inputs(&mut self, item: &ControllerKey, view: &Arc<View>, now: Millis) -> Inputs {
         let admission = self.admission.clone();

@@ -20,11 +20,11 @@ pub fn member(path: &str, name: &str) -> String {
     match path {
         "" => truncate(name.to_owned()),
         path if path.len() >= FIELD_PATH_BYTES_MAX => path.to_owned(),
-        path => truncate(format!("{path}.{name}")),
+        path => truncate([path, ".", name].concat()),
     }
 }
 
 /// Appends the index `[at]` to `path`.
 pub fn item(path: &str, at: usize) -> String {
-    truncate(format!("{path}[{at}]"))
+    truncate([path, "[", &at.to_string(), "]"].concat())
 }

@@ -1,6 +1,7 @@
 //! Parses JSON that nests deeper than `serde_json` allows, up to a limit.
 pub mod depth;
 pub mod parsed;
+pub(crate) mod write;
 
 use crate::limits::JSON_DEPTH_MAX;
 use parsed::{DocumentSeed, Parsed};

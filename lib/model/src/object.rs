@@ -9,6 +9,7 @@ pub mod reader;
 pub mod uid;
 
 use crate::json::depth::LEVELS_MAX;
+use crate::json::write;
 use crate::limits::{OBJECT_BYTES_MAX, STORED_OBJECT_BYTES_MAX};
 use crate::object::facet::Facet;
 use crate::object::key::Key;
@@ -108,15 +109,15 @@ impl Body {
         if !crate::json::depth::readable(value) {
             return Err(BodyError::TooDeep);
         }
-        let mut text = Vec::with_capacity(1_024);
+        let mut text = Vec::with_capacity(2_048);
         text.extend_from_slice(b"{\"apiVersion\":");
-        push(&mut text, text_of("apiVersion")?);
+        write::string(&mut text, text_of("apiVersion")?);
         text.extend_from_slice(b",\"kind\":");
-        push(&mut text, text_of("kind")?);
+        write::string(&mut text, text_of("kind")?);
         text.extend_from_slice(b",\"metadata\":{");
         let hole = text.len();
         text.extend_from_slice(b"\"name\":");
-        push(&mut text, name);
+        write::value(&mut text, name);
         for (field, value) in meta {
             if !matches!(
                 field.as_str(),
@@ -233,14 +234,9 @@ fn fill(head: &[u8], tail: &[u8], uid: Uid, created: Millis, revision: Revision)
 
 fn push_field(text: &mut Vec<u8>, field: &str, value: &Value) {
     text.push(b',');
-    push(text, field);
+    write::string(text, field);
     text.push(b':');
-    push(text, value);
-}
-
-fn push(text: &mut Vec<u8>, value: impl serde::Serialize) {
-    // Writing JSON values to memory cannot fail.
-    let _ = serde_json::to_writer(text, &value);
+    write::value(text, value);
 }
 
 impl std::fmt::Debug for Object {

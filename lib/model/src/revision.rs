@@ -1,6 +1,7 @@
 //! The types for revisions and timestamps, and timestamp formatting.
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::fmt::Write as _;
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
@@ -54,12 +55,16 @@ impl Millis {
     pub fn rfc3339(self) -> String {
         let (year, month, day) = civil(self.0 / 86_400_000);
         let second = self.0 / 1_000 % 86_400;
-        format!(
-            "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z",
-            second / 3600,
-            second / 60 % 60,
-            second % 60
-        )
+        // Each write formats several times, and `format!` pads one character at a time.
+        let mut text = String::with_capacity(20);
+        write!(text, "{year}").expect("writing to memory succeeds");
+        let numbers = [month, day, second / 3600, second / 60 % 60, second % 60];
+        for (separator, number) in ['-', '-', 'T', ':', ':'].into_iter().zip(numbers) {
+            text.push(separator);
+            text.push(char::from(b'0' + (number / 10) as u8));
+            text.push(char::from(b'0' + (number % 10) as u8));
+        }
+        text + "Z"
     }
 
     /// Formats an HTTP date (RFC 9110): `Sun, 22 Nov 2026 09:00:39 GMT`.

@@ -12,7 +12,7 @@ use crate::schema::structure::Shape;
 use crate::status::Status;
 
 /// Encodes objects of one message type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Encoder {
     message: u16,
 }
@@ -86,17 +86,31 @@ pub fn around_items(
 
 /// Appends a watch frame with the event type and the object in `envelope`.
 pub fn event(buffer: &mut Vec<u8>, what: &str, envelope: &[u8]) {
-    // Only the headers are written backwards; the object's bytes follow them.
-    let mut head = ReverseWriter::new(EVENT_BYTES);
-    head.head(1, envelope.len());
-    let raw = head.written() + envelope.len();
-    head.head(2, raw);
+    frame(buffer, what, ReverseWriter::new(EVENT_BYTES), [envelope, &[]]);
+}
+
+/// Like `event` for a result of `Encoder::item`, which has the field number of `Unknown.raw`.
+pub fn item_event(
+    buffer: &mut Vec<u8>,
+    what: &str,
+    (api_version, kind): (&str, &str),
+    item: &[u8],
+) {
+    let mut head = ReverseWriter::new(EVENT_BYTES + ENVELOPE_BYTES);
+    envelope(&mut head, api_version, kind);
+    frame(buffer, what, head, [item, NO_CONTENT_TYPE]);
+}
+
+/// The envelope is what `head` has, followed by `rest`. Only the headers are written backwards.
+fn frame(buffer: &mut Vec<u8>, what: &str, mut head: ReverseWriter, rest: [&[u8]; 2]) {
+    let rest_bytes = rest[0].len() + rest[1].len();
+    head.head(1, head.written() + rest_bytes);
+    head.head(2, head.written() + rest_bytes);
     head.text(1, what.as_bytes());
-    let head = head.take();
-    let length = u32::try_from(head.len() + envelope.len()).unwrap_or(u32::MAX);
-    buffer.extend_from_slice(&length.to_be_bytes());
-    buffer.extend_from_slice(&head);
-    buffer.extend_from_slice(envelope);
+    let length = u32::try_from(head.written() + rest_bytes).unwrap_or(u32::MAX);
+    for part in [&length.to_be_bytes(), &*head.take(), rest[0], rest[1]] {
+        buffer.extend_from_slice(part);
+    }
 }
 
 /// The approximate overhead of an envelope.

@@ -70,7 +70,7 @@ pub async fn respond(
             // Printed below its key, an item has the indentation that it needs.
             let item = |object: &Object| {
                 let list = yaml::print(&json!({"items": [version.value(object)]}))?;
-                Ok(list.into_bytes().split_off(start.len()))
+                Ok(list.into_bytes().split_off(start.len()).into())
             };
             Response::new(200, YAML, content(head.into(), items.collect(item).await?, tail.into()))
         }
@@ -145,29 +145,35 @@ impl Items {
     /// fail.
     async fn collect(
         mut self,
-        encode: impl Fn(&Object) -> Result<Vec<u8>, Status>,
+        encode: impl Fn(&Object) -> Result<Bytes, Status>,
     ) -> Result<Vec<Bytes>, Status> {
-        let mut chunks = Vec::new();
-        let mut chunk = Vec::new();
+        let mut items = Vec::with_capacity(self.objects.len());
         for object in self.objects {
             self.pace.step().await;
-            chunk.extend_from_slice(&encode(&object)?);
-            if chunk.len() >= CHUNK_BYTES {
-                chunks.push(std::mem::take(&mut chunk).into());
-            }
+            items.push(encode(&object)?);
         }
-        chunks.push(chunk.into());
-        Ok(chunks)
+        Ok(items)
     }
 }
 
-fn content(head: Bytes, mut chunks: Vec<Bytes>, tail: Bytes) -> Content {
-    chunks.insert(0, head);
-    chunks.push(tail);
-    if chunks.iter().map(Bytes::len).sum::<usize>() <= WHOLE_LIST_BYTES_MAX {
-        return Content::Whole(chunks.concat().into());
+/// A chunk is joined when the client reads it, so the next one can use the same memory.
+fn content(head: Bytes, mut parts: Vec<Bytes>, tail: Bytes) -> Content {
+    parts.insert(0, head);
+    parts.push(tail);
+    if parts.iter().map(Bytes::len).sum::<usize>() <= WHOLE_LIST_BYTES_MAX {
+        return Content::Whole(parts.concat().into());
     }
-    Content::Chunks(Box::pin(stream::iter(chunks)))
+    let mut parts = parts.into_iter();
+    let next_chunk = move || {
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES + CHUNK_BYTES / 8);
+        while chunk.len() < CHUNK_BYTES
+            && let Some(part) = parts.next()
+        {
+            chunk.extend_from_slice(&part);
+        }
+        (!chunk.is_empty()).then(|| chunk.into())
+    };
+    Content::Chunks(Box::pin(stream::iter(std::iter::from_fn(next_chunk))))
 }
 
 fn to_bytes(value: &Value) -> Bytes {

@@ -66,6 +66,11 @@ impl EventEncoder {
 
     /// Encodes one of the initial events.
     pub(super) fn object(&mut self, buffer: &mut Vec<u8>, event_type: &str, object: &Object) {
+        if let Some(protobuf) = &self.protobuf
+            && let Ok(item) = protobuf.item(object)
+        {
+            return protobuf.item_event(buffer, event_type, &item);
+        }
         let columns_sent = std::mem::replace(&mut self.columns_sent, true);
         self.write(buffer, event_type, object, columns_sent);
     }

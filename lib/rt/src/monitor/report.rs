@@ -157,14 +157,15 @@ impl Labels {
     }
 
     fn with(mut self, name: &str, value: &str) -> Self {
-        let separator = if self.0.is_empty() { "" } else { "," };
-        self.0.extend([separator, name, "=\""]);
-        for character in value.chars() {
-            match character {
-                '\n' => self.0.push_str("\\n"),
-                '\\' | '"' => self.0.extend(['\\', character]),
-                _ => self.0.push(character),
-            }
+        if !self.0.is_empty() {
+            self.0.push(',');
+        }
+        self.0.push_str(name);
+        self.0.push_str("=\"");
+        if value.bytes().any(|byte| matches!(byte, b'\n' | b'\\' | b'"')) {
+            self.0 += &value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+        } else {
+            self.0 += value;
         }
         self.0.push('"');
         self
