@@ -39,7 +39,9 @@ impl ItemCache {
             cache.bytes += item.len() + ENTRY_BYTES;
             cache.items.insert(key, item.clone());
         } else if age >= ITEM_CACHE_AGE_MIN {
-            *cache = CachedItems::default();
+            // Other lists need not wait while the items are freed.
+            let _old = std::mem::take(&mut *cache);
+            drop(cache);
         }
         Ok(item)
     }
