@@ -172,7 +172,7 @@ fn scale_under_load() {
     // Without the rights, the benchmark leaves out that node by itself.
     let _ = require_for("the real node", &[Need::Networks]);
     let (found, phases) = scale(&[
-        "--phases=idle,endpoints,reports,rollout,daemon-set",
+        "--phases=idle,endpoints,reports,rollout,resume,daemon-set",
         "--report-seconds=1",
         "--idle-seconds=1",
         "--endpoint-changes=2",
@@ -180,7 +180,10 @@ fn scale_under_load() {
         "--rate=6",
         "--api-port=16943",
     ]);
-    let [_, endpoints, reports, rollout, daemon_set] = &phases[..] else { panic!("{found}") };
+    let [_, endpoints, reports, rollout, resume, daemon_set] = &phases[..] else {
+        panic!("{found}")
+    };
+    assert!(resume["resumed_events"].as_u64() > Some(12), "{found}");
     assert!(endpoints["readiness_samples"].as_u64() >= Some(2), "{found}");
     assert!(reports["reports"].as_u64() > Some(4), "{found}");
     assert!(reports["report_cpu_us"].as_f64() > Some(0.0), "{found}");

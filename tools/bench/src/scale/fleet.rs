@@ -39,6 +39,7 @@ pub(super) struct Fleet {
 /// Records whether an agent has an endpoint for the Service of the readiness probe.
 #[derive(Default)]
 pub(super) struct RecordingProxy {
+    pub(super) node: String,
     pub(super) has_endpoint: AtomicBool,
 }
 
@@ -74,13 +75,15 @@ impl Fleet {
         layout: &Layout,
         tally: Arc<Tally>,
     ) -> Result<Self, Failure> {
+        let proxy =
+            |node: &PlannedNode| RecordingProxy { node: node.name.clone(), ..Default::default() };
         let host = plan.with_role(NodeRole::Protocol).next();
         Ok(Self {
             authority: authority(layout)?,
             members: (1..=layout.members).map(|number| layout.link(number)).collect(),
             tally,
             probe_host: host.expect("at most half of the nodes are agents").name.clone(),
-            proxies: plan.with_role(NodeRole::Agent).map(|_| Arc::default()).collect(),
+            proxies: plan.with_role(NodeRole::Agent).map(proxy).map(Arc::new).collect(),
             agent_threads: threads("agents")?,
             protocol_threads: threads("protocol-nodes")?,
             remote_threads: RefCell::new(Some(threads("remote-nodes")?)),

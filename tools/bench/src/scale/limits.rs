@@ -59,6 +59,7 @@ pub(super) const GOAL_POD_START: Duration = Duration::from_secs(5);
 pub(super) const GOAL_READINESS: Duration = Duration::from_secs(2);
 /// A rollout has kept its rate if it ends at most this much later than the rate demands.
 pub(super) const GOAL_ROLLOUT_DELAY: Duration = Duration::from_secs(10);
-pub(super) const GOAL_MEMBER_MIB: f64 = 3.0 * 1024.0;
+pub(super) const GOAL_MEMBER_MIB: f64 = 2.5 * 1024.0;
 pub(super) const GOAL_AGENT_MIB: f64 = 150.0;
-pub(super) const GOAL_IDLE_CORES: f64 = 0.2;
+pub(super) const GOAL_IDLE_CORES: f64 = 0.095;
+pub(super) const GOAL_RECONNECT_SECONDS: f64 = 15.0;

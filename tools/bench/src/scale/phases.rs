@@ -11,7 +11,7 @@ use super::meter::{MIB, PhaseMeter, Processes};
 use super::objects::{self, PROBE_NAMESPACE, REPORT_NAMESPACE};
 use super::observer::Observer;
 use super::plan::{NodeRole, Phase, PlannedDeployment, ScaleBench, ScalePlan};
-use super::probes::{Probe, Probes};
+use super::probes::{Probe, Probes, Survivors};
 use super::real_node::{REAL_NODE, RealNode};
 use super::tally::Tally;
 use crate::cluster::Cluster;
@@ -27,7 +27,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +41,8 @@ pub(super) struct ScaleRun<'a> {
     members: Arc<[ApiClient]>,
     processes: Processes,
     killed: Cell<Option<u32>>,
+    /// The revision before the rollout, and the number of pods that it has created.
+    rollout: Cell<Option<(u64, usize)>>,
     /// As of the end of the last phase.
     last_leadership: Cell<Option<Leadership>>,
     tally: Arc<Tally>,
@@ -78,6 +80,7 @@ impl<'a> ScaleRun<'a> {
             home: &cluster.layout.dir,
             processes: Processes { members: cluster.pids(), real_node: real_node.map(|it| it.pid) },
             killed: Cell::default(),
+            rollout: Cell::default(),
             last_leadership: Cell::default(),
             observer: Observer::start(&members),
             probes: Probes::start(&members, listed, Arc::clone(&tally), fleet.proxies.clone()),
@@ -109,7 +112,7 @@ impl<'a> ScaleRun<'a> {
         self.probes.enable(match phase {
             Phase::Join => &[Probe::Write, Probe::Read],
             Phase::Fill | Phase::Idle => &[Probe::Write, Probe::Read, Probe::List],
-            Phase::Endpoints | Phase::Reports => &[],
+            Phase::Endpoints | Phase::Reports | Phase::Failover => &[],
             _ => &Probe::ALL,
         });
 
@@ -130,6 +133,7 @@ impl<'a> ScaleRun<'a> {
             rt::race(working, async { Err(self.supervise(phase, &mut meter).await) }).await;
 
         let (mut result, members_cpu) = meter.finish();
+        *self.probes.survivors.lock() = None;
         self.probes.take_results(&mut result);
         self.count_lost_nodes(phase, &mut result);
         let after = self.leadership().await;
@@ -159,7 +163,7 @@ impl<'a> ScaleRun<'a> {
             Phase::Endpoints => (GOAL_READINESS + POD_PROBE_PAUSE) * self.flags.endpoint_changes,
             Phase::Reports => seconds(10 + self.flags.report_seconds as usize),
             Phase::Rollout => seconds(self.flags.rollout_seconds as usize) + GOAL_ROLLOUT_DELAY,
-            Phase::Failover | Phase::CutOff => seconds(30),
+            Phase::Resume | Phase::Failover | Phase::CutOff => seconds(30),
         }
     }
 
@@ -175,6 +179,7 @@ impl<'a> ScaleRun<'a> {
             Phase::Endpoints => return Ok(self.change_endpoints().await),
             Phase::Reports => return self.repeat_reports().await,
             Phase::Rollout => return self.roll_out().await,
+            Phase::Resume => return self.resume_watch().await,
             Phase::DaemonSet => self.run_daemon_set().await?,
             Phase::Failover => return self.kill_leader().await,
             Phase::CutOff => self.cut_off().await,
@@ -304,6 +309,7 @@ impl<'a> ScaleRun<'a> {
     /// Changes the template of one Deployment after another, so that pods are due at the rate.
     async fn roll_out(&self) -> Result<Value, Failure> {
         let mut caller = self.caller();
+        let before = revision(&mut caller).await;
         let began = rt::now();
         let wanted = self.flags.rate as usize * self.flags.rollout_seconds as usize;
         let due = |pods: usize| began.after(Duration::from_secs(pods as u64) / self.flags.rate);
@@ -334,8 +340,59 @@ impl<'a> ScaleRun<'a> {
             let observed = self.observer.lock();
             generations.retain(|name, generation| !observed.is_complete(name, *generation));
         }
+        self.rollout.set(before.map(|revision| (revision, pods)));
         let delay = rt::now().since(due(pods)).as_secs_f64();
         Ok(json!({"rollout_pods": pods, "rollout_delay_seconds": round(delay)}))
+    }
+
+    /// Watches all pods from the revision before the rollout, until it has seen each new one.
+    async fn resume_watch(&self) -> Result<Value, Failure> {
+        let missing = || Failure::new("no rollout has run", "add rollout to --phases");
+        let (from, pods) = self.rollout.get().ok_or_else(missing)?;
+        self.set_step(&format!("watching from revision {from}"));
+        let selector = format!("fieldSelector=metadata.namespace!%3D{PROBE_NAMESPACE}");
+        let path = format!("/api/v1/pods?watch=true&resourceVersion={from}&{selector}");
+
+        let added = Cell::new(0);
+        let mut events = 0;
+        let mut line = Vec::new();
+        let read = |data: &[u8]| {
+            for piece in data.split_inclusive(|byte| *byte == b'\n') {
+                line.extend_from_slice(piece);
+                if piece.ends_with(b"\n") {
+                    events += 1;
+                    added.set(added.get() + usize::from(line.starts_with(br#"{"type":"ADDED""#)));
+                    line.clear();
+                }
+            }
+        };
+        let watching = async { _ = self.caller().stream(&path, read).await };
+        rt::race(watching, until(|| added.get() >= pods)).await;
+        if added.get() < pods {
+            let what = format!("the watch has ended after {} of {pods} new pods", added.get());
+            return Err(Failure::new(what, SEE_LOGS));
+        }
+        Ok(json!({"resumed_events": events}))
+    }
+
+    /// Starts the probes on the nodes that have no session with the member of this index.
+    async fn probe_survivors(&self, index: usize) -> Result<(), Failure> {
+        let status = self.caller().get("/rutter/v1/status").await?;
+        let member = format!("m{}", index + 1);
+        let nodes = status["nodes"].as_array().into_iter().flatten();
+        let others = nodes.filter(|node| node["session"]["member"] != member);
+        let all: BTreeSet<String> =
+            others.filter_map(|node| Some(node["name"].as_str()?.into())).collect();
+        let hosts = self.plan.with_role(NodeRole::Protocol).map(|node| node.name.clone());
+        let hosts: Vec<_> = hosts.filter(|name| all.contains(name)).collect();
+        eprintln!("{} nodes have their session with another member", all.len());
+        *self.probes.survivors.lock() = (!hosts.is_empty()).then_some(Survivors { all, hosts });
+
+        let mut probes = Probe::ALL.to_vec();
+        probes
+            .retain(|probe| *probe != Probe::Readiness || self.probes.uses(&self.fleet.probe_host));
+        self.probes.enable(&probes);
+        Ok(())
     }
 
     async fn run_daemon_set(&self) -> Result<(), Failure> {
@@ -358,6 +415,7 @@ impl<'a> ScaleRun<'a> {
     async fn kill_leader(&self) -> Result<Value, Failure> {
         let leader = self.leadership().await;
         let leader = leader.ok_or_else(|| Failure::new("the cluster has no leader", SEE_LOGS))?;
+        self.probe_survivors(leader.index).await?;
         let pid = self.processes.members[leader.index];
         let mut synced = self.tally.sessions_synced.get();
         let began = rt::now();
@@ -398,14 +456,10 @@ impl<'a> ScaleRun<'a> {
     /// Waits for the work that a phase has caused, so that it does not count for the next one.
     async fn settle(&self) {
         let mut caller = self.caller();
-        let mut revision = async || {
-            let list = caller.get(&objects::lease().0).await.ok()?;
-            list["metadata"]["resourceVersion"].as_str()?.parse::<u64>().ok()
-        };
-        let mut before = revision().await.unwrap_or(0);
+        let mut before = revision(&mut caller).await.unwrap_or(0);
         loop {
             rt::sleep(QUIET_WINDOW).await;
-            let after = revision().await.unwrap_or(before);
+            let after = revision(&mut caller).await.unwrap_or(before);
             let writes = after.saturating_sub(before);
             let running = self.probes.running();
             if writes <= QUIET_REVISIONS_MAX && running.is_empty() {
@@ -512,6 +566,11 @@ impl<'a> ScaleRun<'a> {
     fn sessions(&self) -> u64 {
         self.tally.sessions_synced.get().saturating_sub(self.tally.sessions_lost.get())
     }
+}
+
+async fn revision(caller: &mut Caller) -> Option<u64> {
+    let list = caller.get(&objects::lease().0).await.ok()?;
+    list["metadata"]["resourceVersion"].as_str()?.parse().ok()
 }
 
 async fn await_account(caller: &mut Caller, namespace: &str) -> Result<(), Failure> {

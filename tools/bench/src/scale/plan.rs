@@ -76,6 +76,7 @@ pub(super) enum Phase {
     Endpoints,
     Reports,
     Rollout,
+    Resume,
     DaemonSet,
     Failover,
     CutOff,

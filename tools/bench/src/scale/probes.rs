@@ -7,13 +7,14 @@ use super::limits::{
     READINESS_POLL, REQUEST_PROBE_PAUSE,
 };
 use super::objects::{self, PROBE_NAMESPACE};
-use super::real_node::resolves_probe;
+use super::real_node::{REAL_NODE, resolves_probe};
 use super::tally::Tally;
 use crate::measure::{Measurement, round};
 use cli::client::ApiClient;
 use cli::failure::Failure;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -67,6 +68,12 @@ struct ProbeState {
     measured: Measurement,
 }
 
+pub(super) struct Survivors {
+    pub(super) all: BTreeSet<String>,
+    /// Those that can run the pods of the probes.
+    pub(super) hosts: Vec<String>,
+}
+
 pub(super) struct Probes {
     states: Mutex<[ProbeState; 5]>,
     /// The first request that a member has rejected.
@@ -75,6 +82,8 @@ pub(super) struct Probes {
     proxies: Arc<[Arc<RecordingProxy>]>,
     /// The real node's DNS server.
     pub(super) dns_server: std::sync::OnceLock<Ipv4Addr>,
+    /// In a failover, the probes use only the nodes of the members that survive.
+    pub(super) survivors: Mutex<Option<Survivors>>,
     /// The pods that the list probe reads.
     list_path: String,
 }
@@ -91,6 +100,7 @@ impl Probes {
             states: Mutex::default(),
             failure: Mutex::default(),
             tally,
+            survivors: Mutex::default(),
             proxies,
             dns_server: std::sync::OnceLock::new(),
             list_path: objects::core_path(namespace, "pods"),
@@ -166,7 +176,7 @@ impl Probes {
             Probe::List => self.time(probe, caller.download(&self.list_path)).await,
             Probe::PodStart => {
                 let name = format!("start-{number}");
-                self.time(probe, self.start_pod(caller, &name)).await?;
+                self.time(probe, self.start_pod(caller, &name, number)).await?;
                 let pods = objects::core_path(PROBE_NAMESPACE, "pods");
                 caller.delete(&format!("{pods}/{name}")).await?;
             }
@@ -186,8 +196,14 @@ impl Probes {
         result
     }
 
-    async fn start_pod(&self, caller: &mut Caller, name: &str) -> Result<(), Failure> {
-        caller.create(&objects::probe_pod(name)).await?;
+    async fn start_pod(&self, caller: &mut Caller, name: &str, number: u64) -> Result<(), Failure> {
+        let mut pod = objects::probe_pod(name);
+        if let Some(Survivors { hosts, .. }) = &*self.survivors.lock()
+            && let Some(host) = hosts.iter().cycle().nth(number as usize)
+        {
+            pod.1["spec"]["nodeSelector"] = json!({"kubernetes.io/hostname": host});
+        }
+        caller.create(&pod).await?;
         // The tally keeps the channel open.
         let _ = self.tally.started_probe.subscribe().wait_for(|started| started == name).await;
         Ok(())
@@ -207,16 +223,22 @@ impl Probes {
         // Queries cost the real node CPU time, so they begin only now.
         let is_ready = !*self.tally.is_unready.borrow();
         while let Some(server) = self.dns_server.get()
+            && self.uses(REAL_NODE)
             && resolves_probe(*server).await != Some(is_ready)
         {
             rt::sleep(READINESS_POLL).await;
         }
     }
 
+    pub(super) fn uses(&self, node: &str) -> bool {
+        self.survivors.lock().as_ref().is_none_or(|survivors| survivors.all.contains(node))
+    }
+
     /// The number of agents that lack the present readiness.
     pub(super) fn agents_behind(&self) -> usize {
         let is_ready = !*self.tally.is_unready.borrow();
-        let known = self.proxies.iter().map(|proxy| proxy.has_endpoint.load(Ordering::Relaxed));
+        let used = self.proxies.iter().filter(|proxy| self.uses(&proxy.node));
+        let known = used.map(|proxy| proxy.has_endpoint.load(Ordering::Relaxed));
         known.filter(|has_endpoint| *has_endpoint != is_ready).count()
     }
 }

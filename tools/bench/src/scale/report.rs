@@ -1,5 +1,7 @@
 //! Derives costs and goals from the results of the phases, and formats them.
-use super::limits::{GOAL_AGENT_MIB, GOAL_IDLE_CORES, GOAL_MEMBER_MIB, GOAL_ROLLOUT_DELAY};
+use super::limits::{
+    GOAL_AGENT_MIB, GOAL_IDLE_CORES, GOAL_MEMBER_MIB, GOAL_RECONNECT_SECONDS, GOAL_ROLLOUT_DELAY,
+};
 use super::plan::{NodeRole, Phase, ScalePlan};
 use super::probes::Probe;
 use crate::measure::{ratio, round};
@@ -11,7 +13,7 @@ const PHASE_FIELDS: &str = "finished seconds work_seconds leader_cpu_seconds \
     followers_cpu_seconds real_node_cpu_seconds benchmark_cpu_seconds member_peak_mib \
     real_node_peak_mib real_node_children_peak_mib benchmark_peak_mib received_bytes pods_started \
     sessions_lost full_syncs refused_reports elections not_ready cut_off_not_ready rollout_pods \
-    rollout_delay_seconds reconnect_seconds reports report_pod_bytes report_cpu_us";
+    rollout_delay_seconds resumed_events reconnect_seconds reports report_pod_bytes report_cpu_us";
 
 /// `stopped` says why the run has ended early.
 pub(super) fn build(plan: &ScalePlan, phases: &[Value], stopped: Option<&str>) -> Value {
@@ -89,6 +91,7 @@ fn goals(phases: &[Value], costs: &Value) -> Vec<Value> {
         }
     }
     goals.extend([
+        worst("reconnecting, s", &failover, "reconnect_seconds", GOAL_RECONNECT_SECONDS),
         worst("elections under load", &loaded, "elections", 0.0),
         worst("nodes NotReady under load", &loaded, "not_ready", 0.0),
         worst("nodes NotReady in a failover", &failover, "not_ready", 0.0),
@@ -146,7 +149,7 @@ mod tests {
         let phases = [
             json!({"phase": "fill", "finished": true, "write_p99_ms": 1_500, "elections": 0}),
             json!({"phase": "idle", "finished": true, "write_p99_ms": 3, "elections": 0,
-                "seconds": 10, "leader_cpu_seconds": 1}),
+                "seconds": 20, "leader_cpu_seconds": 1}),
             json!({"phase": "failover", "finished": false, "write_p99_ms": 400, "elections": 1}),
         ];
         let goals = goals(&phases, &costs(&phases));
