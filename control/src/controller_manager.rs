@@ -4,6 +4,7 @@
 //! resulting commands. The controllers choose all keys, writes and timers.
 pub(crate) mod autoscaler_metrics;
 mod limit_events;
+mod lost_node_keys;
 mod pacing;
 mod ready_keys;
 mod reviews;
@@ -107,8 +108,8 @@ struct Turn {
     first: Key,
     took: Duration,
     decisions: Vec<Decided>,
-    /// The keys that its events affect, each with the event's revision.
-    affected: Vec<(ControllerKey, Revision)>,
+    /// The keys that its events affect, by event.
+    affected: Vec<(Arc<WatchEvent>, Vec<ControllerKey>)>,
     /// The work for which no time was left.
     left: Vec<Work>,
 }
@@ -278,7 +279,17 @@ impl Manager<'_> {
             if !self.reconcilers.iter().any(Reconciler::is_scheduler) {
                 self.queue.slow.record(key, took, now);
             }
-            for item in keys {
+            self.enqueue_keys(&event, keys);
+        }
+    }
+
+    fn enqueue_keys(&mut self, event: &WatchEvent, keys: Vec<ControllerKey>) {
+        let is_for_controllers = keys.iter().any(|item| !self.reconcilers[item.0].is_scheduler());
+        let is_loss = is_for_controllers && controllers::shows_lost_node(&event.object);
+        for item in keys {
+            if is_loss {
+                self.queue.lost.push(item, event.revision);
+            } else {
                 self.queue.enqueue(item, event.revision);
             }
         }
@@ -348,8 +359,8 @@ impl Manager<'_> {
         for decided in turn.decisions {
             self.submit(decided, now);
         }
-        for (item, cause) in turn.affected {
-            self.queue.enqueue(item, cause);
+        for (event, keys) in turn.affected {
+            self.enqueue_keys(&event, keys);
         }
         for work in turn.left {
             match work {
@@ -402,6 +413,7 @@ impl Manager<'_> {
             return;
         }
         if !self.reconcilers[item.0].is_scheduler() {
+            self.queue.lost.count_writes(&item, writes().count());
             let rest = self.pacing.rest(writes().count(), took, now);
             if !rest.is_zero() {
                 self.queue.rest(&item, now + rest);
@@ -452,7 +464,7 @@ fn run_turn(
             }
             Work::FindKeys(event) => {
                 let keys = affected_keys(&reconcilers, &event, view);
-                affected.extend(keys.into_iter().map(|item| (item, event.revision)));
+                affected.push((event, keys));
             }
         }
         if rt::now().since(began) >= SLOW_WORK {

@@ -24,6 +24,10 @@ pub const DECISIONS_IN_FLIGHT_MAX: usize = 256;
 pub(crate) const LIMIT_EVENTS_MAX: usize = 8;
 /// A namespace with at most this many keys that wait for a decision does not wait for busier ones.
 pub(crate) const QUIET_KEYS_MAX: usize = 32;
+/// The keys that lost nodes have affected wait while so many of their writes are in flight. One of
+/// them is decided after so many other keys.
+pub(crate) const LOST_NODE_WRITES_MAX: usize = 128;
+pub(crate) const KEYS_PER_LOST_NODE_KEY: usize = 7;
 /// Decisions in a row before the task yields.
 pub const DECISIONS_BURST: usize = 32;
 /// The time for decisions and for finding the keys of events, within `SLOW_WINDOW`, that makes a
@@ -92,6 +96,10 @@ pub(crate) const SESSION_END_KEPT: Duration = Duration::from_secs(60);
 pub(crate) const CHECK_PER_NODE_MS: u64 = 4;
 pub(crate) const CHECK_MS_MIN: u64 = 400;
 pub(crate) const CHECK_MS_MAX: u64 = 1_400;
+/// How often a session adapts that interval to the size of the cluster.
+pub(crate) const CHECK_ADAPTED_EVERY: Duration = Duration::from_secs(60);
+/// Sessions that read all their own objects at the same time.
+pub(crate) const FIRST_SYNCS_MAX: usize = 4;
 /// Sessions move for balance only to a member that has accepted them for this long.
 pub(crate) const MOVE_TARGET_AGE: Duration = Duration::from_secs(10);
 /// A member keeps sessions beyond its share, up to one in this many.

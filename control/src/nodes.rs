@@ -31,7 +31,7 @@ use crate::authority::CurrentAuthority;
 use crate::authority::record::Record;
 use crate::leader::while_leading;
 use crate::limits::{
-    HELLO_TIMEOUT, MACHINE_SESSIONS_MAX, MAJORITY_GRACE, MAJORITY_GRACE_ELECTIONS,
+    FIRST_SYNCS_MAX, HELLO_TIMEOUT, MACHINE_SESSIONS_MAX, MAJORITY_GRACE, MAJORITY_GRACE_ELECTIONS,
     NODE_QUEUE_BYTES_MAX, NODE_QUEUE_MAX, POD_STREAMS_MAX, SESSION_END_KEPT, SESSIONS_MAX,
     VERSION_BYTES_MAX, WELCOME_READ_MAX,
 };
@@ -114,7 +114,7 @@ impl Nodes {
             machines: Arc::default(),
             relayed: Slots::new(POD_STREAMS_MAX),
             shared: Arc::default(),
-            first_syncs: Arc::new(Semaphore::new(1)),
+            first_syncs: Arc::new(Semaphore::new(FIRST_SYNCS_MAX)),
             usage: Arc::default(),
             signer,
             authority: None,

@@ -43,6 +43,8 @@ mod stateful_set;
 mod storage_protection;
 mod token_cleaner;
 
+pub use node_lifecycle::shows_lost_node;
+
 use framework::controller::Controller;
 
 /// All controllers, in the order in which a new leader asks them.

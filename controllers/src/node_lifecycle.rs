@@ -46,6 +46,19 @@ pub(crate) const CONTROLLER: Controller = Controller {
     decide: |context, key| Ok(decide(context, key)),
 };
 
+/// Whether the object is a Node that no longer reports, or a pod that its node has made unready.
+#[must_use]
+pub fn shows_lost_node(object: &Object) -> bool {
+    let reason = match &*object.key.resource {
+        Node::RESOURCE => "\"NodeStatusUnknown\"",
+        Pod::RESOURCE => "\"NodeNotReady\"",
+        _ => return false,
+    };
+    // A search of the text is much faster than finding the conditions.
+    str::from_utf8(&object.bytes).is_ok_and(|json| json.contains(reason))
+        && object.mentions(&Pod::FIELD.status().conditions(), reason)
+}
+
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {

@@ -3,11 +3,12 @@
 //!
 //! At most one decision for each controller and key is in flight. A key that is queued meanwhile is
 //! decided once more afterwards. The time is always an argument.
+use super::lost_node_keys::LostNodeKeys;
 use super::ready_keys::{ControllerKey, ReadyKeys};
 use super::slow_lanes::{SlowLanes, Work};
 use crate::limits::{
-    DECISIONS_PER_SECOND_MAX, DEFECT_REST_MAX, DEFECT_REST_MIN, RETRY_MAX, RETRY_MIN,
-    THROTTLE_PAUSE_MS,
+    DECISIONS_PER_SECOND_MAX, DEFECT_REST_MAX, DEFECT_REST_MIN, KEYS_PER_LOST_NODE_KEY, RETRY_MAX,
+    RETRY_MIN, THROTTLE_PAUSE_MS,
 };
 use model::injected_bugs::{Bug, injected};
 use model::revision::{Millis, Revision};
@@ -24,6 +25,9 @@ pub(crate) struct WorkQueue {
     /// The keys of a new leader's first pass, which alternate with those of events.
     initial: VecDeque<(ControllerKey, Revision)>,
     is_initial_next: bool,
+    pub(super) lost: LostNodeKeys,
+    /// The keys that were taken since the last one of `lost`.
+    since_lost: usize,
     items: BTreeMap<ControllerKey, KeyState>,
     timers: BTreeSet<(Millis, ControllerKey)>,
     /// When each resting key may be decided again. Unlike a timer, this needs no entry in the log.
@@ -123,8 +127,20 @@ impl WorkQueue {
         self.initial.push_back((item, cause));
     }
 
-    /// Takes the next queued key. Every second one is of the first pass, while that lasts.
+    /// Takes the next key. Those of lost nodes come after other changes, but before the first pass.
     fn pop(&mut self) -> Option<ControllerKey> {
+        while (self.ready.is_empty() || self.since_lost >= KEYS_PER_LOST_NODE_KEY)
+            && let Some((item, cause)) = self.lost.pop()
+        {
+            if self.mark_queued(&item, cause) {
+                self.since_lost = 0;
+                self.lost.started(item.clone());
+                return Some(item);
+            }
+        }
+        self.since_lost += 1;
+
+        // Every second key is of the first pass, while that lasts.
         self.is_initial_next = !self.is_initial_next;
         while (self.is_initial_next || self.ready.is_empty())
             && let Some((item, cause)) = self.initial.pop_front()
@@ -140,7 +156,7 @@ impl WorkQueue {
     }
 
     fn report_depth(&self) {
-        self.metrics.depth.set((self.ready.len() + self.initial.len()) as u64);
+        self.metrics.depth.set((self.ready.len() + self.initial.len() + self.lost.len()) as u64);
     }
 
     /// Returns the next key and the revision that queued it. The key is in flight until `finished`.
@@ -189,6 +205,7 @@ impl WorkQueue {
         assert!(!state.running, "a key has at most one decision in flight");
         state.queued = false;
         state.running = true;
+        state.cause = state.cause.max(self.lost.take(item).unwrap_or_default());
         state.cause
     }
 
@@ -271,6 +288,7 @@ impl WorkQueue {
         now: Millis,
     ) {
         self.pass_quota_turn(item);
+        self.lost.finished(item);
         let Some(state) = self.items.get_mut(item) else { return };
         state.running = false;
         self.in_flight -= 1;
@@ -352,7 +370,7 @@ impl WorkQueue {
     }
 
     pub(crate) fn has_ready(&self) -> bool {
-        !self.ready.is_empty() || !self.initial.is_empty()
+        !self.ready.is_empty() || !self.initial.is_empty() || self.lost.has_ready()
     }
 
     fn set_timer(&mut self, item: &ControllerKey, wake: Option<Millis>) {
@@ -546,5 +564,37 @@ mod tests {
         );
         queue.wake(Millis(7_000));
         assert!(queue.next(Millis(7_000)).is_some(), "the delayed key is decided later");
+    }
+
+    #[test]
+    fn changes_do_not_wait_behind_the_keys_of_lost_nodes() {
+        let mut queue = WorkQueue::default();
+        for name in ["a", "b", "a", "c", "d"] {
+            queue.lost.push(item(name), Revision(5));
+        }
+        assert_eq!(queue.next(Millis(0)), Some((item("a"), Revision(5))));
+        queue.lost.count_writes(&item("a"), crate::limits::LOST_NODE_WRITES_MAX);
+        assert!(!queue.has_ready());
+
+        queue.enqueue(item("c"), Revision(4));
+        assert_eq!(queue.next(Millis(0)), Some((item("c"), Revision(5))));
+        assert_eq!(queue.next(Millis(0)), None);
+
+        queue.finished(&item("c"), None, SubmitResult::Applied, Millis(0));
+        queue.finished(&item("a"), None, SubmitResult::Applied, Millis(0));
+        queue.enqueue(item("x"), Revision(6));
+        let order = std::iter::from_fn(|| queue.next(Millis(0)));
+        assert_eq!(order.map(|((_, key), _)| key.name.to_string()).collect::<String>(), "xbd");
+    }
+
+    #[test]
+    fn keys_of_lost_nodes_are_decided_while_other_keys_wait() {
+        let mut queue = WorkQueue::default();
+        queue.lost.push(item("lost"), Revision(1));
+        for number in 0..100 {
+            queue.enqueue(item(&number.to_string()), Revision(2));
+        }
+        let mut order = std::iter::from_fn(|| queue.next(Millis(0)));
+        assert_eq!(order.position(|(key, _)| key == item("lost")), Some(KEYS_PER_LOST_NODE_KEY));
     }
 }

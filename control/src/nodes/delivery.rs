@@ -32,8 +32,8 @@ pub(super) struct Delivery<'a> {
     pub(super) keys: &'a Keys,
     pub(super) table: &'a SessionTable,
     pub(super) shared: &'a SharedFeed,
-    /// One session at a time reads all its objects, so that thousands of returning nodes leave time
-    /// for other work.
+    /// Few sessions at a time read all their objects, so that thousands of returning nodes leave
+    /// time for other work.
     pub(super) first_syncs: &'a Semaphore,
     pub(super) node: &'a str,
     /// The revision that the node had when the session began.
