@@ -15,6 +15,7 @@ use crate::network::conditions::NETWORK_UNAVAILABLE;
 use crate::network::policy::PolicyFilter;
 use crate::network::routes::{DesiredRoutes, ForwardFilter, Route, RouteChanges, Routes};
 use crate::service_objects::{API_SERVICE, ServiceMap, decode_text};
+use crate::service_proxy::members::Members;
 use crate::service_proxy::{ServiceProxy, UnservedPort};
 use api::kinds::core::node::POLICY_UNAVAILABLE;
 use api::kinds::core::service::cluster_ips::ipv4_range;
@@ -272,7 +273,7 @@ impl NetworkSync {
             neighbours,
             dns_address: if dns_is_off { own.map(Cidr::gateway) } else { None },
             service_ranges: service_ranges(cache).collect(),
-            api_slices: cache.services.objects(API_SERVICE).slices,
+            members: Members::new(&cache.services.objects(API_SERVICE).slices),
         };
         let update = self.proxy.update(proxy, settings, cache, &self.unserved);
         Box::pin(async move { update.await.map(Applied::Unserved) })

@@ -4,6 +4,7 @@ use super::object_cache::ObjectCache;
 use crate::dns::{ClusterDns, DnsInputs};
 use crate::network::routes::Route;
 use crate::service_objects::{API_SERVICE, DNS_SERVICE};
+use crate::service_proxy::members::Members;
 use crate::service_proxy::protected::ClusterAddresses;
 use crate::service_proxy::table::{Host, ServicePort, TableInputs};
 use crate::service_proxy::{ServiceProxy, UnservedPort};
@@ -27,7 +28,7 @@ pub(super) struct ProxySettings {
     pub(super) neighbours: Vec<String>,
     pub(super) dns_address: Option<Ipv4Addr>,
     pub(super) service_ranges: BTreeSet<Cidr>,
-    pub(super) api_slices: Vec<Arc<str>>,
+    pub(super) members: Members,
 }
 
 #[derive(Default)]
@@ -87,7 +88,7 @@ impl ProxySync {
 
         let inputs = TableInputs {
             services: cache.services.select(pending),
-            api_slices: settings.api_slices.clone(),
+            members: settings.members.clone(),
             wide_counts: cache.services.wide_counts(),
         };
         let cluster = self.cluster.clone();

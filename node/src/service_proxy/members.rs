@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
-/// Where the members listen.
-#[derive(Debug, Default)]
-pub(super) struct Members {
+/// Where the members listen, whether they are ready or not.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Members {
     /// The API addresses (TCP), as the slices list them.
     pub(super) api: BTreeSet<SocketAddrV4>,
     /// The link addresses (UDP). The IP is unspecified if the member advertises a host name.
@@ -17,7 +17,7 @@ pub(super) struct Members {
 }
 
 impl Members {
-    pub(super) fn new(slices: &[Arc<str>]) -> Self {
+    pub(crate) fn new(slices: &[Arc<str>]) -> Self {
         let mut members = Self::default();
         for text in slices {
             if !ProxiedSlice::decode(text).is_some_and(|slice| slice.is_of_members()) {
@@ -49,4 +49,25 @@ impl Members {
 /// The address at which the node's machine reaches a member that is listed with `ip`.
 pub(crate) fn on_machine(ip: Ipv4Addr) -> Ipv4Addr {
     if ip == MEMBER_LOOPBACK { Ipv4Addr::LOCALHOST } else { ip }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each node rewrites the rules of all Services when the members differ.
+    #[test]
+    fn a_member_that_stops_being_ready_changes_nothing() {
+        let (label, manager) = api::kinds::core::service::cluster_ips::MEMBERS_MANAGER;
+        let [ready, unready] = [true, false].map(|ready| {
+            let slice = serde_json::json!({
+                "metadata": {"namespace": "default", "labels": {label: manager}},
+                "addressType": "IPv4", "ports": [{"port": 6443}],
+                "endpoints": [{"addresses": ["192.0.2.1"], "conditions": {"ready": ready}}],
+            });
+            Members::new(&[slice.to_string().into()])
+        });
+        assert!(unready.has(Ipv4Addr::new(192, 0, 2, 1)));
+        assert_eq!(ready, unready);
+    }
 }

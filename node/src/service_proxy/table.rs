@@ -147,8 +147,9 @@ pub fn service_table(
     let wide = services.iter().map(Service::new).filter(|service| is_wide(*service));
     let wide_counts = count_by_namespace(wide.map(|service| service.metadata().namespace()));
     let services = service_map(services, slices);
-    let api_slices = services.get(API_SERVICE).map(|api| api.slices.clone()).unwrap_or_default();
-    let (ports, unserved) = TableInputs { services, api_slices, wide_counts }.build(host, cluster);
+    let members =
+        services.get(API_SERVICE).map(|api| Members::new(&api.slices)).unwrap_or_default();
+    let (ports, unserved) = TableInputs { services, members, wide_counts }.build(host, cluster);
     ServiceTable { ports: ports.into_values().flatten().collect(), unserved }
 }
 
@@ -167,8 +168,7 @@ pub fn port_table(ports: &[ServicePort]) -> PortTable {
 /// Some Services, and what their ports depend on among the other Services.
 pub(crate) struct TableInputs {
     pub(crate) services: ServiceMap,
-    /// The slices of the Service `kubernetes`.
-    pub(crate) api_slices: Vec<Arc<str>>,
+    pub(crate) members: Members,
     /// For each namespace, the number of Services for which [`is_wide`] holds.
     pub(crate) wide_counts: BTreeMap<String, usize>,
 }
@@ -180,8 +180,7 @@ impl TableInputs {
         host: Host<'_>,
         cluster: &ClusterAddresses,
     ) -> (PortTable, Vec<UnservedPort>) {
-        let members = Members::new(&self.api_slices);
-        let protected = Protected { cluster, members, own: host.address };
+        let protected = Protected { cluster, members: self.members, own: host.address };
         let mut table = PortTable::new();
         let mut unserved = Vec::new();
         for (key, objects) in self.services {
