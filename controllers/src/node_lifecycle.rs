@@ -50,8 +50,8 @@ pub(crate) const CONTROLLER: Controller = Controller {
 #[must_use]
 pub fn shows_lost_node(object: &Object) -> bool {
     let reason = match &*object.key.resource {
-        Node::RESOURCE => "\"NodeStatusUnknown\"",
-        Pod::RESOURCE => "\"NodeNotReady\"",
+        Node::RESOURCE => "NodeStatusUnknown",
+        Pod::RESOURCE => NODE_NOT_READY,
         _ => return false,
     };
     // A search of the text is much faster than finding the conditions.
@@ -99,6 +99,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     update_taints(&mut node, now);
     let mut decision = Decision::default();
     let mut writes: Vec<_> = or_warning(view, now, replace(object, &node)).into_iter().collect();
+    // A new Node has such a taint from its creation, and has never been ready.
     if has_lost_taint(Node::new(&node)) && !has_lost_taint(Node::new(&before)) {
         let message = format!("Node {} status is now: NodeNotReady", object.key.name);
         let report = KubernetesEvent {
@@ -153,7 +154,7 @@ fn is_lost(taint: Taint<'_>) -> bool {
 }
 
 fn has_lost_taint(node: Node<'_>) -> bool {
-    node.spec().taints().iter().any(|taint| is_lost(taint) && taint.effect() == NoExecute)
+    node.spec().taints().iter().any(is_lost)
 }
 
 /// Whether the taint is one of those that derive from conditions.

@@ -287,6 +287,8 @@ fn pods_of_a_lost_node_are_replaced_after_their_toleration() {
         cluster.get(SETS, "default", "web").expect("the set")["status"]["readyReplicas"].clone()
     };
     assert_eq!(ready(&cluster), 2, "two of its pods do not answer");
+    let view = cluster.view();
+    assert_eq!(view.list("pods", None).filter(|pod| controllers::shows_lost_node(pod)).count(), 2);
     let events = cluster.list("events", "default");
     let of_pods = |event: &&Value| {
         event["reason"] == "NodeNotReady" && event["involvedObject"]["kind"] == "Pod"
