@@ -9,6 +9,7 @@ mod pacing;
 mod ready_keys;
 mod reviews;
 mod slow_lanes;
+mod standby_cache;
 pub mod timings;
 mod work_queue;
 
@@ -32,6 +33,7 @@ use ready_keys::ControllerKey;
 use reconciler::Reconciler;
 use reviews::{Inputs, Reviews};
 use slow_lanes::Work;
+use standby_cache::StandbyCache;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::task::Poll;
@@ -78,15 +80,25 @@ async fn run_group(
     stop: Stop,
 ) {
     let metrics = QueueMetrics::new(member.monitor(), name);
+    let standby = StandbyCache::default();
     let lead = async |leader: Leader| {
         let term = leader.term();
         tracing::info!(term, "this member is the leader; starting the {name}");
-        // Each start has all keys, and a new scheduler cache.
-        let reason = run_term(&leader, &api, reconcilers.clone(), &timings, &metrics).await;
+        let mut reconcilers = reconcilers.clone();
+        if let [Reconciler::Scheduler(cache)] = &mut reconcilers[..] {
+            **cache = standby.take().await;
+        }
+        let reason = run_term(&leader, &api, reconcilers, &timings, &metrics).await;
         tracing::info!(term, reason, "stopped the {name} until this member leads again");
         metrics.depth.set(0);
     };
-    stop.unless(while_leading(&member, name, &|leader| lead(leader).boxed())).await;
+    let following = async {
+        if reconcilers.iter().any(Reconciler::is_scheduler) {
+            standby.follow(&member).await;
+        }
+    };
+    let lead = &|leader| lead(leader).boxed();
+    stop.unless(futures::future::join(while_leading(&member, name, lead), following)).await;
 }
 
 /// What a task of the loop reports back.
@@ -218,9 +230,10 @@ async fn run_term(
 fn prepare(mut reconcilers: Vec<Reconciler>, view: &View) -> (Vec<Reconciler>, WorkQueue, Reviews) {
     let mut queue = WorkQueue::new(reconcilers.iter().map(Reconciler::name).collect());
     for (number, reconciler) in reconcilers.iter_mut().enumerate() {
-        if let Reconciler::Scheduler(cache) = reconciler {
-            **cache = catch_panic(scheduler::NAME, "all", || scheduler::Cache::of(view))
-                .unwrap_or_default();
+        if let Reconciler::Scheduler(cache) = reconciler
+            && catch_panic(scheduler::NAME, "all", || cache.follow(view)).is_none()
+        {
+            **cache = scheduler::Cache::default();
         }
         for key in
             catch_panic(reconciler.name(), "all", || reconciler.all_keys(view)).unwrap_or_default()

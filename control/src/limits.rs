@@ -64,6 +64,9 @@ pub(crate) const REST_PER_WORK: u32 = 10;
 pub(crate) const REST_MAX: Duration = Duration::from_secs(1);
 /// A decision with this many writes needs no rest: its cost follows them, and more may be left.
 pub(crate) const BATCH_WRITES_MIN: usize = 64;
+/// With this many pods, a follower updates the scheduler's cache at this interval.
+pub(crate) const STANDBY_PODS_MIN: usize = 20_000;
+pub(crate) const STANDBY_EVERY: Duration = Duration::from_secs(5);
 /// Decisions of the scheduler whose durations are kept.
 pub const DECISION_TIMINGS_KEPT: usize = 4_096;
 /// How long a node may be without a session before it stops being Ready.

@@ -71,7 +71,7 @@ impl Cache {
     }
 
     /// Moves the cache from any earlier content to `view`, in O(changed objects).
-    pub(crate) fn follow(&mut self, view: &View) {
+    pub fn follow(&mut self, view: &View) {
         self.cluster.trim_journal();
         self.batch.drop_outdated(&self.cluster);
         let (resource, namespace, name) = CONFIG_MAP;

@@ -347,7 +347,7 @@ impl<'a> ScaleRun<'a> {
 
     /// Watches all pods from the revision before the rollout, until it has seen each new one.
     async fn resume_watch(&self) -> Result<Value, Failure> {
-        let missing = || Failure::new("no rollout has run", "add rollout to --phases");
+        let missing = || Failure::new("the revision before the rollout is unknown", SEE_LOGS);
         let (from, pods) = self.rollout.get().ok_or_else(missing)?;
         self.set_step(&format!("watching from revision {from}"));
         let selector = format!("fieldSelector=metadata.namespace!%3D{PROBE_NAMESPACE}");

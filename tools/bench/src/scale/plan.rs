@@ -153,6 +153,10 @@ impl ScalePlan {
             return Err(Failure::new(what, "lower --agents"));
         }
 
+        if flags.phases.contains(&Phase::Resume) && !flags.phases.contains(&Phase::Rollout) {
+            return Err(Failure::new("the phase resume needs a rollout", "add that to --phases"));
+        }
+
         let node = |index: usize| PlannedNode {
             name: format!("hollow-{index:04}"),
             address: Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + index as u32),
