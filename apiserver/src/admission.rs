@@ -34,6 +34,7 @@ use api::status::Status;
 use cache::Loaded;
 use dynamic::{DynamicAdmission, Mutations};
 use serde_json::Value;
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 use store::view::View;
 
@@ -64,6 +65,11 @@ const ORDER: &[&Plugin] = &[
     &pod_topology_labels::PLUGIN,
 ];
 
+/// The plug-ins that `ServerConfig::disabled_plugins` may name.
+pub fn plugin_names() -> impl Iterator<Item = &'static str> {
+    ORDER.iter().map(|plugin| plugin.name)
+}
+
 /// Runs both passes for one attempt of a request, and builds the `AdmissionRequest` for the
 /// plug-ins and for the kind's strategy.
 pub(crate) struct AdmissionChain<'a> {
@@ -73,7 +79,7 @@ pub(crate) struct AdmissionChain<'a> {
     pub dry_run: bool,
     /// The stored object; `None` for a new one.
     pub old: Option<&'a Value>,
-    plugins: &'static [&'static Plugin],
+    plugins: Cow<'static, [&'static Plugin]>,
     /// The webhooks and policies, if a rule of theirs covers the request.
     loaded: OnceLock<Option<Arc<Loaded>>>,
 }
@@ -100,7 +106,11 @@ impl<'a> AdmissionChain<'a> {
         old: Option<&'a Value>,
     ) -> Self {
         let dry_run = dry_run || request.draft.as_ref().is_some_and(|draft| draft.is_dry_run);
-        Self { request, view, operation, dry_run, old, plugins: ORDER, loaded: OnceLock::new() }
+        let mut plugins = Cow::Borrowed(ORDER);
+        for name in &request.state.config.disabled_plugins {
+            plugins.to_mut().retain(|plugin| plugin.name != name);
+        }
+        Self { request, view, operation, dry_run, old, plugins, loaded: OnceLock::new() }
     }
 
     /// Undoes the changes to `object` that the request may not make, and sets the defaults.
@@ -161,7 +171,7 @@ impl<'a> AdmissionChain<'a> {
     /// The first plug-in's rejection.
     pub(crate) fn validate_with_plugins(&self, object: &Value) -> Result<Vec<String>, Status> {
         let response = self.with_request(self.name(object), |admission| {
-            api::admission::validate(self.plugins, admission, object)
+            api::admission::validate(&self.plugins, admission, object)
         });
         Ok(response?.warnings)
     }
@@ -185,7 +195,10 @@ impl<'a> AdmissionChain<'a> {
         if !self.stores_object() {
             return Ok(());
         }
-        self.run(|admission, object| api::admission::admit(self.plugins, admission, object), object)
+        self.run(
+            |admission, object| api::admission::admit(&self.plugins, admission, object),
+            object,
+        )
     }
 
     /// After a change, the plug-ins run again, and so do the webhooks that ask for it.

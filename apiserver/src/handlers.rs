@@ -7,6 +7,7 @@ pub mod eviction;
 pub mod history;
 pub(crate) mod large_request;
 pub mod non_resource;
+mod recording;
 pub mod resource_metrics;
 pub mod reviews;
 pub mod scale;

@@ -21,3 +21,5 @@ pub mod server;
 pub mod state;
 mod streams;
 mod write;
+
+pub use admission::plugin_names;

@@ -75,6 +75,12 @@ pub struct ServerConfig {
     pub connections_max: usize,
     /// Open watches, which clients share fairly.
     pub watches_max: usize,
+    /// The names of the admission plug-ins that are off.
+    pub disabled_plugins: Vec<String>,
+    /// Whether a namespace is created together with its service account and the CA's ConfigMap.
+    pub fills_namespaces: bool,
+    /// Whether the log is that of `rutter record`. Clients then cannot write.
+    pub is_recording: bool,
 }
 
 impl ServerConfig {
@@ -83,6 +89,9 @@ impl ServerConfig {
     pub fn new(member: Member) -> Self {
         Self {
             extensions: Arc::new(HttpsExtensionClient::new(member.clone(), None)),
+            is_recording: member.view().recording().is_some(),
+            disabled_plugins: Vec::new(),
+            fills_namespaces: true,
             member,
             nodes: None,
             front_proxy: None,

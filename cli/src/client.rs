@@ -7,7 +7,9 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response};
+use parking_lot::Mutex;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -186,6 +188,9 @@ impl Connection {
     ) -> Result<(u16, Bytes), Failure> {
         let response = self.open_with(method, path, body, content_type).await?;
         let status = response.status().as_u16();
+        if path.contains(api::history::GROUP) {
+            print_new_warnings(response.headers());
+        }
         let whole =
             response.into_body().collect().await.map_err(|error| {
                 Failure::new(format!("cannot read the response: {error}"), NEXT)
@@ -218,5 +223,18 @@ impl Connection {
             _ => "check the arguments; see `rutter help`",
         };
         Err(Failure::new(message, next))
+    }
+}
+
+/// Prints each warning of the debugger once, such as the gaps of a recording.
+fn print_new_warnings(headers: &hyper::HeaderMap) {
+    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    for header in headers.get_all(hyper::header::WARNING) {
+        if let Some(quoted) = header.as_bytes().strip_prefix(b"299 - ")
+            && let Ok(text) = serde_json::from_slice::<String>(quoted)
+            && PRINTED.lock().insert(text.clone())
+        {
+            eprintln!("{}", crate::escape::escape(&crate::local_time::localize(&text)));
+        }
     }
 }

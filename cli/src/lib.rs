@@ -4,12 +4,14 @@
 extern crate rt;
 
 mod allocator;
+mod child;
 pub mod client;
 pub mod commands;
 mod entry_text;
 mod escape;
 pub mod failure;
 pub mod flags;
+mod forwarding;
 mod help;
 pub mod kubeconfig;
 mod listing;
@@ -112,6 +114,14 @@ enum Command {
     Replay(commands::replay::ReplayFlags),
     /// Runs deterministic simulations of clusters with injected faults.
     Simulate(simulate::Simulate),
+    /// Records any Kubernetes cluster for the debugger: `rutter record --to prod`.
+    ///
+    /// It only reads the cluster, and stores no value of a Secret. Read the recording with --dir,
+    /// also while it grows. The same command continues it.
+    Record(commands::record::RecordFlags),
+    /// Gives a test a cluster, and finds the races of an operator.
+    #[command(subcommand)]
+    Test(commands::test::TestCommand),
     /// Creates a join token for a node or a member.
     Token(token::Token),
     /// Adds, removes, replaces or lists members.
@@ -147,10 +157,16 @@ pub fn main() -> ExitCode {
         Some("pod-pause") => node_linux::shim::reap_forever(),
         Some("node-dns") => Some(node_linux::dns::server::main(&arguments[1..])),
         Some("hello") => Some(node_linux::hello_server::main(arguments.get(1).map(String::as_str))),
+        Some(commands::test::supervisor::COMMAND) => {
+            Some(commands::test::supervisor::main(&arguments[1..]))
+        }
         _ => None,
     };
     if let Some(code) = code {
         return ExitCode::from(u8::try_from(code).unwrap_or(1));
+    }
+    if let Some(code) = commands::test::envtest::run_if_named(&arguments) {
+        return code;
     }
     let name = if cluster::is_kubectl_plugin() { "kubectl rutter" } else { "rutter" };
     let definition = help::with_groups(Cli::command()).bin_name(name);
@@ -163,9 +179,12 @@ pub fn main() -> ExitCode {
         // SAFETY: no other thread has started yet.
         unsafe { allocator::delay_purges() };
     }
-    // Simulated clusters would flood the output.
-    let is_simulation = matches!(cli.command, Command::Simulate(_));
-    program::init_logging(if is_simulation { "off" } else { program::DEFAULT_LOG_FILTER });
+    program::init_logging(match cli.command {
+        // Their clusters would flood the output.
+        Command::Simulate(_) | Command::Test(_) => "off",
+        Command::Record(_) => "warn,openraft=off",
+        _ => program::DEFAULT_LOG_FILTER,
+    });
     program::run("rutter", cli.output, Box::pin(run(&cli)))
 }
 
@@ -202,6 +221,8 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Fork(fork) => commands::fork::run(fork, cli.output).await,
         Command::Replay(replay) => commands::replay::run(replay, cli.output).await,
         Command::Simulate(simulate) => simulate::run(simulate, cli.output),
+        Command::Record(flags) => commands::record::run(flags, cli.output).await,
+        Command::Test(command) => commands::test::run(command, cli.output).await,
         Command::Token(token) => token::run(token, cli.output).await,
         Command::Member(command) => member::run(command, cli.output).await,
         Command::Cloud(command) => commands::cloud::run(command, cli.output).await,

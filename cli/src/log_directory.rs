@@ -16,7 +16,7 @@ pub(crate) struct LogDirectory {
 
 impl LogDirectory {
     pub(crate) async fn open(cluster: &ClusterFlags, output: Output) -> Result<Self, Failure> {
-        if let Some(dir) = cluster.stopped_dir() {
+        if let Some(dir) = cluster.stopped_dir().or(cluster.recording_dir()) {
             return Ok(Self { path: dir.into(), remover: None });
         }
         cluster.target()?;

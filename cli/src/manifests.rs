@@ -15,6 +15,10 @@ pub(crate) struct ManifestFlags {
 }
 
 impl ManifestFlags {
+    pub(crate) fn of(files: Vec<PathBuf>) -> Self {
+        Self { files, recursive: false }
+    }
+
     pub(crate) fn reads_standard_input(&self) -> bool {
         self.files.iter().any(|file| is_standard_input(file))
     }

@@ -30,6 +30,13 @@ pub(crate) fn in_use(dir: &Path) -> bool {
     crate::commands::up::lock::is_locked(dir) || is_locked && !is_backup(dir)
 }
 
+/// The file that marks the directory of `rutter record`.
+pub(crate) const RECORDING_FILE: &str = "recording";
+
+pub(crate) fn is_recording(dir: &Path) -> bool {
+    dir.join(RECORDING_FILE).is_file()
+}
+
 /// Like `open_newest`, and returns the log's path for messages.
 pub(crate) fn open(dir: &Path) -> Result<(Log, String), Failure> {
     open_newest(dir).map(|(log, member)| (log, member.join("log").display().to_string()))
@@ -77,7 +84,11 @@ pub(crate) fn open_disk(dir: &Path) -> Result<Arc<dyn Disk>, Failure> {
             "give the directory of `rutter up` (.rutter), of a stopped member or of a backup",
         ));
     }
-    let open = if is_backup(dir) { RealDisk::open_unlocked } else { RealDisk::open_read_only };
+    let open = if is_backup(dir) || is_recording(dir) {
+        RealDisk::open_unlocked
+    } else {
+        RealDisk::open_read_only
+    };
     let disk = open(&path).map_err(|error| {
         let next = match error {
             DiskError::Locked(_) => "stop the member first, or give a copy of its directory",

@@ -4,13 +4,14 @@ use crate::escape::escape;
 use crate::failure::Failure;
 use crate::flags::passphrase;
 use crate::replay;
-use control::offline::{self, SecretKeys};
+use control::recovery::secret_keys::SecretKeys;
+use control::single::offline;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// Serves the log in `dir` until the process ends, and returns a kubeconfig for it.
-pub(crate) async fn serve(dir: &Path) -> Result<TemporaryKubeconfig, Failure> {
+pub(crate) async fn serve(dir: &Path) -> Result<TemporaryFile, Failure> {
     let (log, member_dir) = replay::open_newest(dir)?;
     let keys = SecretKeys::read(&member_dir, passphrase::from_environment().as_deref());
     let keys = keys.map_err(|error| Failure::new(&error, error.next()))?.keys;
@@ -23,13 +24,13 @@ pub(crate) async fn serve(dir: &Path) -> Result<TemporaryKubeconfig, Failure> {
     eprintln!("{shown} ends with revision {revision} at {time}, which counts as now");
     let kubeconfig = offline::serve(member, keys).await;
     let next = "check that the loopback interface is up";
-    TemporaryKubeconfig::new(&kubeconfig.map_err(|error| Failure::new(error, next))?)
+    TemporaryFile::new(&kubeconfig.map_err(|error| Failure::new(error, next))?)
 }
 
-/// A kubeconfig file with mode 0600 that is removed on drop.
-pub(crate) struct TemporaryKubeconfig(pub(crate) PathBuf);
+/// A file with mode 0600 that is removed on drop.
+pub(crate) struct TemporaryFile(pub(crate) PathBuf);
 
-impl TemporaryKubeconfig {
+impl TemporaryFile {
     pub(crate) fn new(text: &str) -> Result<Self, Failure> {
         let path = std::env::temp_dir().join(format!("rutter-asof-{:016x}", rt::random()));
         let file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
@@ -46,7 +47,7 @@ impl TemporaryKubeconfig {
     }
 }
 
-impl Drop for TemporaryKubeconfig {
+impl Drop for TemporaryFile {
     fn drop(&mut self) {
         // The command may have removed it.
         let _ = std::fs::remove_file(&self.0);

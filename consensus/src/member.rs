@@ -77,11 +77,12 @@ impl Member {
         Ok(Self { shared: Arc::new(shared), kind: Backend::Standalone(Arc::new(standalone)) })
     }
 
-    /// Whether it is stopped or belongs to a fork. Its objects then name the servers of another
+    /// Whether it is stopped, a fork or a recording. Its objects then name the servers of another
     /// cluster, which must not be called.
     #[must_use]
     pub fn is_copy(&self) -> bool {
-        self.shared.is_stopped || self.view().cluster_object(model::cluster::FORK).is_some()
+        let has = |name| self.view().cluster_object(name).is_some();
+        self.shared.is_stopped || has(model::cluster::FORK) || has(model::recording::NAME)
     }
 
     /// Whether it has no Raft, and writes only to memory.

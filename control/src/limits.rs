@@ -309,6 +309,8 @@ pub(crate) const ENCRYPTION_RETRY_MAX: Duration = Duration::from_secs(30);
 pub(crate) const REWRITE_SECRETS: usize = 256;
 pub(crate) const REWRITE_BYTES: usize = 1024 * 1024;
 
+/// The history that a cluster for tests keeps in memory.
+pub(crate) const TEST_LOG_BYTES: u64 = 512 * 1024 * 1024;
 /// The writes in one command of a fork's first entry.
 pub(crate) const FORK_COMMAND_WRITES_MAX: usize = 1_000;
 /// The delay before reconnecting to a member after a failure.

@@ -420,7 +420,7 @@ fn open_cloud(config: &Config) -> Result<Option<Arc<dyn CloudProvider>>, Control
     Ok(Some(Arc::new(GrpcCloud::new(endpoint).map_err(ControlError::Cloud)?)))
 }
 
-fn open_log(
+pub(crate) fn open_log(
     directory: &Directory,
     disk: Arc<RealDisk>,
     cluster: &str,

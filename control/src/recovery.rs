@@ -8,6 +8,7 @@ pub mod corrections;
 pub mod directory;
 pub mod fork;
 pub(crate) mod former_members;
+pub mod secret_keys;
 
 use crate::limits::{
     CORRECTIONS_AN_ENTRY, FLOOR_REVISIONS_A_MILLISECOND, FORMER_MEMBERS_TOLD_FOR,

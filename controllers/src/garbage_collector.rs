@@ -147,6 +147,10 @@ fn collect_dependent(
                 ));
             }
             OwnerLookup::NotFound => {
+                let owner = owner_lookup::key(view, &object.key.namespace, reference);
+                if owner.is_some_and(|owner| view.is_unrecorded(&owner.resource)) {
+                    return Ok(Decision::idle());
+                }
                 if deleted.insert(uid)
                     && deleted.len() <= OWNER_SEARCHES_MAX
                     && events.is_none()

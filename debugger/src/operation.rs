@@ -8,6 +8,7 @@ use crate::moment;
 use crate::past::Past;
 use crate::scan::{Scan, bytes_of};
 use api::status::Status;
+use model::recording::{SOMEBODY, UNKNOWN};
 use model::revision::{Millis, Revision};
 use std::collections::BTreeMap;
 use store::history::query::{Authors, ChangeQuery, RecordedChange, Scope};
@@ -41,7 +42,11 @@ pub fn around(past: Past<'_>, revision: Revision) -> Result<Vec<RecordedChange>,
     let mut after = Revision(command.first.0 - 1);
     let mut through = command.last;
     operation.add(ChangeQuery::revisions(command.first, command.last))?;
-    if !command.is_of_client() || is_noise {
+    // In a recording, only the program and the namespace tell people apart.
+    let is_recorded = &*command.actor == SOMEBODY;
+    let namespace = is_recorded.then(|| operation.origin.event.object.key.namespace.clone());
+    let scope = Scope { namespace, ..Scope::default() };
+    if !command.is_of_client() || is_noise || is_recorded && &*command.agent == UNKNOWN {
         return Ok(operation.changes.into_values().collect());
     }
 
@@ -51,7 +56,7 @@ pub fn around(past: Past<'_>, revision: Revision) -> Result<Vec<RecordedChange>,
         through,
         authors: Authors::User(command.actor.clone()),
         without_resources: NOISE,
-        ..ChangeQuery::newest(Scope::default(), usize::MAX)
+        ..ChangeQuery::newest(scope.clone(), usize::MAX)
     };
     for _ in 0..OPERATION_STEPS_MAX {
         let (earliest, latest) = operation.times();

@@ -4,6 +4,7 @@ mod access;
 mod conflicts;
 mod helm;
 mod kinds;
+pub mod kubectl;
 pub mod messages;
 pub mod plan;
 pub mod restore;

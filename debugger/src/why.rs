@@ -70,6 +70,18 @@ pub fn explain(
     namespace: &str,
     question: &Question,
 ) -> Result<Explanation, Status> {
+    let mut explanation = explain_moment(past, namespace, question)?;
+    if let Some(recording) = past.present.recording() {
+        explanation.omissions.extend(recording.warnings(None));
+    }
+    Ok(explanation)
+}
+
+fn explain_moment(
+    past: Past<'_>,
+    namespace: &str,
+    question: &Question,
+) -> Result<Explanation, Status> {
     let Some(at) = &question.at else { return explain_present(past, namespace, question) };
     let revision = moment::resolve(past, namespace, at)?;
     let present = &past.view_at(revision, &[Scope::default()])?;

@@ -7,6 +7,7 @@ pub(crate) mod backup;
 mod certificate_files;
 mod certificates;
 mod cloud;
+mod cluster_api;
 pub(crate) mod convergence;
 mod fault_target;
 pub(crate) mod ingress;
@@ -17,6 +18,7 @@ mod migration;
 mod node_sessions;
 mod observation;
 mod operator_state;
+mod recording;
 mod recovery;
 pub(crate) mod service;
 mod shutdown;
@@ -96,6 +98,7 @@ pub(crate) struct Harness {
     pub(crate) log_endpoints: LogEndpoints,
     pub(crate) recorder: Recorder,
     pub(crate) api_calls: ApiCalls,
+    recording: recording::SimulatedRecording,
     pub(crate) ingress: ingress::IngressPods,
     pub(crate) cloud: Option<SimulatedCloud>,
     webhooks: SimulatedWebhooks,
@@ -243,6 +246,7 @@ impl Harness {
             network,
             recorder: Recorder::default(),
             api_calls: ApiCalls::default(),
+            recording: Default::default(),
             ingress: ingress::IngressPods::default(),
             cloud,
             webhooks: SimulatedWebhooks::new(world.stream("webhooks")),
@@ -289,6 +293,12 @@ impl Harness {
     /// Creates an API client that runs on `node`.
     pub(crate) fn api_client(&self, node: Node) -> ApiClient {
         ApiClient::new(&self.addresses, node, &self.apis(), &self.api_calls)
+    }
+
+    /// Runs a new `rutter record` on the client `node`.
+    pub(crate) fn restart_recorder(&self, node: Node) {
+        let harness = self.clone();
+        self.recording.restart(node, Arc::new(move |node| harness.api_client(node)));
     }
 
     /// Runs the ingress program in the proxy's containers from now on.

@@ -26,6 +26,7 @@ mod namespaces;
 pub(crate) mod network_policies;
 mod priorities;
 mod quotas;
+mod recording;
 mod rollouts;
 pub(crate) mod secrets;
 mod stateful_sets;
@@ -45,7 +46,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 33] = [
+pub const ALL: [&Workload; 34] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -79,18 +80,20 @@ pub const ALL: [&Workload; 33] = [
     &bindings::WORKLOAD,
     &hostile::WORKLOAD,
     &incidents::WORKLOAD,
+    &recording::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.
 pub const ALWAYS: &str = "rollouts";
 
 /// The workloads that only a scenario file adds to a cluster with nodes.
-pub(crate) const NEVER_DRAWN: [&str; 5] = [
+pub(crate) const NEVER_DRAWN: [&str; 6] = [
     log::WORKLOAD.name,
     forecasts::WORKLOAD.name,
     bindings::WORKLOAD.name,
     hostile::WORKLOAD.name,
     incidents::WORKLOAD.name,
+    recording::WORKLOAD.name,
 ];
 
 /// Looks up a workload by its current or its old name.

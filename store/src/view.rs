@@ -5,6 +5,7 @@ use imbl::ordmap::DiffItem;
 use model::cluster::{self, Cluster};
 use model::object::key::Key;
 use model::object::{Object, Uid, raw};
+use model::recording::{self, Recording};
 use model::revision::{Millis, Revision};
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -149,6 +150,22 @@ impl View {
     #[must_use]
     pub fn cluster_object(&self, name: &str) -> Option<&Object> {
         self.get(cluster::RESOURCE, "", name).map(AsRef::as_ref)
+    }
+
+    /// Describes the log if `rutter record` writes it. A fork of such a log is no recording.
+    #[must_use]
+    pub fn recording(&self) -> Option<Recording> {
+        if self.cluster_object(cluster::FORK).is_some() {
+            return None;
+        }
+        Recording::of(self.cluster_object(recording::NAME))
+    }
+
+    /// Whether the view comes from a recording without this resource, so that an absent object may
+    /// exist.
+    #[must_use]
+    pub fn is_unrecorded(&self, resource: &str) -> bool {
+        Recording::lacks(self.cluster_object(recording::NAME), resource)
     }
 
     /// Looks up one object in O(log n). `namespace` is empty for a cluster-scoped resource.

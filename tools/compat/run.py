@@ -33,6 +33,8 @@ SUITES = {
     "kube-apiserver": [PYTHON, str(HERE / "kube-apiserver/run.py")],
     "behaviour": [PYTHON, str(HERE / "kube-apiserver/behaviour.py")],
     "aggregated": [PYTHON, str(HERE / "kube-apiserver/aggregated.py")],
+    "record": [PYTHON, str(HERE / "kube-apiserver/recording.py")],
+    "test-command": [sys.executable, str(HERE / "test-command/run.py")],
     "cel": [PYTHON, str(HERE / "cel/run.py")],
     "kubelet": [str(HERE.parent / "scripts/isolated"), PYTHON, str(HERE / "kubelet/run.py")],
     "application": [sys.executable, str(HERE / "application/run.py")],
@@ -40,8 +42,8 @@ SUITES = {
 }
 # Timeouts in seconds.
 SUITE_TIMEOUT = 300 + int(os.environ.get("OUTAGE_SECONDS", "0"))
-# The browser needs much CPU time, and may share two cores with the Rust tests.
-CONSOLE_TIMEOUT = 1200
+# A browser or a whole Kubernetes needs much CPU time, and may share two cores with the Rust tests.
+LONG_TIMEOUT = 1200
 
 
 def expected():
@@ -62,7 +64,7 @@ def run(name, kubeconfig, known):
         "PYTHONUNBUFFERED": "1",
         "PYTHONDONTWRITEBYTECODE": "1",
     }
-    timeout = CONSOLE_TIMEOUT if name == "console" else SUITE_TIMEOUT
+    timeout = LONG_TIMEOUT if name in ("console", "record") else SUITE_TIMEOUT
     line = ["timeout", str(timeout), *SUITES[name]]
     process = subprocess.Popen(
         line,

@@ -94,7 +94,7 @@ async fn review_plain(
         Action::Delete => Operation::Delete,
     };
     let chain = AdmissionChain {
-        plugins: &api::admission::SHARED,
+        plugins: api::admission::SHARED.as_slice().into(),
         ..AdmissionChain::of(&request, view, operation, false, old.as_ref())
     };
     let reviewing = Box::pin(run(&chain, question, object));

@@ -16,12 +16,15 @@ use hyper::Method;
 /// # Errors
 /// 404 for an unknown subresource, 405 for an unsupported verb, or the handler's error.
 pub async fn dispatch(request: ResourceRequest, verb: &str) -> Result<Response, Status> {
-    let deprecation = request.kind.deprecated.as_deref().map(str::to_owned);
+    let mut warnings = Vec::from_iter(request.kind.deprecated.as_deref().map(str::to_owned));
+    if request.state.config.is_recording {
+        warnings.extend(super::recording::check(&request, verb)?);
+    }
     let response = match request.target.subresource.as_str() {
         "" => main_resource(request, verb).await?,
         _ => Box::pin(subresource(request, verb)).await?,
     };
-    Ok(response.warn(deprecation.as_slice()))
+    Ok(response.warn(&warnings))
 }
 
 async fn main_resource(request: ResourceRequest, verb: &str) -> Result<Response, Status> {

@@ -108,8 +108,10 @@ pub(super) async fn create(
             writes.push(put_new(allocation.key.clone(), &allocation.object)?);
         }
         writes.extend(charges);
-        for (key, initial) in (strategy.initial_objects)(&*view, name) {
-            writes.push(put_new(key, &initial)?);
+        if request.state.config.fills_namespaces {
+            for (key, initial) in (strategy.initial_objects)(&*view, name) {
+                writes.push(put_new(key, &initial)?);
+            }
         }
         let refused = match submit(request, view.revision(), writes).await? {
             Ok(objects) => {

@@ -11,9 +11,9 @@ use crate::flags::when::When;
 use crate::log_directory::LogDirectory;
 use crate::{output, replay};
 use control::encryption::key_store::KEY_FILE;
-use control::offline::SecretKeys;
 use control::recovery::directory::RecoverError;
 use control::recovery::fork::{ForkReport, MEMBER};
+use control::recovery::secret_keys::SecretKeys;
 use control::recovery::{Extent, Moment};
 use rt::durable::{self, Readers};
 use serde_json::json;
@@ -88,6 +88,7 @@ fn describe(report: &ForkReport, dir: &Path) -> String {
     )];
     lines
         .extend(report.skipped.iter().map(|server| escape(&format!("It does not call {server}."))));
+    lines.extend(report.warnings.iter().map(|warning| escape(warning)));
     if *emptied_secrets > 0 {
         lines.push(format!(
             "Secrets whose values are empty, because their key is missing: {emptied_secrets}. A \

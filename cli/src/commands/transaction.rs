@@ -48,6 +48,9 @@ pub(crate) struct Undo {
     /// Overwrite the fields that were changed since.
     #[arg(long)]
     force: bool,
+    /// For a recording: print kubectl commands that make the change in the recorded cluster.
+    #[arg(long, conflicts_with = "wait")]
+    print: bool,
     #[command(flatten)]
     waiting: WaitFlags,
     #[command(flatten)]
@@ -68,6 +71,9 @@ pub(crate) struct Restore {
     /// Allow objects of an earlier namespace of the same name. Its new users can then read them.
     #[arg(long)]
     into_new_namespace: bool,
+    /// For a recording: print kubectl commands that make the change in the recorded cluster.
+    #[arg(long, conflicts_with = "wait")]
+    print: bool,
     #[command(flatten)]
     waiting: WaitFlags,
     #[command(flatten)]
@@ -96,14 +102,14 @@ pub(crate) async fn apply(flags: &Apply, output: Output) -> Result<(), Failure> 
         force: flags.force,
         ..TransactionSpec::default()
     };
-    let mut session = Session::open(&flags.writing, "Transaction", output).await?;
+    let mut session = Session::open(&flags.writing, "Transaction", false, output).await?;
     let Some(shown) = session.ask(json!(spec)).await? else { return Ok(()) };
     spec.expect = session.expectation(&shown);
     session.write(json!(spec)).await.map(drop)
 }
 
 pub(crate) async fn undo(flags: &Undo, output: Output) -> Result<(), Failure> {
-    let mut session = Session::open(&flags.writing, "Transaction", output).await?;
+    let mut session = Session::open(&flags.writing, "Transaction", flags.print, output).await?;
     let undo = Some(flags.selection(&mut session.connection).await?);
     let mut spec = TransactionSpec { undo, force: flags.force, ..TransactionSpec::default() };
     let shown = session.ask(json!(spec)).await?;
@@ -124,7 +130,7 @@ pub(crate) async fn restore(flags: &Restore, output: Output) -> Result<(), Failu
         into_new_namespace: flags.into_new_namespace,
         expect: None,
     };
-    let mut session = Session::open(&flags.writing, "Restore", output).await?;
+    let mut session = Session::open(&flags.writing, "Restore", flags.print, output).await?;
     let shown = session.ask(json!(spec)).await?;
     let mut wait = Wait::begin(&flags.waiting, &flags.writing.scope, shown.as_ref()).await;
     let Some(shown) = shown else { return wait.finish(output).await };
@@ -195,6 +201,7 @@ struct Session<'a> {
     flags: &'a WritingFlags,
     connection: ScopedConnection,
     kind: &'static str,
+    prints: bool,
     output: Output,
 }
 
@@ -202,27 +209,42 @@ impl<'a> Session<'a> {
     async fn open(
         flags: &'a WritingFlags,
         kind: &'static str,
+        prints: bool,
         output: Output,
     ) -> Result<Self, Failure> {
-        flags.consent.check(output)?;
+        let writes = !prints && !flags.consent.dry_run;
+        if writes && flags.scope.cluster.recording_dir().is_some() {
+            let next = "add --print to an undo or a restore, or try the change in a fork";
+            return Err(Failure::new("a recording cannot be changed", next));
+        }
+        if !prints {
+            flags.consent.check(output)?;
+        }
         let connection = flags.scope.connect().await?;
-        if !flags.consent.dry_run && flags.scope.cluster.stopped_dir().is_some() {
+        if writes && flags.scope.cluster.stopped_dir().is_some() {
             let what = "nothing was written, because no cluster runs in this directory";
             return Err(Failure::new(what, "start it, or try the change in a fork"));
         }
-        Ok(Self { flags, connection, kind, output })
+        Ok(Self { flags, connection, kind, prints, output })
     }
 
     /// Shows the result of a dry run, and returns it if it is to be written.
     async fn ask(&mut self, spec: Value) -> Result<Option<TransactionStatus>, Failure> {
         let mut shown = self.send(spec.clone(), DRY_RUN).await?;
-        let is_final = self.flags.consent.dry_run || shown.objects.is_empty();
+        if self.prints && shown.commands.is_none() {
+            return Err(Failure::new(
+                "--print is for recordings",
+                "use --dry-run to see the change",
+            ));
+        }
+        let is_final = self.prints || self.flags.consent.dry_run || shown.objects.is_empty();
         if !shown.conflicts.is_empty() {
             self.add_forced_plan(spec, &mut shown).await;
         }
         if self.output == Output::Text || is_final {
             output::print(self.output, &json!(shown), |_| {
-                preview::of(&shown, &self.connection.namespace)
+                let text = preview::of(&shown, &self.connection.namespace);
+                if self.prints { preview::script(&text, &shown) } else { text }
             });
         }
         if !shown.conflicts.is_empty() {

@@ -231,9 +231,7 @@ fn write_environment(kubeconfig: &Path) -> Result<PathBuf, Failure> {
 
 /// Quotes a path for a POSIX shell.
 pub(crate) fn quoted(path: &Path) -> String {
-    let text = path.display().to_string();
-    let plain = text.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter));
-    if plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    debugger::describe::quote(&path.display().to_string())
 }
 
 fn next_steps(environment: &Path, up: &Up, nodes: u16, ready: &[NodeState]) -> String {

@@ -26,6 +26,12 @@ pub(crate) struct Verify {
 }
 
 pub(crate) async fn run(flags: &Verify, output: Output) -> Result<(), Failure> {
+    if flags.cluster.recording_dir().is_some() {
+        return Err(Failure::new(
+            "a recording has no decisions of Rutter",
+            "give the log of a Rutter cluster",
+        ));
+    }
     let directory = LogDirectory::open(&flags.cluster, output).await?;
     let (log, shown) = replay::open(&directory.path)?;
     let next = "check --since, or use another member's log";

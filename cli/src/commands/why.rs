@@ -70,6 +70,18 @@ pub(crate) async fn run(why: &Why, format: Output) -> Result<(), Failure> {
         answer = again;
     }
 
+    if let Some(dir) = why.scope.cluster.recording_dir() {
+        let commands = answer.repair.iter_mut().flat_map(|repair| &mut repair.commands);
+        for command in commands.filter(|command| command.starts_with("rutter ")) {
+            let writes =
+                command.starts_with("rutter undo") || command.starts_with("rutter restore");
+            *command += &format!(
+                " --dir {}{}",
+                super::up::quoted(dir),
+                if writes { " --print" } else { "" }
+            );
+        }
+    }
     let mut value = json!(answer);
     value["output"] = json!(question.output);
     let title = match answer.findings.first().map(|first| &first.namespace) {

@@ -5,7 +5,7 @@ use crate::commands::up::lock::is_locked;
 use crate::failure::Failure;
 use crate::kubeconfig::{self, KubeconfigFiles};
 use crate::replay;
-use crate::stopped::{self, TemporaryKubeconfig};
+use crate::stopped::{self, TemporaryFile};
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ pub struct ClusterFlags {
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
     /// The directory of `rutter up`, or of one member. Commands that read the history also accept a
-    /// stopped one, a backup, and the logs of a simulated run.
+    /// stopped one, a backup, a recording, and the logs of a simulated run.
     #[arg(long, conflicts_with = "kubeconfig")]
     pub dir: Option<PathBuf>,
     /// The context of the kubeconfig. Default: the current one.
@@ -68,8 +68,13 @@ impl ClusterFlags {
         self.dir.as_deref().filter(|dir| !replay::in_use(dir))
     }
 
+    /// The directory of `--dir`, if `rutter record` has made it.
+    pub(crate) fn recording_dir(&self) -> Option<&Path> {
+        self.dir.as_deref().filter(|dir| replay::is_recording(dir))
+    }
+
     /// Serves the directory of `--dir` if no cluster runs in it, for a command that reads.
-    pub(crate) async fn serve_if_stopped(&self) -> Result<Option<TemporaryKubeconfig>, Failure> {
+    pub(crate) async fn serve_if_stopped(&self) -> Result<Option<TemporaryFile>, Failure> {
         match self.stopped_dir() {
             Some(dir) => stopped::serve(dir).await.map(Some),
             None => Ok(None),
@@ -77,6 +82,12 @@ impl ClusterFlags {
     }
 
     pub fn target(&self) -> Result<ApiClient, Failure> {
+        if self.recording_dir().is_some() {
+            return Err(Failure::new(
+                "this directory is a recording, and has no cluster",
+                "read it with `rutter log`",
+            ));
+        }
         ApiClient::of_cluster(&kubeconfig::log_in(&self.files()?)?)
     }
 }
@@ -163,7 +174,7 @@ fn local_dir(service: &str) -> Result<PathBuf, Failure> {
 
 /// The folder in which each `rutter up` of this user has a symbolic link to its directory (XDG Base
 /// Directory Specification).
-fn registry() -> Option<PathBuf> {
+pub(crate) fn registry() -> Option<PathBuf> {
     let variable =
         |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     Some(

@@ -75,7 +75,7 @@ impl RetentionFlags {
     }
 }
 
-fn parse_age(text: &str) -> Result<Limit, String> {
+pub(crate) fn parse_age(text: &str) -> Result<Limit, String> {
     let typed = text.to_owned();
     match model::duration::parse(text).map(|age| age.as_secs()) {
         Some(seconds @ 1..) => Ok(Limit { typed, value: Some(seconds) }),
@@ -84,7 +84,7 @@ fn parse_age(text: &str) -> Result<Limit, String> {
     }
 }
 
-fn parse_bytes(text: &str) -> Result<Limit, String> {
+pub(crate) fn parse_bytes(text: &str) -> Result<Limit, String> {
     let units = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20)];
     parse_limit(text, "all", &units, KEEP_BYTES_MIN)
         .ok_or_else(|| "expected a size of at least 1MiB, such as 32GiB or 500MiB, or `all`".into())

@@ -143,6 +143,6 @@ pub(crate) fn refusal(status: u16, body: &[u8]) -> Failure {
     Failure::new(message, next)
 }
 
-fn valid_name(name: &str) -> Result<String, String> {
+pub(crate) fn valid_name(name: &str) -> Result<String, String> {
     names::subdomain(name).pop().map_or_else(|| Ok(name.into()), Err)
 }

@@ -11,6 +11,8 @@ export const token = createStore(sessionStorage.getItem(TOKEN_KEY));
 export const isConnected = createStore(true);
 /** Whether the server has answered 401. */
 export const isRefused = createStore(false);
+/** What the recording of another cluster lacks. The time bar's requests keep this current. */
+export const recordingGaps = createStore("");
 
 /** A Kubernetes Status. The code is 0 if there was no response. */
 export class ApiError extends Error {
@@ -79,6 +81,10 @@ export async function send(path: string, options: RequestOptions = {}): Promise<
   );
   if (response.ok) {
     isConnected.set(true);
+    if (/^\/apis\/history\.rutter\.dev\/.*\/timelines/.test(path)) {
+      const warnings = response.headers.get("Warning")?.matchAll(/299 - "(.*?)"(,|$)/g) ?? [];
+      recordingGaps.set(Array.from(warnings, ([, text]) => text).join(" "));
+    }
     return response;
   }
 

@@ -1,8 +1,8 @@
-// The bands above a page: one names a moment of the past, one reports a lost connection.
+// The bands above a page: a moment of the past, a lost connection, and the gaps of a recording.
 import { Link, useLocation } from "@tanstack/react-router";
 import { History } from "lucide-react";
 import { RestoreButton } from "../actions/buttons";
-import { isConnected } from "../api/client";
+import { isConnected, recordingGaps } from "../api/client";
 import { useMoment } from "../api/history";
 import { useSession } from "../api/session";
 import { dateAndClock } from "../model/format";
@@ -68,6 +68,17 @@ export function ConnectionBand() {
           ? "open the console of another member."
           : "check the cluster, or run rutter console again and open its new URL."}
       </p>
+    </section>
+  );
+}
+
+export function GapsBand() {
+  const gaps = recordingGaps.use();
+  if (!gaps) return null;
+  return (
+    <section aria-label="Gaps" className={`${BAND} px-4 py-2 text-warn`}>
+      <HealthIcon level="warn" />
+      <p className="flex-1">{gaps}</p>
     </section>
   );
 }

@@ -9,7 +9,7 @@ import { useShortcuts } from "../model/shortcuts";
 import { useMomentError } from "../model/travel";
 import { MomentFailure } from "../ui/notices";
 import { Toasts } from "../ui/toasts";
-import { ConnectionBand, PastBand } from "./bands";
+import { ConnectionBand, GapsBand, PastBand } from "./bands";
 import { Header } from "./header";
 import { openOverlay } from "./overlay";
 import { Sidebar } from "./sidebar";
@@ -41,6 +41,7 @@ export function Frame() {
         <Header />
         {!momentError && <PastBand />}
         <ConnectionBand />
+        <GapsBand />
         <main className="flex min-h-0 flex-1 flex-col">
           {momentError ? <MomentFailure error={momentError} /> : <Outlet />}
         </main>

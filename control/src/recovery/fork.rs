@@ -7,8 +7,8 @@ use crate::directory::{Credentials, Directory, MemberIdentity};
 use crate::encryption::key_store::KEY_FILE;
 use crate::error::ControlError;
 use crate::limits::{FORK_COMMAND_WRITES_MAX, REWRITE_BYTES};
-use crate::offline::SecretKeys;
 use crate::recovery::directory::RecoverError;
+use crate::recovery::secret_keys::SecretKeys;
 use crate::recovery::{Extent, FORMER_MEMBERS};
 use api::typed::core_v1::{Node, Secret};
 use apiserver::authentication::agent::AgentCertificate;
@@ -56,6 +56,9 @@ pub struct ForkReport {
     pub skipped: Vec<External>,
     /// The number of Secrets that lost their values, because their key is missing.
     pub emptied_secrets: usize,
+    /// Sentences about what a fork of a recording lacks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Reads the log on `source` up to the end of `extent`, and makes `path` the directory of the new
@@ -85,6 +88,7 @@ pub fn write(
         hollow_nodes: ready.map(|node| node.key.name.to_string()).collect(),
         skipped: external::servers(&view).into_iter().map(|(_, server)| server).collect(),
         emptied_secrets,
+        warnings: recording_warnings(&view),
     };
     let mut writes = cluster_state(&view, &report, &key);
     writes.extend(secrets);
@@ -123,6 +127,13 @@ pub fn node_identity(authority: &Authority, node: &Object) -> Result<Identity, L
     let certificate_pem = authority.sign_with(&subject, &uris, &key.public_pem, rt::wall())?;
     let authority_pem = authority.bundle_pem();
     Ok(Identity { authority_pem, certificate_pem, key_pem: key.private_pem })
+}
+
+fn recording_warnings(view: &View) -> Vec<String> {
+    let Some(recording) = view.recording() else { return Vec::new() };
+    let mut warnings = recording.warnings(None);
+    warnings.push("Pods that crash in the source become healthy, and Secrets have hashes.".into());
+    warnings
 }
 
 fn save_identity(directory: &Directory, cluster: &str, id: u64) -> Result<(), ControlError> {

@@ -62,6 +62,9 @@ pub struct TransactionStatus {
     /// Only a dry run has any, and then no objects. A write fails with 409 instead.
     pub conflicts: Vec<Conflict>,
     pub remarks: Vec<Remark>,
+    /// In a recording: the shell commands that make these changes in its source.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commands: Option<Vec<String>>,
     pub digest: String,
     /// Selects the same changes again, whatever is written later.
     pub undo: Option<UndoSpec>,

@@ -9,7 +9,7 @@ use crate::why::answer::Certainty;
 use crate::why::effect::{Effect, reversal};
 use crate::why::inquiry::Inquiry;
 use api::typed::AnyObject;
-use api::typed::core_v1::Pod;
+use api::typed::core_v1::{Namespace, Pod};
 use controllers::framework::controller::Controller;
 use model::command::{Change, Condition, Write};
 use model::object::key::Key;
@@ -88,6 +88,9 @@ fn reason(inquiry: Inquiry<'_>, change: &RecordedChange) -> Option<(RecordedChan
     if Effect::of(event) == Effect::Removal {
         return Some((deletion(inquiry, &event.object.key, event.revision)?, Certainty::Recorded));
     }
+    if &*command.actor == model::recording::CONTROLLERS {
+        return Some((recorded_reason(inquiry, event)?, Certainty::Probable));
+    }
     let mut reconcilers = Reconciler::builtin();
     let (reconciler, key) = origin(&command.agent, &mut reconcilers)?;
     // A client chooses its user agent.
@@ -104,6 +107,25 @@ fn reason(inquiry: Inquiry<'_>, change: &RecordedChange) -> Option<(RecordedChan
     }
     let cause = inquiry.changes(ChangeQuery::revisions(command.cause, command.cause)).next()?;
     Some((cause, Certainty::Probable))
+}
+
+/// A recording has no decisions. So the reason is the last change of the object's controller, or
+/// the deletion of its namespace.
+fn recorded_reason(inquiry: Inquiry<'_>, event: &WatchEvent) -> Option<RecordedChange> {
+    let object = &event.object;
+    let before = Revision(event.revision.0 - 1);
+    let namespace = Key::new(Namespace::RESOURCE, "", &object.key.namespace);
+    if inquiry.object_at(&namespace, before).is_some_and(|it| it.facet.deleting.is_some()) {
+        return deletion(inquiry, &namespace, before);
+    }
+    let owner = object.facet.controller()?;
+    let kinds = inquiry.past.kinds.iter().filter(|kind| kind.kind == owner.kind);
+    let mut keys = kinds.map(|kind| Key::new(&kind.resource, &object.key.namespace, &owner.name));
+    keys.find_map(|key| {
+        inquiry.versions(&key, before, WHY_VERSIONS_MAX).find(|change| {
+            change.event.object.uid.0 == owner.uid && Effect::of(&change.event) != Effect::Status
+        })
+    })
 }
 
 /// The creation of the pod that the scheduler has bound, or for which it has preempted.

@@ -170,6 +170,9 @@ impl<'a> Inquiry<'a> {
 
     /// Whether the caller could read an object that was created now with this key.
     pub(super) fn could_read(self, key: &Key) -> bool {
+        if self.past.present.is_unrecorded(&key.resource) {
+            return false;
+        }
         let value = json!({"apiVersion": "", "kind": "", "metadata": {"name": &*key.name}});
         Body::new(&value, Facet::default()).is_ok_and(|body| {
             let revision = self.past.present.revision();

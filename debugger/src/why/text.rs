@@ -1,4 +1,5 @@
 //! Builds the sentences and the commands of an explanation.
+use crate::describe::quote;
 use crate::limits::WHY_NAMES_MAX;
 
 /// Returns `PROGRAM -n NAMESPACE OBJECT ARGUMENTS` for a POSIX shell. A tenant chooses names, and
@@ -7,15 +8,6 @@ pub(super) fn command(program: &str, namespace: &str, object: &str, arguments: &
     let flag = if namespace.is_empty() { &[][..] } else { &["-n", namespace] };
     let words = flag.iter().chain([&object]).chain(arguments).map(|word| quote(word));
     words.fold(program.to_owned(), |line, word| format!("{line} {word}"))
-}
-
-fn quote(word: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=".contains(letter);
-    if word.chars().all(is_plain) {
-        word.into()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
 }
 
 /// Whether `text` has `name`, and not only as a part of a longer name.

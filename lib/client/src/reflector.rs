@@ -12,6 +12,9 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+/// The field of an object that is too deep to decode. It has only its name and its version.
+pub const UNREADABLE: &str = "rutter.dev/unreadable";
+
 /// The status code and the body of a response.
 pub type ApiReply = (u16, BoxStream<'static, Result<Bytes, ApiError>>);
 
@@ -81,7 +84,18 @@ struct WatchEvent {
 
 /// An object may nest deeper than `serde_json` allows.
 fn deep_value<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Value, D::Error> {
-    model::json::decode(<&RawValue>::deserialize(input)?.get()).map_err(serde::de::Error::custom)
+    Ok(decode(<&RawValue>::deserialize(input)?))
+}
+
+fn decode(object: &RawValue) -> Value {
+    model::json::decode(object.get()).unwrap_or_else(|_| {
+        let mut names = serde_json::Map::new();
+        for name in ["namespace", "name", "resourceVersion"] {
+            let text = model::object::raw::get(object.get().as_bytes(), &["metadata", name]);
+            names.extend(text.and_then(model::json::value).map(|value| (name.into(), value)));
+        }
+        serde_json::json!({"metadata": names, UNREADABLE: true})
+    })
 }
 
 /// The object of an event of the type `ERROR`.
@@ -112,7 +126,10 @@ pub async fn follow(api: &dyn ClusterApi, path: &str, handle: ChangeHandler<'_>)
 }
 
 /// Lists if there is no `revision`, and then watches until the connection ends.
-async fn resume(
+///
+/// # Errors
+/// If a request fails. `revision` is then `None` unless the watch can continue from it.
+pub async fn resume(
     api: &dyn ClusterApi,
     path: &str,
     revision: &mut Option<String>,
@@ -127,7 +144,9 @@ async fn resume(
         .await
         .ok_or_else(|| ApiError::Timeout { path: path.clone() })??;
     if code != 200 {
-        *revision = None;
+        if !matches!(code, 401 | 403 | 429 | 503) {
+            *revision = None;
+        }
         return Err(ApiError::WatchRefused { code });
     }
     let mut line = Vec::new();
@@ -178,7 +197,7 @@ async fn list(
         }
     };
 
-    let mut objects = items.into_iter().filter_map(|item| model::json::decode(item.get()).ok());
+    let mut objects = items.into_iter().map(|item| decode(&item));
     handle(CollectionChange::Listed(&mut objects));
     Ok(revision)
 }

@@ -15,6 +15,7 @@ pub mod limits;
 pub mod note;
 pub mod object;
 pub mod record;
+pub mod recording;
 pub mod reserved_names;
 pub mod revision;
 pub mod splice;

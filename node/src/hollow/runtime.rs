@@ -26,6 +26,9 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
+/// The annotation of a pod whose containers `crash` at each start, or `run` although they may end.
+const BEHAVIOUR: &str = "rutter.dev/hollow";
+
 pub(super) struct HollowRuntime {
     info: RuntimeInfo,
     state: Mutex<State>,
@@ -36,8 +39,8 @@ pub(super) struct HollowRuntime {
 struct State {
     /// By id. A container's id is that of its sandbox, a slash, its name and its attempt.
     sandboxes: BTreeMap<String, SandboxView>,
-    /// The names of the containers that exit when they start, by the uid of their pod.
-    ending: BTreeMap<String, BTreeSet<String>>,
+    /// The exit codes of the containers that end when they start, by pod uid and container name.
+    ending: BTreeMap<String, BTreeMap<String, i32>>,
     range: Option<Cidr>,
     receiver: Option<UnboundedReceiver<String>>,
 }
@@ -157,9 +160,18 @@ fn adopted_container(
 }
 
 fn exit(container: &mut ContainerView) {
-    let reason = "Completed".to_owned();
+    exit_with(container, 0);
+}
+
+fn exit_with(container: &mut ContainerView, code: i32) {
+    let reason = if code == 0 { "Completed" } else { "Error" }.to_owned();
     let finished = rt::wall();
-    container.end.get_or_insert(ContainerExit { reason, finished, ..ContainerExit::default() });
+    container.end.get_or_insert(ContainerExit {
+        code,
+        reason,
+        finished,
+        ..ContainerExit::default()
+    });
 }
 
 fn image(name: &str) -> ImageInfo {
@@ -260,8 +272,8 @@ impl Runtime for HollowRuntime {
         };
         self.change_container(id, |container| {
             container.started = Some(rt::wall());
-            if ending.contains(&container.name) {
-                exit(container);
+            if let Some(code) = ending.get(&container.name) {
+                exit_with(container, *code);
             }
         })
     }
@@ -354,15 +366,19 @@ impl Volumes for HollowRuntime {
         _: &[(String, String)],
     ) -> Result<Vec<Mount>, VolumeError> {
         let is_init = pod.spec.init_containers.iter().any(|init| init.name == container.name);
-        if !container.is_sidecar() && (is_init || pod.spec.restart_policy != RestartPolicy::Always)
-        {
-            let mut state = self.state();
-            state
-                .ending
-                .entry(pod.metadata.uid.clone())
-                .or_default()
-                .insert(container.name.clone());
-        }
+        let code = match pod.metadata.annotations.get(BEHAVIOUR).map(String::as_str) {
+            _ if container.is_sidecar() => None,
+            _ if is_init => Some(0),
+            Some("crash") => Some(1),
+            Some("run") => None,
+            _ => (pod.spec.restart_policy != RestartPolicy::Always).then_some(0),
+        };
+        let mut state = self.state();
+        let ending = state.ending.entry(pod.metadata.uid.clone()).or_default();
+        match code {
+            Some(code) => ending.insert(container.name.clone(), code),
+            None => ending.remove(&container.name),
+        };
         Ok(Vec::new())
     }
 

@@ -91,6 +91,7 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
         members.iter().map(|membership_entry| membership_entry.info.api.as_str()),
     )?;
     ingress::check_ingress(&view, &harness.check_keys(&view)?, &harness.ingress.running())?;
+    harness.recording.check(&view)?;
     addresses::check(harness, &view)?;
     routes::check_routes(&view, &harness.routes())?;
     dns::check_dns(&view, &harness.names())?;

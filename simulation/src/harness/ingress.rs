@@ -1,22 +1,16 @@
 //! Runs the production code of `rutter ingress` while a container of the proxy runs on a simulated
 //! machine. It calls the API as the proxy's ServiceAccount, so it depends on the roles that the
 //! controller writes.
-use super::api_client::{ApiClient, ApiRequest};
+use super::cluster_api::{ClientFactory, SimulatedApi};
 use crate::adapters::ingress::SimulatedIngress;
 use crate::adapters::machine::Machine;
 use crate::world::World;
 use crate::world::trace::Node;
 use api::kinds::networking::ingress::route_table::{PROXY_NAME, PROXY_NAMESPACE};
-use client::ApiError;
-use client::reflector::{ApiReply, ClusterApi};
-use futures::StreamExt as _;
-use futures::future::{AbortHandle, BoxFuture, abortable};
+use futures::future::{AbortHandle, abortable};
 use parking_lot::Mutex;
-use serde_json::Value;
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 /// The namespace of the workload `ingress`.
@@ -29,8 +23,6 @@ pub(crate) const BROKEN_KEY: &str = "AAAA";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A silent response ends after this time, in place of the pings of HTTP/2.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
-
-type ClientFactory = Arc<dyn Fn(Node) -> ApiClient + Send + Sync>;
 
 /// The proxies of all pods that have run, by uid.
 #[derive(Clone, Default)]
@@ -101,7 +93,13 @@ impl IngressPods {
                 process: None,
             });
             if pod.process.is_none() {
-                let api = ProxyApi { node, clients: clients.clone(), requests: 0.into() };
+                let api = SimulatedApi {
+                    user: format!("system:serviceaccount:{PROXY_NAMESPACE}:{PROXY_NAME}"),
+                    silence_max: SILENCE_TIMEOUT,
+                    node,
+                    clients: clients.clone(),
+                    requests: 0.into(),
+                };
                 let proxy = pod.proxy.clone();
                 let (program, task) =
                     abortable(
@@ -111,45 +109,5 @@ impl IngressPods {
                 pod.process = Some((machine.clone(), container.id, task));
             }
         }
-    }
-}
-
-/// As in production, each request has its own connection and goes to the next member.
-struct ProxyApi {
-    node: Node,
-    clients: ClientFactory,
-    requests: AtomicU8,
-}
-
-impl ClusterApi for ProxyApi {
-    fn request<'a>(
-        &'a self,
-        path: &'a str,
-        body: Option<Value>,
-    ) -> BoxFuture<'a, Result<ApiReply, ApiError>> {
-        Box::pin(async move {
-            let mut client = (self.clients)(self.node);
-            (0..self.requests.fetch_add(1, Ordering::Relaxed)).for_each(|_| client.turn());
-            let request = ApiRequest {
-                method: if body.is_some() { "POST" } else { "GET" }.into(),
-                path: path.into(),
-                content_type: "application/json".into(),
-                body: body.unwrap_or_default(),
-                user: format!("system:serviceaccount:{PROXY_NAMESPACE}:{PROXY_NAME}"),
-                ..ApiRequest::default()
-            };
-            let (code, receiver) = client
-                .open(&request)
-                .await
-                .ok_or_else(|| io::Error::other("the connection failed"))?;
-            let chunks =
-                futures::stream::try_unfold((client, receiver), |(client, mut receiver)| async {
-                    let frame = rt::timeout(SILENCE_TIMEOUT, receiver.frame())
-                        .await
-                        .ok_or_else(|| io::Error::other("the member is silent"))?;
-                    Ok(frame.map_err(io::Error::other)?.map(|frame| (frame, (client, receiver))))
-                });
-            Ok((code, chunks.boxed()))
-        })
     }
 }

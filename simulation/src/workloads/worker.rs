@@ -48,6 +48,7 @@ pub(crate) struct WorkloadClient {
     pub(super) random: RandomStream,
     pub(super) counts: Counts,
     watches: ApiWatches,
+    pub(super) harness: Harness,
     pub(super) pod_millicores: u64,
     pub(super) nodes: u64,
     /// Its number among all clients.
@@ -69,7 +70,18 @@ impl WorkloadClient {
         let pod_millicores = scenario.pod_millicores;
         let client = harness.api_client(node);
         let log = harness.log_client(node);
-        Self { client, log, random, counts, watches, pod_millicores, nodes, number: node.0 }
+        let harness = harness.clone();
+        Self {
+            harness,
+            client,
+            log,
+            random,
+            counts,
+            watches,
+            pod_millicores,
+            nodes,
+            number: node.0,
+        }
     }
 
     /// Repeats the workload's action until `end`, with a mean pause of `pause` milliseconds.

@@ -53,6 +53,7 @@ file_cases! { two_seeds_pass:
     preemption,
     quic,
     quotas,
+    recording,
     regions,
     repeated_recovery,
     restore,

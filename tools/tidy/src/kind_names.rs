@@ -89,6 +89,19 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("apiserver/src/streams/node_proxy.rs", "Pod", "`/pods` is a path of the kubelet API"),
     ("apiserver/src/streams/proxy.rs", "Pod Service", "finds the address to connect to"),
     ("cli/src/commands/log.rs", "Namespace", "the changes of other namespaces deserve no hint"),
+    ("apiserver/src/handlers/recording.rs", "Node Pod", "a forecast needs these kinds"),
+    ("cli/src/commands/test/end_state.rs", "ConfigMap ControllerRevision EndpointSlice Endpoints \
+        Event IPAddress Lease Pod ServiceAccount", "leaves out what differs between correct runs"),
+    ("cli/src/commands/test/envtest.rs", "Node", "an authorization mode, not the kind"),
+    ("cli/src/commands/test/proxy.rs", "Event Lease Namespace", "selects the URLs that get faults"),
+    ("cli/src/commands/test/search.rs", "PersistentVolumeClaim", "its deletion loses data"),
+    ("lib/recorder/src/author.rs", "ControllerRevision Endpoints Event IPAddress Node Pod \
+        ServiceAccount", "knows what Kubernetes' own components write"),
+    ("lib/recorder/src/objects.rs", "Lease Node Secret", "leaves out heartbeats and secret values"),
+    ("lib/recorder/src/watcher.rs", "CustomResourceDefinition", "a change starts a discovery"),
+    ("lib/recorder/src/writer.rs", "CustomResourceDefinition", "keeps those that it has made"),
+    ("lib/recorder/src/watchers.rs", "APIService CustomResourceDefinition Namespace",
+        "the other resources depend on these"),
     ("cli/src/help.rs", "Secret", "the command `rutter secrets`, not the kind"),
     ("consensus/src/state/sizes/priority.rs", "Event Lease Node", "ranks the writes of any author \
         when space is short"),

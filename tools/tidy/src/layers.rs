@@ -25,6 +25,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("controllers", "model api store"),
     ("lib/reconciler", "model api store scheduler controllers"),
     ("lib/feed", "model api store controllers messages"),
+    ("lib/recorder", "model api rt client store consensus"),
     ("cloud", "model api rt https grpc store scheduler controllers"),
     ("debugger", "model api store scheduler controllers reconciler"),
     ("node", "model api rt https grpc link pki messages"),
@@ -39,12 +40,12 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     (
         "simulation",
         "model api rt store link consensus apiserver control node node-ingress scheduler \
-         controllers debugger pki reconciler cloud client messages",
+         controllers debugger pki reconciler cloud client messages recorder",
     ),
     (
         "cli",
         "model api rt client store link debugger console control node node-ingress node-linux \
-         simulation pki cloud",
+         simulation pki cloud recorder",
     ),
     (
         "tools/bench",

@@ -82,8 +82,10 @@ impl RouteCache {
         if !cached.is_for(&view) {
             let keys = keys.get();
             let identity = keys.front_proxy.as_ref().map(|proxy| &proxy.client);
-            let remote =
-                view.list(APIService::RESOURCE, None).filter(|one| api_service::has_service(one));
+            let calls_servers = view.recording().is_none();
+            let remote = view
+                .list(APIService::RESOURCE, None)
+                .filter(|one| calls_servers && api_service::has_service(one));
             let apis = remote.map(|one| Arc::new(RemoteApi::new(&view, one, identity, &cached)));
             *cached = Arc::new(Routes {
                 services: view.part(&[APIService::RESOURCE]),

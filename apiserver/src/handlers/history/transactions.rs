@@ -139,8 +139,10 @@ async fn run<F: Future<Output = Result<(Plan, Arc<View>), Status>>>(
                 status.remark(Topic::Overwritten, conflict.message);
             }
         }
-        let mut staging = Staging::new(request, base, options);
-        if status.conflicts.is_empty() {
+        let mut staging = Staging::new(request, base.clone(), options);
+        if request.state.config.is_recording {
+            undo::kubectl::describe(&base, &request.state.kinds(&base), steps, &mut status)?;
+        } else if status.conflicts.is_empty() {
             staging.stage_all(steps, &mut status).await?;
         }
 

@@ -3,17 +3,15 @@
 use super::guard;
 use super::upstream::Upstream;
 use crate::client::Connection;
+use crate::forwarding::{ProxyBody, ProxyResponse, new_secret, read_body, refusal, whole};
 use api::status::Status;
 use bytes::Bytes;
-use http_body_util::combinators::BoxBody;
-use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::upgrade::OnUpgrade;
 use hyper::{Request, Response, StatusCode, Uri};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use model::limits::REQUEST_BYTES_MAX;
 use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -24,8 +22,6 @@ use tokio::net::{TcpListener, TcpStream};
 const TICKET_LIFETIME: Duration = Duration::from_secs(60);
 /// The pause after a failed `accept`, in which other connections can close.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-type ProxyResponse = Response<BoxBody<Bytes, hyper::Error>>;
 
 pub(super) struct ConsoleProxy {
     upstream: Arc<Upstream>,
@@ -151,18 +147,7 @@ impl ConsoleProxy {
         }
         let headers = guard::response_headers(response.headers());
         *response.headers_mut() = headers;
-        Ok(response.map(BoxBody::new))
-    }
-}
-
-fn new_secret() -> String {
-    format!("{:016x}{:016x}", rt::random(), rt::random())
-}
-
-async fn read_body(body: Incoming) -> Result<Bytes, Status> {
-    match Limited::new(body, REQUEST_BYTES_MAX).collect().await {
-        Ok(collected) => Ok(collected.to_bytes()),
-        Err(error) => Err(Status::bad_request(format!("cannot read the request's body: {error}"))),
+        Ok(response.map(ProxyBody::new))
     }
 }
 
@@ -173,16 +158,4 @@ async fn relay(browser: OnUpgrade, cluster: OnUpgrade) {
     let mut browser = TokioIo::new(browser);
     let mut cluster = TokioIo::new(cluster);
     let _ = tokio::io::copy_bidirectional(&mut browser, &mut cluster).await;
-}
-
-fn whole(bytes: Bytes) -> BoxBody<Bytes, hyper::Error> {
-    BoxBody::new(Full::new(bytes).map_err(|never| match never {}))
-}
-
-fn refusal(status: Status) -> ProxyResponse {
-    let mut response = Response::new(whole(status.to_value().to_string().into()));
-    *response.status_mut() = StatusCode::from_u16(status.code).expect("the code is one of HTTP");
-    let json = HeaderValue::from_static("application/json");
-    response.headers_mut().insert(header::CONTENT_TYPE, json);
-    response
 }

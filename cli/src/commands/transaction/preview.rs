@@ -50,9 +50,26 @@ pub(super) fn of(status: &TransactionStatus, namespace: &str) -> String {
         lines.insert(0, format!("{}:", localize(&status.summary)));
     }
     if status.objects.is_empty() && status.conflicts.is_empty() {
-        lines.push("Nothing to write: the objects are already like that.".into());
+        let is_lost =
+            status.commands.is_some() && status.remarks.iter().any(|it| it.topic == Topic::Lost);
+        let reason = if is_lost { "" } else { ": the objects are already like that" };
+        lines.push(format!("Nothing to write{reason}."));
     }
     lines.iter().map(|line| escape(line) + "\n").collect()
+}
+
+/// The commands for the source of a recording, after `preview` as a comment.
+pub(super) fn script(preview: &str, status: &TransactionStatus) -> String {
+    let mut lines: Vec<String> = preview.lines().map(|line| format!("# {line}")).collect();
+    if let Some(commands) = &status.commands
+        && status.conflicts.is_empty()
+    {
+        if commands.len() > 1 {
+            lines.push("# These commands are not one change: the first failure ends them.".into());
+        }
+        lines.push(commands.join(" &&\n"));
+    }
+    lines.join("\n") + "\n"
 }
 
 pub(super) fn question(status: &TransactionStatus) -> String {

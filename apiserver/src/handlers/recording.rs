@@ -1,0 +1,45 @@
+//! The rules of a server whose log is the recording of another cluster.
+use crate::request::options::write_options;
+use crate::request::resource::ResourceRequest;
+use api::status::Status;
+use api::typed::core_v1::{Node, Pod};
+
+/// Returns warnings about what the answer may lack.
+///
+/// # Errors
+/// 405 for a write or a stream, and 400 for a forecast without nodes or pods.
+pub(super) fn check(request: &ResourceRequest, verb: &str) -> Result<Vec<String>, Status> {
+    let view = request.state.member().view();
+    let recording = view.recording().unwrap_or_default();
+    let refusal = |message: &str| Err(Status::new(405, "MethodNotAllowed", message));
+    let kind = &request.kind;
+    match (&*kind.group, &*kind.plural) {
+        // An explanation has the warnings in its text.
+        (api::history::GROUP, "explanations") => Ok(Vec::new()),
+        (api::history::GROUP, "forecasts")
+            if view.is_unrecorded(Node::RESOURCE) || view.is_unrecorded(Pod::RESOURCE) =>
+        {
+            let message = "a forecast needs nodes and pods; record with the right to read both";
+            Err(Status::bad_request(message))
+        }
+        (api::history::GROUP, "forecasts") if recording.namespace.is_some() => {
+            let others =
+                "The pods of other namespaces, and the resources that they use, are left out.";
+            Ok(recording.warnings(None).into_iter().chain([others.into()]).collect())
+        }
+        (api::history::GROUP, "transactions" | "restores")
+            if !write_options("CreateOptions", &request.query)?.dry_run =>
+        {
+            refusal("a recording cannot be changed; `rutter undo --print` prints the commands")
+        }
+        (api::history::GROUP, _) => Ok(recording.warnings(None)),
+        _ if !kind.stored() && kind.kind.ends_with("Review") => Ok(Vec::new()),
+        _ if crate::streams::is_stream(&request.target) => {
+            refusal("a recording has no containers; ask the recorded cluster")
+        }
+        _ if matches!(verb, "get" | "list" | "watch") => {
+            Ok(recording.warnings(Some(&kind.resource)))
+        }
+        _ => refusal("a recording cannot be changed; try the change in a fork"),
+    }
+}

@@ -1,0 +1,85 @@
+//! Runs the command that a user has written after `--`.
+use crate::failure::Failure;
+use futures::future::{Either, select};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::os::unix::process::ExitStatusExt as _;
+use std::pin::pin;
+use std::process::ExitStatus;
+use tokio::process::{Child, Command};
+use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
+
+/// The exit code of a command that was not found, as in shells.
+const NOT_FOUND: u8 = 127;
+/// Shells report a command killed by a signal as this plus the signal number.
+pub(crate) const SIGNAL_EXIT_BASE: i32 = 128;
+
+/// `words` are the program and its arguments.
+pub(crate) fn command(words: &[String]) -> Command {
+    let mut command = Command::new(&words[0]);
+    command.args(&words[1..]);
+    command
+}
+
+/// Waits for the command, also after Ctrl-C. If it fails, the error has its exit code and no text.
+pub(crate) async fn run(command: &mut Command) -> Result<(), Failure> {
+    let mut signals = Signals::new().map_err(|error| {
+        Failure::new(format!("cannot install signal handlers: {error}"), "run it again")
+    })?;
+    let program = command.as_std().get_program().to_string_lossy().into_owned();
+    let mut child = command.spawn().map_err(|error| not_started(&program, &error))?;
+    let ended = signals.wait_for(&mut child).await;
+    let status =
+        ended.map_err(|error| Failure::new(format!("{program}: {error}"), "run it again"))?;
+    match status.code().unwrap_or_else(|| SIGNAL_EXIT_BASE + status.signal().unwrap_or(0)) {
+        0 => Ok(()),
+        code => Err(Failure::new("", "").with_code(u8::try_from(code).unwrap_or(1))),
+    }
+}
+
+pub(crate) fn not_started(program: &str, error: &std::io::Error) -> Failure {
+    match error.kind() {
+        std::io::ErrorKind::NotFound => {
+            Failure::new(format!("program {program:?} not found"), "install it, or give its path")
+                .with_code(NOT_FOUND)
+        }
+        _ => {
+            Failure::new(format!("cannot run {program}: {error}"), "give another program after --")
+        }
+    }
+}
+
+/// Handlers for the signals that would terminate this process.
+struct Signals {
+    /// The terminal sends these signals to the command too, so this process only has to survive
+    /// them.
+    #[expect(dead_code, reason = "the signals are caught as long as this is held")]
+    from_terminal: [SignalStream; 3],
+    terminate: SignalStream,
+}
+
+impl Signals {
+    fn new() -> std::io::Result<Self> {
+        let caught =
+            [SignalKind::interrupt(), SignalKind::quit(), SignalKind::hangup()].map(signal);
+        let [interrupt, quit, hangup] = caught;
+        Ok(Self {
+            from_terminal: [interrupt?, quit?, hangup?],
+            terminate: signal(SignalKind::terminate())?,
+        })
+    }
+
+    /// Waits for the command to exit, and forwards SIGTERM to it.
+    async fn wait_for(&mut self, child: &mut Child) -> std::io::Result<ExitStatus> {
+        let pid = child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw);
+        loop {
+            match select(pin!(child.wait()), pin!(self.terminate.recv())).await {
+                Either::Left((status, _)) => return status,
+                Either::Right(_) => {
+                    // The command may have exited already.
+                    let _ = pid.map(|pid| kill(pid, Signal::SIGTERM));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,249 @@
+//! `rutter record`: copies the changes of any cluster into a log, and serves that to the debugger.
+use crate::commands::up::quoted;
+use crate::failure::{Failure, Output};
+use crate::flags::retention::{Limit, parse_age, parse_bytes};
+use crate::flags::scope::valid_name;
+use crate::{child, kubeconfig, local_time, output, program, replay};
+use client::reflector::{self, ApiReply, ClusterApi};
+use client::{ApiError, ApiServer, Kubeconfig, KubeconfigFiles};
+use control::config::RetentionPolicy;
+use control::single::offline::{self, Member};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use recorder::{RecordError, Recorder, Source};
+use rt::durable::{self, Readers};
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often new gaps are printed.
+const WARNINGS_EVERY: Duration = Duration::from_secs(5);
+const FREE_SPACE: &str = "make space or correct the directory, and the same command continues";
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct RecordFlags {
+    /// The directory of the recording.
+    #[arg(long, value_name = "DIR")]
+    to: PathBuf,
+    /// Kubeconfig of the cluster. Default: that of kubectl, or the pod's service account.
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    /// The context of the kubeconfig. Default: the current one.
+    #[arg(long)]
+    context: Option<String>,
+    /// Record only this namespace, and the objects without one that you may read. Default: all.
+    #[arg(short, long, value_parser = valid_name)]
+    namespace: Option<String>,
+    /// Record the present objects, and end.
+    #[arg(long, conflicts_with = "command")]
+    once: bool,
+    /// How long to keep history, or `forever`.
+    #[arg(long, value_parser = parse_age, default_value = "30d")]
+    keep_age: Limit,
+    /// How much history to keep, or `all`. Less is kept if the disk has little free space.
+    #[arg(long, value_parser = parse_bytes, default_value = "32GiB")]
+    keep_bytes: Limit,
+    /// Record while this command runs, and exit with its code.
+    #[arg(last = true)]
+    command: Vec<String>,
+}
+
+pub(crate) async fn run(flags: &RecordFlags, output: Output) -> Result<(), Failure> {
+    let source = source(flags)?;
+    source.check().await?;
+    claim_directory(&flags.to)?;
+    let keep = RetentionPolicy {
+        age: flags.keep_age.value.map(Duration::from_secs),
+        bytes: flags.keep_bytes.value,
+        ..RetentionPolicy::default()
+    };
+    let member = control::single::sole_member::open(&flags.to, keep).await;
+    let member = member.map_err(|error| Failure::new(error, FREE_SPACE))?;
+
+    let result = record(flags, &member, source, output).await;
+    member.stop().await;
+    // Its server ends with this process, so a file that stays gives no access.
+    let _ = std::fs::remove_file(flags.to.join("kubeconfig"));
+    result
+}
+
+async fn record(
+    flags: &RecordFlags,
+    member: &Member,
+    source: Source,
+    output: Output,
+) -> Result<(), Failure> {
+    let starting = Recorder::start(member.clone(), source);
+    let progress = async {
+        loop {
+            rt::sleep(WARNINGS_EVERY).await;
+            eprintln!("Listing: {} objects so far.", member.view().all().count());
+        }
+    };
+    let recorder = rt::race(starting, progress).await?;
+    let served = offline::serve(member.clone(), Default::default()).await;
+    let served =
+        served.map_err(|error| Failure::new(error, "check that the loopback interface is up"))?;
+    durable::write(&flags.to.join("kubeconfig"), served.as_bytes(), Readers::Owner)
+        .map_err(|error| unwritable(&flags.to, &error))?;
+    rt::spawn("warnings", print_warnings(member.clone(), announce(flags, member, output)));
+
+    if flags.command.is_empty() {
+        let stop = if flags.once { async {}.boxed() } else { program::stopped().boxed() };
+        return Ok(recorder.run(stop).await?);
+    }
+    // A recording that fails must not end the command.
+    let (ended, stop) = tokio::sync::oneshot::channel::<()>();
+    let mut command = child::command(&flags.command);
+    let running = child::run(&mut command).inspect(|_| drop(ended));
+    let (ran, recorded) =
+        futures::future::join(running, recorder.run(stop.map(drop).boxed())).await;
+    if let Err(error) = recorded {
+        Failure::from(error).print("rutter", output);
+    }
+    if ran.is_err() {
+        eprintln!(
+            "The command failed. See what happened: rutter console --dir {}",
+            quoted(&flags.to)
+        );
+    }
+    ran
+}
+
+/// Prints what is recorded, and returns the warnings among that.
+fn announce(flags: &RecordFlags, member: &Member, output: Output) -> Vec<String> {
+    let recording = member.view().recording().unwrap_or_default();
+    let warnings = recording.warnings(None);
+    let mut lines = vec![
+        format!(
+            "Recording {} kinds of {}. Nothing is written there.",
+            recording.resources.len(),
+            recording.context.as_deref().unwrap_or("this cluster")
+        ),
+        "The values of Secrets are left out. ConfigMaps and pods' variables are kept.".into(),
+    ];
+    lines.extend(warnings.iter().map(|warning| local_time::localize(warning)));
+    if flags.namespace.is_some() && recording.source.namespace.is_none() {
+        lines.push("That namespace did not exist at the first start, or cannot be read.".into());
+    }
+    lines.push(format!("Read it with `rutter log --dir {}`.", quoted(&flags.to)));
+    match output {
+        // Standard output belongs to the command.
+        Output::Text => eprintln!("{}", crate::escape::escape_except(&lines.join("\n"), &['\n'])),
+        _ => output::print(output, &json!(recording), |_| String::new()),
+    }
+    warnings
+}
+
+async fn print_warnings(member: Member, mut printed: Vec<String>) {
+    loop {
+        rt::sleep(WARNINGS_EVERY).await;
+        let warnings = member.view().recording().unwrap_or_default().warnings(None);
+        for warning in warnings.iter().filter(|warning| !printed.contains(warning)) {
+            eprintln!("{}", crate::escape::escape(&local_time::localize(warning)));
+        }
+        printed = warnings;
+    }
+}
+
+fn source(flags: &RecordFlags) -> Result<Source, Failure> {
+    let named =
+        flags.kubeconfig.clone().map(KubeconfigFiles::named).or_else(kubeconfig::from_environment);
+    let own =
+        || kubeconfig::path_in_home().filter(|path| path.exists()).map(KubeconfigFiles::named);
+    let (config, context) = match (named.or_else(own), client::service_address()) {
+        (Some(files), _) => {
+            let context = flags.context.as_deref();
+            (Kubeconfig::log_in(&files, context)?, Some(files.select(context)?.name))
+        }
+        (None, Some(address)) => {
+            (Kubeconfig::in_pod(&address, Path::new(client::SERVICE_ACCOUNT_DIR))?, None)
+        }
+        (None, None) => {
+            return Err(Failure::new("there is no kubeconfig", "name one with --kubeconfig"));
+        }
+    };
+    Ok(Source {
+        server: [config.server.as_bytes(), config.authority.as_deref().unwrap_or_default()]
+            .concat(),
+        api: Arc::new(ReadOnlyClient(ApiServer::new(config)?)),
+        context,
+        namespace: flags.namespace.clone(),
+        hash_key: hash_key(),
+    })
+}
+
+/// The key stays in the user's home, so that a shared recording reveals no short password.
+fn hash_key() -> Vec<u8> {
+    let new: Vec<u8> = (0..4).flat_map(|_| rt::random().to_le_bytes()).collect();
+    let Some(folder) = crate::flags::cluster::registry() else { return new };
+    let path = folder.join("recorder.key");
+    std::fs::read(&path).ok().filter(|key| key.len() == new.len()).unwrap_or_else(|| {
+        // Without the file, each Secret seems to change at the next start.
+        let _ = std::fs::create_dir_all(&folder)
+            .and_then(|()| durable::write(&path, &new, Readers::Owner));
+        new
+    })
+}
+
+fn claim_directory(dir: &Path) -> Result<(), Failure> {
+    if replay::in_use(dir) {
+        return Err(Failure::new(
+            format!("{} is in use", dir.display()),
+            "stop that process, or choose another --to",
+        ));
+    }
+    if replay::is_recording(dir) {
+        return Ok(());
+    }
+    if std::fs::read_dir(dir).is_ok_and(|mut inside| inside.next().is_some()) {
+        return Err(Failure::new(
+            format!("{} has files, and is no recording", dir.display()),
+            "choose another --to",
+        ));
+    }
+    let marked = durable::create_directory(dir)
+        .and_then(|()| durable::write(&dir.join(replay::RECORDING_FILE), b"", Readers::All));
+    marked.map_err(|error| unwritable(dir, &error))
+}
+
+fn unwritable(dir: &Path, error: &std::io::Error) -> Failure {
+    Failure::new(format!("{}: {error}", dir.display()), FREE_SPACE)
+}
+
+/// Can send nothing but GET.
+struct ReadOnlyClient(ApiServer);
+
+impl ClusterApi for ReadOnlyClient {
+    fn request<'a>(
+        &'a self,
+        path: &'a str,
+        _: Option<Value>,
+    ) -> BoxFuture<'a, Result<ApiReply, ApiError>> {
+        Box::pin(async move {
+            let request = hyper::Request::builder()
+                .method(hyper::Method::GET)
+                .header("user-agent", concat!("rutter-record/", env!("CARGO_PKG_VERSION")))
+                .header("accept", "application/json");
+            let mut connection = self.0.connect().await?;
+            Ok(reflector::reply(connection.send(request, path, Default::default()).await?))
+        })
+    }
+}
+
+impl From<RecordError> for Failure {
+    fn from(error: RecordError) -> Self {
+        let next = match &error {
+            RecordError::Source(ApiError::ListRefused { code: 401, .. } | ApiError::Config(_)) => {
+                "log in again, and repeat the command"
+            }
+            RecordError::Source(_) => "check the context with `kubectl get pods`",
+            RecordError::Forbidden => "name a namespace that you may read with -n",
+            RecordError::OtherCluster => "choose another --to, or another --context",
+            RecordError::OtherNamespace(_) => "use the same -n as before, or choose another --to",
+            RecordError::Log(_) => FREE_SPACE,
+        };
+        Self::new(error, next)
+    }
+}

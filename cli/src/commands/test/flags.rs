@@ -1,0 +1,58 @@
+//! The flags of `rutter test run`.
+use super::fault::Fault;
+use clap::builder::PossibleValuesParser;
+use clap::{ArgGroup, value_parser};
+use control::single::test_cluster::controller_names;
+use std::path::PathBuf;
+use std::time::Duration;
+
+#[derive(Debug, clap::Args)]
+#[command(group(ArgGroup::new("injection").multiple(true).requires("controller")))]
+pub(crate) struct RunFlags {
+    /// Number of nodes.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(0..=250))]
+    pub(super) nodes: u8,
+    /// Number of zones over which the nodes are spread.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..))]
+    pub(super) zones: u8,
+    /// A file or a directory of manifests that are applied first, such as definitions.
+    #[arg(long, value_name = "PATH")]
+    pub(super) setup: Vec<PathBuf>,
+    /// Rutter's controllers that do not run, such as deployment,replica_set.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', hide_possible_values = true)]
+    #[arg(value_parser = PossibleValuesParser::new(controller_names()))]
+    pub(super) without: Vec<String>,
+    /// The directory below which the logs of failed runs are kept.
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    pub(super) keep: PathBuf,
+    /// Repeat the command with one fault at a time, and report the runs that end differently.
+    #[arg(long, group = "injection", help_heading = "Faults")]
+    pub(super) faults: bool,
+    /// Try only this fault, such as lost:create:services:1.
+    #[arg(long, value_name = "NAME", group = "injection", help_heading = "Faults")]
+    pub(super) fault: Vec<Fault>,
+    /// The shell command of the operator. Only its requests get faults.
+    #[arg(long, value_name = "COMMAND", requires = "injection", help_heading = "Faults")]
+    pub(super) controller: Option<String>,
+    /// How long the operator has, after the command, to reach the expected state.
+    #[arg(long, default_value = "90s", value_parser = duration, help_heading = "Faults")]
+    pub(super) settle: Duration,
+    /// How long a state must stay to count as the end of a run.
+    #[arg(long, default_value = "5s", value_parser = duration, help_heading = "Faults")]
+    pub(super) quiet: Duration,
+    /// How long the command may take in each run.
+    #[arg(long, default_value = "5m", value_parser = duration, help_heading = "Faults")]
+    pub(super) timeout: Duration,
+    /// Number of runs at the same time. Most of a run is waiting.
+    #[arg(long, default_value_t = 16, value_parser = value_parser!(u8).range(1..))]
+    #[arg(help_heading = "Faults")]
+    pub(super) parallel: u8,
+    /// The test and its arguments.
+    #[arg(last = true, required = true)]
+    pub(super) command: Vec<String>,
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    let time = model::duration::parse(text).filter(|time| !time.is_zero());
+    time.ok_or("expected a duration such as 30s or 2m")
+}

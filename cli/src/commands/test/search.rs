@@ -1,0 +1,230 @@
+//! `rutter test run --faults`: learns how a test ends without faults, and then tries each fault.
+use super::end_state::{Expectation, Place};
+use super::fault::{self, Fault};
+use super::findings::{self, FaultFinding, Symptom};
+use super::flags::RunFlags;
+use super::limits::{DIFFERENCES_MAX, FURTHER_REPEATS, PROGRESS_EVERY, REPEATS, STAGGER};
+use super::trial::Trial;
+use crate::commands::up::quoted;
+use crate::escape::escape;
+use crate::failure::{EXIT_DEGRADED, Failure, Output};
+use crate::{output, program};
+use api::typed::core_v1::PersistentVolumeClaim;
+use futures::future::try_join_all;
+use futures::{FutureExt as _, StreamExt as _};
+use model::watch_event::EventType;
+use serde::Serialize;
+use serde_json::json;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use store::history::query::RecordedChange;
+use tokio::sync::Semaphore;
+
+struct Search<'a> {
+    flags: &'a RunFlags,
+    /// Limit the runs, and those whose controller is starting.
+    runs: Semaphore,
+    starts: Semaphore,
+    expectation: Expectation,
+    /// Of the runs without faults: whether all became quiet, and the most claims that one deleted.
+    becomes_quiet: bool,
+    deleted_claims: usize,
+    report: RefCell<SearchReport>,
+}
+
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct SearchReport {
+    tried: usize,
+    findings: Vec<FaultFinding>,
+    /// The faults after which only some runs have ended differently.
+    unconfirmed: Vec<String>,
+    /// The faults whose request did not come.
+    not_reached: Vec<String>,
+    /// The fields that differ without faults: in each run, and in some.
+    not_compared: Vec<String>,
+    unsteady: Vec<String>,
+}
+
+pub(super) async fn run(flags: &RunFlags, output: Output) -> Result<(), Failure> {
+    let interrupted = program::stopped().map(|()| {
+        Err(Failure::new("the search was interrupted", "use --fault to try single faults"))
+    });
+    let report = rt::race(interrupted, Box::pin(search(flags, output))).await?;
+    output::print(output, &json!(report), |_| {
+        let list = |title, names: &[String]| {
+            if names.is_empty() { String::new() } else { format!("{title}: {}\n", names.join(" ")) }
+        };
+        list("Ended differently in only some runs", &report.unconfirmed)
+            + &list("The controller did not make the request of", &report.not_reached)
+            + &format!("Faults tried: {}. Findings: {}.\n", report.tried, report.findings.len())
+    });
+    if report.not_reached.len() == report.tried {
+        return Err(Failure::new(
+            "no fault was injected",
+            "check that the command makes the controller act, and any --fault",
+        ));
+    }
+    if report.findings.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::new("", "").with_code(EXIT_DEGRADED))
+    }
+}
+
+async fn search(flags: &RunFlags, output: Output) -> Result<SearchReport, Failure> {
+    let mut search = Search {
+        flags,
+        runs: Semaphore::new(flags.parallel.into()),
+        starts: Semaphore::new(std::thread::available_parallelism().map_or(1, Into::into)),
+        expectation: Expectation::default(),
+        becomes_quiet: true,
+        deleted_claims: 0,
+        report: RefCell::default(),
+    };
+    eprintln!("Running {REPEATS} times without faults.");
+    let planned = search.learn().await?;
+    let faults = if flags.fault.is_empty() { &planned } else { &flags.fault };
+
+    let trying = async {
+        let tries = futures::stream::iter(faults).map(|fault| search.try_fault(fault));
+        let mut results = tries.buffer_unordered(flags.parallel.into());
+        while let Some(finding) = results.next().await.transpose()? {
+            if let Some(finding) = &finding
+                && output == Output::Text
+            {
+                output::write(output, &finding.text());
+            }
+            let mut report = search.report.borrow_mut();
+            report.tried += 1;
+            report.findings.extend(finding);
+        }
+        Ok::<_, Failure>(())
+    };
+    let progress = async {
+        loop {
+            eprintln!("Tried {} of {} faults.", search.report.borrow().tried, faults.len());
+            rt::sleep(PROGRESS_EVERY).await;
+        }
+    };
+    rt::race(trying, progress).await?;
+    Ok(search.report.into_inner())
+}
+
+impl Search<'_> {
+    async fn trial(&self, fault: Option<&Fault>) -> Result<Trial, Failure> {
+        let _turn = self.runs.acquire().await;
+        Box::pin(Trial::run(
+            self.flags,
+            &self.starts,
+            fault.map(|fault| (fault, &self.expectation)),
+        ))
+        .await
+    }
+
+    /// They begin in different seconds, or a text with a time would look constant.
+    async fn plain_trials(&self, count: usize) -> Result<Vec<Trial>, Failure> {
+        let later = |number| rt::sleep(STAGGER * number).then(|()| self.trial(None));
+        try_join_all((0..).take(count).map(later)).await
+    }
+
+    /// Makes the runs without faults, and returns the faults for their requests.
+    async fn learn(&mut self) -> Result<Vec<Fault>, Failure> {
+        let mut trials = self.plain_trials(REPEATS).await?;
+        let expect = |trials: &[Trial]| {
+            Expectation::of(&Vec::from_iter(trials.iter().map(|trial| trial.end.state.clone())))
+        };
+        // A race may have hit two of three runs.
+        if !expect(&trials).unsteady.is_empty() {
+            eprintln!("They end differently. Running {FURTHER_REPEATS} more times.");
+            trials.extend(self.plain_trials(FURTHER_REPEATS).await?);
+        }
+        for trial in &trials {
+            if let Some(failure) = &trial.end.failure {
+                let dir = quoted(&trial.keep(&self.flags.keep).await?);
+                return Err(Failure::new(
+                    format!("without faults, {failure}"),
+                    format!("see {dir}/output.txt, and `rutter log --dir {dir}`"),
+                ));
+            }
+            self.becomes_quiet &= trial.end.is_quiet;
+            self.deleted_claims =
+                self.deleted_claims.max(deleted_claims(&findings::changes(trial).await));
+        }
+        self.expectation = expect(&trials);
+
+        if !self.becomes_quiet {
+            eprintln!("The writes do not stop, so each run takes the whole time of --settle.");
+        }
+        let report = self.report.get_mut();
+        report.not_compared =
+            announce("These differ in each run, and are not compared", &self.expectation.random);
+        report.unsteady =
+            announce("These differ in some runs, perhaps by a race", &self.expectation.unsteady);
+        let activities = trials.iter().map(|trial| trial.proxy.state.lock().activity.clone());
+        Ok(fault::plan(&Vec::from_iter(activities)))
+    }
+
+    async fn try_fault(&self, fault: &Fault) -> Result<Option<FaultFinding>, Failure> {
+        let first = self.trial(Some(fault)).await?;
+        if first.proxy.state.lock().injected.is_none() {
+            self.report.borrow_mut().not_reached.push(fault.to_string());
+            return Ok(None);
+        }
+        let mut symptoms = self.symptoms(&first).await;
+        if symptoms.is_empty() {
+            return Ok(None);
+        }
+
+        for again in try_join_all((1..REPEATS).map(|_| self.trial(Some(fault)))).await? {
+            let repeated = self.symptoms(&again).await;
+            symptoms.retain(|symptom| repeated.iter().any(|other| other.place == symptom.place));
+        }
+        if symptoms.is_empty() {
+            self.report.borrow_mut().unconfirmed.push(fault.to_string());
+            return Ok(None);
+        }
+        Ok(Some(FaultFinding {
+            fault: fault.to_string(),
+            symptoms,
+            around_fault: findings::around_fault(&first).await,
+            log: first.keep(&self.flags.keep).await?,
+            repeat: findings::repeat_command(fault),
+        }))
+    }
+
+    async fn symptoms(&self, trial: &Trial) -> Vec<Symptom> {
+        let changes = findings::changes(trial).await;
+        let mut symptoms = Vec::from_iter(trial.end.failure.as_deref().map(Symptom::plain));
+        if self.becomes_quiet && !trial.end.is_quiet {
+            symptoms.push(Symptom::plain("the writes do not stop"));
+        }
+        if deleted_claims(&changes) > self.deleted_claims {
+            symptoms.push(Symptom::plain("a PersistentVolumeClaim was deleted on the way"));
+        }
+        let differences = self.expectation.differences(&trial.end.state);
+        symptoms
+            .extend(differences.iter().map(|one| Symptom::of(one, &self.expectation, &changes)));
+        symptoms
+    }
+}
+
+/// A claim that is made again looks the same, but its data is lost.
+fn deleted_claims(changes: &[RecordedChange]) -> usize {
+    let deletions = changes.iter().filter(|change| change.event.event_type == EventType::Deleted);
+    deletions
+        .filter(|change| &*change.event.object.key.resource == PersistentVolumeClaim::RESOURCE)
+        .count()
+}
+
+/// Prints the first places, and returns the texts of all.
+fn announce(title: &str, places: &BTreeSet<Place>) -> Vec<String> {
+    let texts: Vec<_> = places.iter().map(|(group, path)| format!("{group}  {path}")).collect();
+    if !texts.is_empty() {
+        eprintln!("{title} ({} in all):", texts.len());
+    }
+    for text in texts.iter().take(DIFFERENCES_MAX) {
+        eprintln!("  {}", escape(text));
+    }
+    texts
+}

@@ -1,0 +1,186 @@
+//! One run of a controller and a test's command, in a cluster of its own.
+use super::cluster::{RunningCluster, keep_log, not_started};
+use super::end_state::{EndState, Expectation};
+use super::fault::Fault;
+use super::flags::RunFlags;
+use super::limits::{POLL, RESTART_FIRST, RESTART_MAX, START_MAX, START_QUIET};
+use super::proxy::FaultProxy;
+use super::supervisor;
+use crate::commands::up::process::last_line;
+use crate::failure::Failure;
+use crate::stopped::TemporaryFile;
+use futures::FutureExt as _;
+use model::backoff::doubling;
+use nix::sys::signal::kill;
+use nix::unistd::Pid;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+pub(super) struct Trial {
+    pub(super) running: RunningCluster,
+    pub(super) proxy: Arc<FaultProxy>,
+    /// What the controller and the command have printed.
+    output: TemporaryFile,
+    pub(super) end: TrialEnd,
+}
+
+#[derive(Default)]
+pub(super) struct TrialEnd {
+    /// How the command has failed.
+    pub(super) failure: Option<String>,
+    pub(super) state: EndState,
+    /// Whether the writes have stopped.
+    pub(super) is_quiet: bool,
+}
+
+/// Dropping it kills the command with all its processes.
+struct Supervised(tokio::process::Child);
+
+impl Drop for Supervised {
+    fn drop(&mut self) {
+        if let Some(pid) = self.0.id() {
+            // It may have exited.
+            let _ = kill(Pid::from_raw(pid.cast_signed()), supervisor::KILL);
+        }
+    }
+}
+
+impl Trial {
+    /// Returns when the controller has ended. `starts` limits the controllers that start at once.
+    pub(super) async fn run(
+        flags: &RunFlags,
+        starts: &Semaphore,
+        fault: Option<(&Fault, &Expectation)>,
+    ) -> Result<Self, Failure> {
+        let turn = starts.acquire().await;
+        let (fault, expectation) = fault.unzip();
+        let running = RunningCluster::start(flags).await?;
+        let (proxy, kubeconfig) = FaultProxy::start(&running, fault.cloned()).await?;
+        let trial =
+            Self { running, proxy, output: TemporaryFile::new("")?, end: TrialEnd::default() };
+
+        let testing = async {
+            let has_started = || {
+                trial
+                    .proxy
+                    .state
+                    .lock()
+                    .last_watch
+                    .is_some_and(|at| rt::now().since(at) >= START_QUIET)
+            };
+            let starting = async {
+                while trial.proxy.state.lock().last_watch.is_none() {
+                    rt::sleep(POLL).await;
+                }
+                drop(turn);
+                while !has_started() {
+                    rt::sleep(POLL).await;
+                }
+            };
+            if rt::timeout(START_MAX, starting).await.is_none() && fault.is_none() {
+                return Err(trial.not_working("has opened no watch"));
+            }
+            trial.proxy.state.lock().counts_changes = true;
+            let mut command = trial.spawn(&flags.command, &trial.running.kubeconfig.0)?;
+            let failure = match rt::timeout(flags.timeout, command.0.wait()).await {
+                None => {
+                    Some(format!("the command did not end within {} s", flags.timeout.as_secs()))
+                }
+                Some(status) => Some(status.map_err(not_started)?)
+                    .filter(|status| !status.success())
+                    .map(|status| format!("the command failed with {status}")),
+            };
+            drop(command);
+            if failure.is_some() {
+                return Ok(TrialEnd { failure, state: trial.state(), is_quiet: true });
+            }
+            Ok(trial.settle(flags, expectation).await)
+        };
+        let end = rt::race(testing, trial.run_controller(flags, &kubeconfig.0)).await?;
+        Ok(Self { end, ..trial })
+    }
+
+    /// Returns the directory with the log and the output.
+    pub(super) async fn keep(&self, below: &Path) -> Result<PathBuf, Failure> {
+        let dir = keep_log(&self.running.cluster, below).await?;
+        let copied = std::fs::copy(&self.output.0, dir.join("output.txt"));
+        copied.map(|_| dir).map_err(|error| Failure::new(error, "choose another --keep"))
+    }
+
+    fn spawn(&self, words: &[String], kubeconfig: &Path) -> Result<Supervised, Failure> {
+        let output =
+            || std::fs::File::options().append(true).open(&self.output.0).map_err(not_started);
+        let mut command = supervisor::command(words, kubeconfig);
+        command.stdin(Stdio::null()).stdout(output()?).stderr(output()?).process_group(0);
+        command.spawn().map(Supervised).map_err(not_started)
+    }
+
+    /// Starts the controller again whenever it ends, as a kubelet does. Returns only an error.
+    async fn run_controller(
+        &self,
+        flags: &RunFlags,
+        kubeconfig: &Path,
+    ) -> Result<TrialEnd, Failure> {
+        let words = ["sh".into(), "-c".into(), flags.controller.clone().unwrap_or_default()];
+        let mut restarts = 0;
+        loop {
+            let mut process = self.spawn(&words, kubeconfig)?;
+            rt::race(process.0.wait().map(drop), self.proxy.crash.notified()).await;
+            drop(process);
+            if self.proxy.state.lock().injected.is_none() {
+                return Err(self.not_working("has exited without a fault"));
+            }
+            self.proxy.state.lock().last_watch = None;
+            rt::sleep(doubling(RESTART_FIRST, restarts, RESTART_MAX)).await;
+            restarts += 1;
+        }
+    }
+
+    fn not_working(&self, what: &str) -> Failure {
+        let what = format!("the controller {what}: {}", last_line(&self.output.0));
+        Failure::new(
+            what,
+            "check --controller and --setup, and use --parallel 1 if it needs a fixed port",
+        )
+    }
+
+    fn state(&self) -> EndState {
+        EndState::of(&self.running.cluster.member.view(), &self.running.initial)
+    }
+
+    /// Silence alone is not the end, because a controller may wait long before a retry.
+    async fn settle(&self, flags: &RunFlags, expectation: Option<&Expectation>) -> TrialEnd {
+        let began = rt::now();
+        let mut changed = began;
+        let mut active = began;
+        let mut state = self.state();
+        let mut is_expected = None;
+        loop {
+            rt::sleep(POLL * 2).await;
+            let now = rt::now();
+            let newest = self.state();
+            if newest.version() != state.version() {
+                state = newest;
+                changed = now;
+                is_expected = None;
+            }
+            let proxy = self.proxy.state.lock();
+            if changed == now || proxy.last_watch.is_none() || proxy.held_until > Some(now) {
+                active = now;
+            }
+            let is_late = now.since(began) >= flags.settle + flags.quiet;
+            let matches = || expectation.is_none_or(|it| it.differences(&state).is_empty());
+            if is_late
+                || now.since(active) >= flags.quiet && *is_expected.get_or_insert_with(matches)
+            {
+                return TrialEnd {
+                    failure: None,
+                    state,
+                    is_quiet: now.since(changed) >= flags.quiet,
+                };
+            }
+        }
+    }
+}

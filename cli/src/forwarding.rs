@@ -1,0 +1,35 @@
+//! What the proxies of `rutter console` and `rutter test` share.
+use api::status::Status;
+use bytes::Bytes;
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
+use hyper::header::{self, HeaderValue};
+use hyper::{Response, StatusCode};
+use model::limits::REQUEST_BYTES_MAX;
+
+pub(crate) type ProxyBody = UnsyncBoxBody<Bytes, hyper::Error>;
+pub(crate) type ProxyResponse = Response<ProxyBody>;
+
+pub(crate) fn new_secret() -> String {
+    format!("{:016x}{:016x}", rt::random(), rt::random())
+}
+
+pub(crate) async fn read_body(body: Incoming) -> Result<Bytes, Status> {
+    match Limited::new(body, REQUEST_BYTES_MAX).collect().await {
+        Ok(collected) => Ok(collected.to_bytes()),
+        Err(error) => Err(Status::bad_request(format!("cannot read the request's body: {error}"))),
+    }
+}
+
+pub(crate) fn whole(bytes: Bytes) -> ProxyBody {
+    ProxyBody::new(Full::new(bytes).map_err(|never| match never {}))
+}
+
+pub(crate) fn refusal(status: Status) -> ProxyResponse {
+    let mut response = Response::new(whole(status.to_value().to_string().into()));
+    *response.status_mut() = StatusCode::from_u16(status.code).expect("the code is one of HTTP");
+    let json = HeaderValue::from_static("application/json");
+    response.headers_mut().insert(header::CONTENT_TYPE, json);
+    response
+}

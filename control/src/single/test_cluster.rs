@@ -1,0 +1,237 @@
+//! A cluster for tests: one member whose log is in memory, with a choice of controllers. It needs
+//! no privileges, writes no file, and ends with the runtime on which it was started.
+use super::sole_member;
+use crate::authority::CurrentAuthority;
+use crate::authority::csr_signer::CsrSigner;
+use crate::bootstrap::ClusterBootstrap;
+use crate::encryption::key_store::KEY_FILE;
+use crate::error::ControlError;
+use crate::leader::while_leading;
+use crate::limits::TEST_LOG_BYTES;
+use crate::nodes::Nodes;
+use crate::serving_certificate::ServingCertificate;
+use crate::stop::Stop;
+use crate::submit::{Actor, submit};
+use crate::{authentication, controller_manager};
+use api::cluster_network::NetworkChoice;
+use api::parts::Part;
+use apiserver::encryption::Keys;
+use apiserver::encryption::key::EncryptionKey;
+use apiserver::encryption::state::{EncryptionState, KeyRecord};
+use apiserver::http::HttpServer;
+pub use apiserver::http::ServerIdentity;
+pub use apiserver::plugin_names;
+use apiserver::server::ApiServer;
+use apiserver::state::ServerConfig;
+use consensus::{Member, RetentionPolicy};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use link::error::LinkError;
+use link::peer::Peer;
+use link::session::Session;
+use link::sessions::{IncomingSession, Sessions};
+use pki::authority::{Authority, CertificateSubject};
+use reconciler::Reconciler;
+use rt::durable::{self, Readers};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use store::disk::memory::MemoryDisk;
+use store::log::Log;
+
+const NAME: &str = "rutter-test";
+/// kube-apiserver does the work of these controllers itself, so they always run.
+const SERVER_CONTROLLERS: [&str; 4] = ["bootstrap", "definition", "api_service", "flow_schema"];
+/// The plug-ins that kube-apiserver lacks, or does not run by default.
+pub const STRICTER_PLUGINS: [&str; 4] =
+    ["DenyServiceExternalIPs", "NodeRestriction", "RutterIngress", "CloudNode"];
+
+pub struct TestConfig {
+    pub address: SocketAddr,
+    /// `None`: the cluster's own authority issues the certificates.
+    pub identity: Option<ServerIdentity>,
+    /// Some of `controller_names`.
+    pub controllers: Vec<String>,
+    /// Some of `plugin_names`.
+    pub disabled_plugins: Vec<String>,
+    pub network: NetworkChoice,
+    /// Without it, nothing watches the Nodes, and a test may write them freely.
+    pub serves_nodes: bool,
+}
+
+pub struct TestCluster {
+    pub member: Member,
+    server: HttpServer,
+    authority: Arc<Authority>,
+    nodes: Nodes,
+    disk: Arc<MemoryDisk>,
+    secret_key: Arc<EncryptionKey>,
+}
+
+/// The controllers that can be chosen, and the scheduler.
+pub fn controller_names() -> impl Iterator<Item = &'static str> {
+    let names = Reconciler::builtin().into_iter().map(|reconciler| reconciler.name());
+    names.filter(|name| !SERVER_CONTROLLERS.contains(name))
+}
+
+impl TestCluster {
+    /// The port opens when the default namespaces and roles exist.
+    ///
+    /// # Errors
+    /// If the port, the certificates or the ranges cannot be used.
+    pub fn start(config: TestConfig) -> BoxFuture<'static, Result<Self, ControlError>> {
+        Box::pin(async move {
+            let disk = Arc::new(MemoryDisk::default());
+            let log = Log::open(disk.clone(), crate::directory::recovery::log_options(NAME));
+            let log = log.map_err(|error| ControlError::Log(error.into()))?;
+            let keep =
+                RetentionPolicy { bytes: Some(TEST_LOG_BYTES), ..RetentionPolicy::default() };
+            let member = sole_member::start(sole_member::options(log, disk.clone(), keep)).await?;
+            crate::bootstrap::network::found(&member, &config.network).await?;
+
+            let authority = Arc::new(Authority::generate(NAME, rt::wall())?);
+            let keys = authentication::cluster_keys(&authority)?;
+            let secret_key = create_secret_key(&member).await?;
+            let secret_keys = Keys::default();
+            secret_keys.set([secret_key.clone()]);
+            let nodes =
+                Nodes::new(member.clone(), sole_member::NAME, None).opening(secret_keys.clone());
+            let api = ApiServer::new(ServerConfig {
+                nodes: Some(Arc::new(nodes.clone())),
+                authentication: authentication::of(&keys, Vec::new()),
+                disabled_plugins: config.disabled_plugins.clone(),
+                keys: secret_keys,
+                fills_namespaces: config.controllers.iter().any(|name| name == "service_account"),
+                ..ServerConfig::new(member.clone())
+            });
+            api.set_keys(keys);
+            let made = apiserver::bootstrap::bootstrap(&api, config.address.port().max(443)).await;
+            made.map_err(|error| ControlError::Api(error.into()))?;
+            let published =
+                apiserver::bootstrap::publish_authority(&api, &authority.published_pem()).await;
+            published.map_err(|error| ControlError::Api(error.into()))?;
+            // A hollow node cannot run the ingress proxy.
+            crate::bootstrap::parts::disable(&member, &[Part::Ingress]).await;
+
+            let names = vec![config.address.ip().to_string()];
+            let identity = match config.identity.clone() {
+                Some(identity) => identity,
+                None => ServingCertificate::issue(authority.clone(), names, rt::wall())?.identity,
+            };
+            let server = HttpServer::start(config.address, &identity, api.clone()).await;
+            let server = server.map_err(|error| ControlError::Api(error.into()))?;
+            let cluster = Self { member, server, authority, nodes, disk, secret_key };
+            cluster.begin(&config, api);
+            Ok(cluster)
+        })
+    }
+
+    fn begin(&self, config: &TestConfig, api: ApiServer) {
+        let mut reconcilers = Reconciler::builtin();
+        reconcilers.retain(|one| {
+            SERVER_CONTROLLERS.contains(&one.name())
+                || config.controllers.iter().any(|name| name == one.name())
+        });
+        let member = self.member.clone();
+        let deciding = controller_manager::run(
+            member.clone(),
+            api.clone(),
+            reconcilers,
+            Default::default(),
+            Stop::default(),
+        );
+        rt::spawn("decide", deciding);
+        rt::spawn("aggregation", apiserver::extension::aggregation::run(api.clone()));
+
+        let authority = CurrentAuthority::new(self.authority.clone());
+        if config.serves_nodes {
+            self.nodes.review_with(apiserver::node_access::NodeAccess::new(&api));
+            rt::spawn("nodes", self.nodes.clone().run(Stop::default()));
+            let signer = CsrSigner {
+                member: member.clone(),
+                api: api.clone(),
+                authority: authority.clone(),
+            };
+            rt::spawn("certificates", async move {
+                while_leading(&signer.member, "certificates", &|leader| {
+                    signer.lead(leader).boxed()
+                })
+                .await;
+            });
+        }
+        let own = (member.id(), self.server.address());
+        let task = ClusterBootstrap { member, api, own, authority };
+        rt::spawn("bootstrap", async move {
+            while_leading(&task.member, "bootstrap", &|leader| task.lead(leader).boxed()).await;
+        });
+    }
+
+    /// A kubeconfig with which `user` may do everything.
+    ///
+    /// # Errors
+    /// If no key can be generated.
+    pub fn kubeconfig(&self, user: &str) -> Result<String, ControlError> {
+        let subject = CertificateSubject::Client {
+            user: user.into(),
+            groups: vec![api::user::MASTERS.into()],
+        };
+        let identity = self.authority.issue(&subject, rt::wall())?;
+        Ok(crate::kubeconfig::kubeconfig(
+            NAME,
+            &format!("https://{}", self.server.address()),
+            user,
+            &identity,
+        ))
+    }
+
+    /// Connects the agent of `node`, in this process.
+    #[must_use]
+    pub fn sessions(&self, node: &str) -> Arc<dyn Sessions> {
+        Arc::new(MemorySessions { nodes: self.nodes.clone(), node: node.into() })
+    }
+
+    /// Stops the member, and writes its log to `dir` for the debugger.
+    ///
+    /// # Errors
+    /// If the directory cannot be written.
+    pub async fn save(&self, dir: &Path) -> std::io::Result<()> {
+        self.member.stop().await;
+        durable::create_directory(&dir.join("log"))?;
+        for (name, bytes) in self.disk.contents() {
+            durable::write(&dir.join("log").join(name), &bytes, Readers::Owner)?;
+        }
+        let keys = apiserver::encryption::config::print(std::slice::from_ref(&self.secret_key));
+        durable::write(&dir.join(KEY_FILE), keys.as_bytes(), Readers::Owner)
+    }
+}
+
+async fn create_secret_key(member: &Member) -> Result<Arc<EncryptionKey>, ControlError> {
+    let key = Arc::new(EncryptionKey::generate());
+    let view = member.view();
+    let active = KeyRecord { id: key.id().into(), since: rt::wall().0, provided: false };
+    let write = EncryptionState { keys: vec![active], ..EncryptionState::of(&view) }.write(&view);
+    let by = Actor { actor: reconciler::MEMBER_ACTOR, agent: "encryption" };
+    let written = submit(member, by, view.revision(), vec![write]).await;
+    written.map(|_| key).map_err(|error| ControlError::Log(error.into()))
+}
+
+struct MemorySessions {
+    nodes: Nodes,
+    node: String,
+}
+
+impl Sessions for MemorySessions {
+    fn connect<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Session, LinkError>> {
+        let (own, theirs) = link::memory::pair(
+            Peer::Node(self.node.clone()),
+            Peer::Member(sole_member::NAME.into()),
+        );
+        let nodes = self.nodes.clone();
+        rt::spawn("node session", async move { nodes.serve(theirs).await });
+        Box::pin(async { Ok(own) })
+    }
+
+    fn accept(&self) -> BoxFuture<'_, Option<IncomingSession>> {
+        Box::pin(std::future::pending())
+    }
+}

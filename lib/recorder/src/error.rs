@@ -1,0 +1,18 @@
+//! Why a recording cannot begin or go on.
+use client::ApiError;
+use consensus::SubmitError;
+
+/// The log stays readable after each of these.
+#[derive(Debug, thiserror::Error)]
+pub enum RecordError {
+    #[error(transparent)]
+    Source(#[from] ApiError),
+    #[error("this user may not list the pods that would be recorded")]
+    Forbidden,
+    #[error("the directory has the recording of another cluster")]
+    OtherCluster,
+    #[error("the directory has a recording of {}", .0.as_deref().unwrap_or("all namespaces"))]
+    OtherNamespace(Option<String>),
+    #[error("the recording cannot be written: {0}")]
+    Log(#[from] SubmitError),
+}

@@ -1,0 +1,63 @@
+//! Turns an object of the source into what the log stores. No admission or validation runs.
+use api::typed::AnyObject;
+use api::typed::coordination_v1::Lease;
+use api::typed::core_v1::{Node, NodeCondition, Secret};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use model::object::key::Key;
+use model::object::{Body, Identity, Object};
+use serde_json::Value;
+
+pub(crate) struct SourceObject {
+    pub(crate) key: Key,
+    /// The source's `resourceVersion`, or 0 if that is no number.
+    pub(crate) version: u64,
+    /// `None` if the object is too large or too deep for the log.
+    pub(crate) body: Option<Body>,
+}
+
+impl SourceObject {
+    pub(crate) fn new(resource: &str, value: &Value, hash_key: &[u8]) -> Self {
+        let metadata = AnyObject::new(value).metadata();
+        let key = Key::new(resource, metadata.namespace(), metadata.name());
+        let concealed = (resource == Secret::RESOURCE).then(|| conceal(&key, value, hash_key));
+        let body = api::kinds::body(resource, concealed.as_ref().unwrap_or(value));
+        let body =
+            if value.get(client::reflector::UNREADABLE).is_some() { None } else { body.ok() };
+        Self {
+            key,
+            version: metadata.resource_version().parse().unwrap_or(0),
+            body: body.map(|body| Body { identity: Identity::read(value), ..body }),
+        }
+    }
+}
+
+/// Replaces each value with a hash. Annotations are dropped, because tools copy the values there.
+fn conceal(key: &Key, secret: &Value, hash_key: &[u8]) -> Value {
+    let hash_key = blake3::hash(hash_key);
+    let mut concealed = secret.clone();
+    Secret::FIELD.metadata().annotations().remove(&mut concealed);
+    for (name, value) in Secret::new(secret).data().iter() {
+        // Equal values in different places get different hashes, so nobody can test a guess.
+        let input = format!("{key}/{name}/{value}");
+        let hash = blake3::keyed_hash(hash_key.as_bytes(), input.as_bytes()).to_hex();
+        let text = STANDARD.encode(format!("not-recorded-{}", &hash[..16]));
+        Secret::FIELD.data().insert(&mut concealed, name, text);
+    }
+    concealed
+}
+
+/// Whether the change only renews a Lease, or repeats the conditions of a Node.
+pub(crate) fn is_heartbeat(old: &Object, new: &Body) -> bool {
+    let without_times = |body: &Body| {
+        let mut value = model::json::value(&body.text).unwrap_or_default();
+        AnyObject::FIELD.metadata().managed_fields().remove(&mut value);
+        Lease::FIELD.spec().renew_time().remove(&mut value);
+        for condition in Node::FIELD.status().conditions().items_mut(&mut value) {
+            NodeCondition::FIELD.last_heartbeat_time().remove(condition);
+        }
+        value
+    };
+    matches!(&*old.key.resource, Lease::RESOURCE | Node::RESOURCE)
+        && without_times(&old.body()) == without_times(new)
+}

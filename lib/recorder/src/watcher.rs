@@ -1,0 +1,177 @@
+//! Runs the reflector of one resource, and reports when it is interrupted.
+use crate::backlog::{Backlog, Observation};
+use crate::limits::{
+    BACKLOG_MAX, FORBIDDEN_RETRY_MAX, RETRY_FIRST, RETRY_MAX, SILENCE_MAX, WATCH_SECONDS,
+    WRITE_PAUSE,
+};
+use crate::objects::SourceObject;
+use crate::source::{Source, SourceKind};
+use api::kind::Kind;
+use api::typed::AnyObject;
+use client::ApiError;
+use client::reflector::{self, ApiReply, ClusterApi, CollectionChange};
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use model::backoff::doubling;
+use model::recording::{Interruption, SourceIdentity};
+use model::revision::Millis;
+use parking_lot::Mutex;
+use serde_json::Value;
+use std::sync::Arc;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+
+pub(crate) const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
+
+/// What all watchers share with the recorder.
+pub(crate) struct Inbox {
+    pub(crate) source: Source,
+    pub(crate) identity: SourceIdentity,
+    pub(crate) backlog: Mutex<Backlog>,
+    /// Signals that the source's kinds may have changed, or the source itself.
+    pub(crate) rediscover: Notify,
+}
+
+impl Inbox {
+    pub(crate) fn push(&self, resource: &str, observation: Observation) {
+        self.backlog.lock().push(resource, observation, rt::now());
+    }
+}
+
+pub(crate) struct Watcher {
+    pub(crate) inbox: Arc<Inbox>,
+    pub(crate) resource: String,
+    pub(crate) kind: SourceKind,
+    /// The same version of the kind, if Rutter has it.
+    pub(crate) builtin: Option<Arc<Kind>>,
+    pub(crate) state: Mutex<WatcherState>,
+}
+
+#[derive(Default)]
+pub(crate) struct WatcherState {
+    /// Held until the first list has ended, or an interruption is reported.
+    pub(crate) turn: Option<OwnedSemaphorePermit>,
+    /// Up to this time, all changes have arrived.
+    pub(crate) heard: Option<Millis>,
+    /// The failures since a watch has last begun.
+    pub(crate) failures: u32,
+}
+
+impl Watcher {
+    /// Never returns.
+    pub(crate) async fn run(self) {
+        let path =
+            format!("{}?timeoutSeconds={WATCH_SECONDS}&", self.inbox.source.path(&self.kind));
+        let mut revision = None;
+        loop {
+            let pause = match self.attempt(&path, &mut revision).await {
+                Ok(()) => RETRY_FIRST / 4,
+                Err(error) => self.fail(&error),
+            };
+            rt::sleep(pause).await;
+        }
+    }
+
+    async fn attempt(&self, path: &str, revision: &mut Option<String>) -> Result<(), ApiError> {
+        // Another cluster may have taken the address. Its lists would delete all objects.
+        let has_failed = self.state.lock().failures > 0;
+        if has_failed && !self.inbox.source.identity().await?.matches(&self.inbox.identity) {
+            self.inbox.rediscover.notify_one();
+            return Ok(());
+        }
+        reflector::resume(self, path, revision, &|change| self.handle(change)).await?;
+        self.state.lock().heard = Some(rt::wall());
+        Ok(())
+    }
+
+    /// Returns the pause before the next attempt.
+    fn fail(&self, error: &ApiError) -> std::time::Duration {
+        let code = match error {
+            ApiError::ListRefused { code, .. } | ApiError::WatchRefused { code } => Some(*code),
+            _ => None,
+        };
+        let reason = match (code, error) {
+            (Some(403), _) => "access was forbidden".into(),
+            (Some(401), _) | (_, ApiError::Config(_)) => "the credentials were not valid".into(),
+            (Some(code), _) => format!("the source answered with {code}"),
+            _ => "the source did not answer".into(),
+        };
+        tracing::debug!(resource = self.resource, %error, "watch failed, will retry");
+        if code == Some(404) {
+            self.inbox.rediscover.notify_one();
+        }
+
+        let mut state = self.state.lock();
+        // One broken connection loses nothing.
+        if state.failures > 0 || code == Some(403) || matches!(error, ApiError::Timeout { .. }) {
+            let since = state.heard.unwrap_or_else(rt::wall).0;
+            self.inbox
+                .push(&self.resource, Observation::Interrupted(Interruption { since, reason }));
+            state.turn = None;
+        }
+        state.failures = state.failures.saturating_add(1);
+        match code {
+            Some(403) if state.heard.is_none() => {
+                doubling(RETRY_MAX, state.failures, FORBIDDEN_RETRY_MAX)
+            }
+            _ => doubling(RETRY_FIRST, state.failures - 1, RETRY_MAX),
+        }
+    }
+
+    fn handle(&self, change: CollectionChange<'_>) {
+        let heard = self.state.lock().heard.replace(rt::wall());
+        // The items of a built-in kind's list have no type.
+        let item = |mut value: Value| {
+            AnyObject::FIELD.api_version().set(&mut value, self.kind.api_version());
+            AnyObject::FIELD.kind().set(&mut value, self.kind.kind.as_str());
+            self.object(&value)
+        };
+        let observation = match change {
+            CollectionChange::Listed(all) => Observation::Listed(all.map(item).collect(), heard),
+            CollectionChange::Written(value) => Observation::Written(self.object(value)),
+            CollectionChange::Deleted(value) => Observation::Deleted(self.object(value)),
+        };
+        self.inbox.push(&self.resource, observation);
+        self.state.lock().turn = None;
+        if self.resource == DEFINITIONS && heard.is_some() {
+            self.inbox.rediscover.notify_one();
+        }
+    }
+
+    fn object(&self, value: &Value) -> SourceObject {
+        let stored = self.builtin.as_ref().map(|kind| api::kinds::to_storage(kind, value));
+        SourceObject::new(
+            &self.resource,
+            stored.as_deref().unwrap_or(value),
+            &self.inbox.source.hash_key,
+        )
+    }
+}
+
+/// Notes the start of a watch, ends a silent response, and stops reading while the log is behind.
+impl ClusterApi for Watcher {
+    fn request<'a>(
+        &'a self,
+        path: &'a str,
+        _: Option<Value>,
+    ) -> BoxFuture<'a, Result<ApiReply, ApiError>> {
+        Box::pin(async move {
+            let (code, chunks) = self.inbox.source.api.request(path, None).await?;
+            if code == 200
+                && path.contains("&watch=")
+                && std::mem::take(&mut self.state.lock().failures) > 0
+            {
+                self.inbox.push(&self.resource, Observation::Resumed);
+            }
+            let reading = (chunks, self.inbox.clone(), path.to_owned());
+            let chunks = futures::stream::unfold(reading, |(mut chunks, inbox, path)| async move {
+                while inbox.backlog.lock().len() >= BACKLOG_MAX {
+                    rt::sleep(WRITE_PAUSE).await;
+                }
+                let silent = || Some(Err(ApiError::Timeout { path: path.clone() }));
+                let chunk = rt::timeout(SILENCE_MAX, chunks.next()).await.unwrap_or_else(silent)?;
+                Some((chunk, (chunks, inbox, path)))
+            });
+            Ok((code, chunks.boxed()))
+        })
+    }
+}

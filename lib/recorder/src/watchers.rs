@@ -1,0 +1,161 @@
+//! Keeps one watcher for each resource that the source's discovery lists.
+use crate::backlog::Observation;
+use crate::error::RecordError;
+use crate::limits::{REQUESTS_MAX, WRITE_PAUSE};
+use crate::objects::SourceObject;
+use crate::source::{Discovery, MADE_LABEL, SourceKind};
+use crate::watcher::{DEFINITIONS, Inbox, Watcher, WatcherState};
+use api::kinds::apiregistration::api_service::has_service;
+use api::kinds::registry::KindRegistry;
+use api::typed::apiregistration_v1::APIService;
+use api::typed::core_v1::Namespace;
+use consensus::Member;
+use futures::FutureExt as _;
+use futures::future::RemoteHandle;
+use model::recording::Interruption;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// The other resources depend on these, so they are recorded first.
+const FIRST: [&str; 3] = [Namespace::RESOURCE, DEFINITIONS, APIService::RESOURCE];
+
+pub(crate) struct Watchers {
+    member: Member,
+    inbox: Arc<Inbox>,
+    builtin: KindRegistry,
+    /// By resource. Dropping the handle ends the watcher.
+    running: BTreeMap<String, (SourceKind, RemoteHandle<()>)>,
+    first_lists: Arc<Semaphore>,
+}
+
+impl Watchers {
+    pub(crate) fn new(member: Member, inbox: Arc<Inbox>) -> Self {
+        let first_lists = Arc::new(Semaphore::new(REQUESTS_MAX));
+        Self {
+            member,
+            inbox,
+            builtin: KindRegistry::new([]),
+            running: BTreeMap::new(),
+            first_lists,
+        }
+    }
+
+    /// Returns when each new watcher has listed its resource, or has failed.
+    pub(crate) async fn update(&mut self) -> Result<(), RecordError> {
+        if !self.inbox.source.identity().await?.matches(&self.inbox.identity) {
+            return Err(RecordError::OtherCluster);
+        }
+        let Discovery { kinds, failed } = self.inbox.source.discover().await?;
+        let wanted = self.choose_versions(kinds);
+        for resource in FIRST {
+            let Some(kind) = wanted.get(resource) else { continue };
+            self.start(resource, kind).await;
+        }
+        let is_known = |resource: &&str| {
+            let recording = self.member.view().recording().unwrap_or_default();
+            !wanted.contains_key(*resource)
+                || recording.resources.contains(*resource)
+                || recording.interrupted.contains_key(*resource)
+        };
+        self.await_lists().await;
+        while !FIRST.iter().all(is_known) {
+            rt::sleep(WRITE_PAUSE).await;
+        }
+        if self.member.view().is_unrecorded(Namespace::RESOURCE)
+            && let Some(namespace) = self.inbox.source.own_namespace().await?
+        {
+            self.add(Namespace::RESOURCE, &namespace);
+        }
+
+        for (resource, kind) in &wanted {
+            if self.prepare(resource, kind) {
+                self.start(resource, kind).await;
+            }
+        }
+        let recording = self.member.view().recording().unwrap_or_default();
+        for resource in recording.resources.iter().chain(recording.interrupted.keys()) {
+            let group = resource.split_once('.').map_or("", |(_, group)| group);
+            if !wanted.contains_key(resource) && !failed.contains(group) {
+                self.running.remove(resource);
+                self.inbox.push(resource, Observation::Removed);
+            }
+        }
+        for group in failed {
+            self.leave_out(&format!("*.{group}"), "discovery has failed");
+        }
+        self.await_lists().await;
+        Ok(())
+    }
+
+    /// Takes the first version of each resource, but prefers one that Rutter has.
+    fn choose_versions(&self, mut kinds: Vec<SourceKind>) -> BTreeMap<String, SourceKind> {
+        let builtin = |kind: &SourceKind| self.builtin.get(&kind.group, &kind.version, &kind.name);
+        kinds.sort_by_key(|kind| builtin(kind).is_none());
+        let mut chosen = BTreeMap::new();
+        for kind in kinds {
+            let resource =
+                builtin(&kind).map_or_else(|| kind.resource(), |it| it.resource.to_string());
+            chosen.entry(resource).or_insert(kind);
+        }
+        chosen
+    }
+
+    /// Gives an unknown kind a definition. Returns whether the kind is to be recorded.
+    fn prepare(&self, resource: &str, kind: &SourceKind) -> bool {
+        if self.builtin.get(&kind.group, &kind.version, &kind.name).is_some() {
+            return true;
+        }
+        let view = self.member.view();
+        let service =
+            view.get(APIService::RESOURCE, "", &format!("{}.{}", kind.version, kind.group));
+        if service.is_some_and(|service| has_service(service)) {
+            self.leave_out(resource, "aggregated APIs are left out");
+            return false;
+        }
+        if kind.group.is_empty() || self.builtin.by_resource(resource).is_some() {
+            self.leave_out(resource, "Rutter lacks the source's version");
+            return false;
+        }
+        let definition = view.get(DEFINITIONS, "", resource);
+        if definition.is_none_or(|definition| definition.facet.label(MADE_LABEL).is_some()) {
+            // A custom kind's own definition is about to be written.
+            let is_custom = kind.group.contains('.') && !kind.group.ends_with(".k8s.io");
+            if !is_custom || view.is_unrecorded(DEFINITIONS) {
+                self.add(DEFINITIONS, &kind.definition());
+            }
+        }
+        true
+    }
+
+    fn add(&self, resource: &str, value: &Value) {
+        self.inbox.push(resource, Observation::Added(SourceObject::new(resource, value, &[])));
+    }
+
+    fn leave_out(&self, resource: &str, reason: &str) {
+        let interruption = Interruption { since: rt::wall().0, reason: reason.into() };
+        self.inbox.push(resource, Observation::Interrupted(interruption));
+    }
+
+    async fn start(&mut self, resource: &str, kind: &SourceKind) {
+        if self.running.get(resource).is_some_and(|(running, _)| running == kind) {
+            return;
+        }
+        let turn = self.first_lists.clone().acquire_owned().await.ok();
+        let watcher = Watcher {
+            inbox: self.inbox.clone(),
+            resource: resource.into(),
+            kind: kind.clone(),
+            builtin: self.builtin.get(&kind.group, &kind.version, &kind.name).cloned(),
+            state: WatcherState { turn, ..WatcherState::default() }.into(),
+        };
+        let (task, handle) = watcher.run().remote_handle();
+        rt::spawn("recorded watch", task);
+        self.running.insert(resource.into(), (kind.clone(), handle));
+    }
+
+    async fn await_lists(&self) {
+        drop(self.first_lists.acquire_many(REQUESTS_MAX as u32).await);
+    }
+}

@@ -1,0 +1,328 @@
+"""Records a real Kubernetes with `rutter record`, and uses the debugger on the recording."""
+
+import base64
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+import servers  # noqa: E402
+from source_cluster import Relay, kubernetes, write_kubeconfig  # noqa: E402
+from tap import done, equal, eventually, free_ports, step  # noqa: E402
+
+import clusters  # noqa: E402, isort: skip
+
+RUTTER = os.environ["RUTTER"]
+KUBECTL = str(Path(os.environ["COMPAT_TOOLS"]) / "kubectl-1.35")
+SECRET = "very-private"
+RESTART = " && sleep 2 && $K rollout restart deployment/web"
+# By namespace: the harmful commands, the object to explain, and the expected suspect.
+INCIDENTS = {
+    "value": (
+        """$K patch cm settings -p '{"data":{"PORT":"it'"'"'s"}}'""" + RESTART,
+        "deployment/web",
+        "configmap/settings",
+    ),
+    "image": ("$K set image deployment/web web=web:missing", "deployment/web", "deployment/web"),
+    "selector": ("$K set selector service web app=other", "service/web", "service/web"),
+    "label": ("$K label node n1 disk-" + RESTART, "deployment/web", "node/n1"),
+    "deleted": ("$K delete configmap settings" + RESTART, "deployment/web", "configmap/settings"),
+    "quota": (
+        "$K create quota small --hard pods=1" + RESTART,
+        "deployment/web",
+        "resourcequota/small",
+    ),
+    "scaled": ("$K scale deployment web --replicas 0", "service/web", "deployment/web"),
+    "namespace": ("$K delete namespace namespace", "deployment/web", "namespace/namespace"),
+    "helm": (
+        "helm upgrade -n helm web chart --set tag=missing",
+        "deployment/web",
+        "deployment/web",
+    ),
+}
+
+
+def shell(line, code=0, stdin=None):
+    """Returns all output. `code` is the expected exit code, or None."""
+    ran = subprocess.run(["sh", "-ec", line], input=stdin, capture_output=True, text=True)
+    assert code in (None, ran.returncode), f"{line}: {ran.returncode}\n{ran.stdout}{ran.stderr}"
+    return ran.stdout + ran.stderr
+
+
+def has(text, *parts):
+    assert all(part in text for part in parts), f"expected {parts} in:\n{text}"
+    return text
+
+
+def soon(check):
+    return eventually("the check", check, 90, 0.5, AssertionError)
+
+
+def application(namespace, tag="1"):
+    def named(version, kind, name):
+        return {
+            "apiVersion": version,
+            "kind": kind,
+            "metadata": {"name": name, "namespace": namespace},
+        }
+
+    labels = {"app": "web"}
+    container = {
+        "name": "web",
+        "image": f"web:{tag}",
+        "envFrom": [{"configMapRef": {"name": "settings"}}],
+    }
+    pod = {
+        "containers": [container],
+        "nodeSelector": {"disk": "fast"} if namespace == "label" else {},
+    }
+    spec = {
+        "selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": pod},
+    }
+    objects = [
+        named("v1", "ConfigMap", "settings") | {"data": {"PORT": "8080"}},
+        named("v1", "Secret", "login") | {"stringData": {"password": SECRET}},
+        named("v1", "Service", "web") | {"spec": {"selector": labels, "ports": [{"port": 80}]}},
+        named("apps/v1", "Deployment", "web") | {"spec": spec},
+    ]
+    return "".join(f"---\n{json.dumps(one)}\n" for one in objects)
+
+
+def install(source):
+    names = [*INCIDENTS, "healthy"]
+    for name in names:
+        source.send("POST", "/api/v1/namespaces", body=json.dumps({"metadata": {"name": name}}))
+    soon(lambda: shell("kubectl label node n1 disk=fast"))
+    shell(
+        "kubectl apply -f -", stdin="".join(application(name) for name in names if name != "helm")
+    )
+    Path("chart/templates").mkdir(parents=True)
+    Path("chart/Chart.yaml").write_text("{apiVersion: v2, name: web, version: 1.0.0}")
+    Path("chart/templates/all.yaml").write_text(application("helm", "{{ .Values.tag }}"))
+    shell("""helm install -n helm web chart --set tag=1
+        kubectl wait deployment -A --all --for condition=Available --timeout 120s
+        kubectl create serviceaccount all; kubectl create serviceaccount viewer
+        account=--serviceaccount=default
+        kubectl create clusterrolebinding all --clusterrole cluster-admin $account:all
+        kubectl -n value create rolebinding viewer --clusterrole view $account:viewer""")
+
+
+def record(user, *flags):
+    return clusters.Process(
+        [RUTTER, "record", "--kubeconfig", user, "--to", f"{user}.log", *flags], "Read it with"
+    )
+
+
+def compare(source):
+    """Each list of the recording equals the source's, apart from what the guide names."""
+
+    def objects(server, path):
+        found = {}
+        for item in server.send("GET", path)["body"].get("items", []):
+            del item["metadata"]["resourceVersion"]
+            found[item["metadata"]["uid"]] = item | {"kind": None, "apiVersion": None}
+        return found
+
+    recording = servers.cluster("all.log/kubeconfig")
+    source.connection.close()
+    groups = source.send("GET", "/apis")["body"]["groups"]
+    groups = [group for group in groups if group["name"] != "events.k8s.io"]
+    for root in ["/api/v1", *(f"/apis/{it['preferredVersion']['groupVersion']}" for it in groups)]:
+        for kind in source.send("GET", root)["body"]["resources"]:
+            if "watch" in kind["verbs"] and kind["name"] not in ("secrets", "leases"):
+                ours, theirs = (objects(it, f"{root}/{kind['name']}") for it in (recording, source))
+                for uid in ours | theirs:
+                    equal(ours.get(uid), theirs.get(uid))
+    return True
+
+
+def repair_of(namespace, recording="all.log"):
+    _, subject, suspect = INCIDENTS[namespace]
+    text = shell(f"rutter why -n {namespace} {subject} --dir {recording}", None)
+    command = re.search(r"rutter (undo|restore) .* --print", has(text, "somebody", "--print"))[0]
+    return has(shell(f"{command} 2>/dev/null"), suspect, "kubectl --context prod")
+
+
+def incidents(source):
+    lines = (f"(K='kubectl -n {name}'; {line}) &" for name, (line, *_) in INCIDENTS.items())
+    shell(" ".join(lines) + " wait")
+    with step("the role view in one namespace is enough for why"):
+        soon(lambda: repair_of("value", "viewer.log"))
+        has(shell("rutter log -n value --dir viewer.log"), "access was forbidden", "secrets")
+        has(shell("rutter forecast drain n1 --dir viewer.log", 1), "needs nodes")
+    for name in INCIDENTS:
+        with step(f"incident {name}: the printed repair heals the source"):
+            soon(lambda: compare(source))
+            script = soon(lambda name=name: repair_of(name))
+            shell(script)
+            shell(f"kubectl -n {name} rollout status deployment/web --timeout 60s")
+            soon(lambda name=name: shell(f"rutter why -n {name} service/web --dir all.log"))
+            # Each command tests the state that it expects.
+            shell(script, 1)
+            soon(lambda: compare(source))
+
+
+def readers():
+    with step("log, blame, diff and asof read a growing recording"):
+        text = has(shell("rutter log -A --dir all.log"), "somebody", "kubectl-patch")
+        assert not re.search(r"somebody.* (pod|replicaset)/", text), text
+        has(shell("rutter blame -n value configmap/settings --dir all.log"), "somebody")
+        has(shell("rutter diff -n value 1h --dir all.log"), "configmap/settings")
+        has(shell("rutter asof now --dir all.log -- kubectl get pods -A"), "Running")
+        shell("rutter why -n healthy deployment/web --dir all.log")
+    with step("a recording refuses writes, and the source's users"):
+        has(shell("kubectl --kubeconfig all.log/kubeconfig create ns a", 1), "cannot be changed")
+        has(shell("rutter undo -n value cm/settings --yes --dir all.log", 1), "--print")
+        url = re.search(r"https://\S+", Path("all.log/kubeconfig").read_text())[0]
+        has(shell(f"kubectl --kubeconfig all -s {url} get --raw /api/v1/pods", 1), "logged in")
+    with step("the console serves it"):
+        with clusters.Process(
+            [RUTTER, "console", "--no-open", "--dir", "all.log"], "Ctrl-C"
+        ) as console:
+            url = re.search(r"(http\S+)console/", console.output())[1]
+            has(urllib.request.urlopen(f"{url}api/v1/nodes").read().decode(), "n3")
+    with step("a fork keeps the pods"):
+        shell("rutter fork --from all.log --to fork")
+        pods = "kubectl get pods -A -o name"
+        flags = ["--dir", "fork", "--members", 1, "--api-port", free_ports(1)[0] - 1]
+        with clusters.start([RUTTER], "up", *flags):
+            time.sleep(3)
+            equal(shell(f"{pods} --kubeconfig fork/kubeconfig"), shell(pods))
+    with step("a forecast agrees with a real drain"):
+        text = shell("rutter forecast drain n1 --dir all.log", None)
+        evicted = re.findall(r"evicting pod (\w+)/", shell("kubectl drain n1 --timeout 60s"))
+        equal(sorted(re.findall(r"web in (\w+): 1 pod would", text)), sorted(evicted))
+        equal(re.findall(r"web in (\w+): .* stay pending", text), ["label"])
+        pending = "kubectl get pods -A --field-selector spec.nodeName="
+        pending += " -o jsonpath={.items[*].metadata.namespace}"
+        soon(lambda: has(f"[{shell(pending)}]", "[label]"))
+
+
+def define_kind():
+    schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
+    names = {"plural": "boxes", "kind": "Box"}
+    definition = {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": "boxes.example.com"},
+        "spec": {
+            "group": "example.com",
+            "scope": "Namespaced",
+            "names": names,
+            "versions": [version],
+        },
+    }
+    shell("kubectl create -f -", stdin=json.dumps(definition))
+    box = {"apiVersion": "example.com/v1", "kind": "Box", "metadata": {"name": "first"}}
+    soon(lambda: shell("kubectl -n value create -f -", stdin=json.dumps(box)))
+
+
+def interruptions(source, relay, recorder):
+    replace = "kubectl -n healthy delete cm settings; kubectl -n healthy create cm settings"
+    with step("a new kind is recorded"):
+        define_kind()
+        soon(lambda: compare(source))
+    with step("an outage with a compaction of etcd is a gap"):
+        relay.cut()
+        shell(f"{replace}; sleep 5; kubectl -n healthy delete service web")
+        soon(lambda: has(shell("rutter log --dir all.log"), "Not recorded since"))
+        relay.is_open = True
+        soon(lambda: compare(source))
+        soon(lambda: has(shell("rutter why -n value --dir all.log"), "has a gap"))
+    with step("after kill -9 it is readable, and the same command continues"):
+        recorder.kill()
+        recorder.wait()
+        has(shell("rutter log -n value --dir all.log"), "configmap/settings")
+        shell(replace)
+        with record("all"):
+            soon(lambda: compare(source))
+            text = has(shell("rutter log -n healthy --dir all.log"), "has a gap")
+            assert "secret/" not in text, text
+            has(shell("rutter record --to all.log", 1), "in use")
+    with step("a custom kind is served without its definition"):
+        shell("kubectl -n value create role boxes --verb list,watch --resource boxes")
+        shell("kubectl -n value create rolebinding b --role boxes --serviceaccount default:viewer")
+        shell("rutter record --kubeconfig viewer -n value --to boxes --once")
+        has(shell("rutter asof now --dir boxes -- kubectl -n value get boxes"), "first")
+
+
+def bad_input(source, other_cluster):
+    port = source.connection.port
+    with step("an object that is too deep, and a source that is silent at the end, are named"):
+        deep = '{"a":' * 3_000 + "1" + "}" * 3_000
+        path = "/apis/example.com/v1/namespaces/value/boxes"
+        box = '{"apiVersion":"example.com/v1","kind":"Box","metadata":{"name":"deep"},"spec":['
+        shell(f"kubectl create --raw {path} -f -", stdin=box + deep + "]}")
+        pid = source.pids[1]
+        shell(
+            f"trap 'kill -CONT {pid}' EXIT; rutter record --to silent -- sh -c 'kill -STOP {pid}'"
+        )
+        has(shell("rutter log --dir silent"), "value/deep", "did not answer")
+    with step("a command's exit code and last change are kept"):
+        shell("rutter record --to run -- sh -c 'kubectl create cm last; exit 7'", 7)
+        has(shell("rutter log --dir run"), "configmap/last")
+    with step("wrong sources are refused, and the recording stays readable"):
+        write_kubeconfig(Path("expired"), port, "expired")
+        write_kubeconfig(Path("unreachable"), 1)
+        for kubeconfig, text in {
+            other_cluster: "another cluster",
+            "expired": "log in again",
+            "unreachable": "cannot be reached",
+            "viewer": "with -n",
+            "viewer -n value": "recording of",
+        }.items():
+            has(shell(f"rutter record --to run --once --kubeconfig {kubeconfig}", 1), text)
+        has(shell("rutter record --to chart --once", 1), "no recording")
+        has(shell("rutter log --dir run"), "configmap/last")
+    if "mounted" in shell("mkdir disk; unshare -m mount -t tmpfs a disk && echo mounted", None):
+        with step("after a full disk it is readable, and the same command continues"):
+            script = """mount -t tmpfs -o size=16m a disk; head -c 900000 /dev/urandom > big
+                rutter record --to disk/r -- sh -c 'cat /dev/zero > disk/filler
+                    for name in a b c; do kubectl create cm big-$name --from-file big; done'
+                rutter asof now --dir disk/r -- kubectl get cm last
+                mount -o remount,size=64m disk; rutter record --to disk/r --once
+                rutter asof now --dir disk/r -- kubectl get cm big-c"""
+            has(shell("unshare -m sh -e", stdin=script), "cannot be written", "has a gap")
+    with step("the source got only reads, and no file has a Secret's value"):
+        verbs = {json.loads(line)["verb"] for line in Path("audit").read_text().splitlines()}
+        equal(verbs, {"get", "list", "watch"})
+        encoded = base64.b64encode(SECRET.encode()).decode()
+        shell(f"grep -r -e {SECRET} -e {encoded} all.log", 1)
+        shell("grep -rq password all.log")
+
+
+def main(home):
+    other_cluster = os.path.abspath(os.environ["KUBECONFIG"])
+    os.chdir(home)
+    helm = Path(KUBECTL).with_name("helm-for-1.35")
+    for name, program in {"rutter": RUTTER, "kubectl": KUBECTL, "helm": helm}.items():
+        Path(name).symlink_to(program)
+    os.environ |= {"PATH": f"{home}:{os.environ['PATH']}", "XDG_STATE_HOME": f"{home}/state"}
+    with kubernetes(home) as source:
+        install(source)
+        relay = Relay(source.connection.port)
+        for user in ("all", "viewer"):
+            write_kubeconfig(home / user, relay.port, shell(f"kubectl create token {user}").strip())
+        with record("all") as recorder:
+            with record("viewer", "-n", "value"):
+                incidents(source)
+            readers()
+            interruptions(source, relay, recorder)
+        bad_input(source, other_cluster)
+
+
+if __name__ == "__main__":
+    try:
+        with tempfile.TemporaryDirectory() as folder:
+            main(Path(folder))
+    except servers.Unavailable as error:
+        print(f"SKIPPED {error}")
+    done()

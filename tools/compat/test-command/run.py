@@ -1,0 +1,208 @@
+"""run.py [dask | deployment | injected]...: tests `rutter test`. An argument selects a whole search
+for faults instead, which takes minutes. Standard library only."""
+
+import contextlib
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+sys.path.append(str(HERE.parent))
+from tap import done, equal, eventually, free_ports, step  # noqa: E402
+
+RUTTER = os.environ["RUTTER"]
+ORDER = {
+    "apiVersion": "v1",
+    "kind": "ConfigMap",
+    "metadata": {"name": "a", "labels": {"order": "a"}},
+}
+CREATE = f"echo '{json.dumps(ORDER)}' | kubectl create --validate=false -f -; sleep 3"
+# Each fault, and what it does to the operator with the bug of its kind.
+INJECTED = {
+    "late:patch:configmaps:1": "data.phase: Pending instead of Ready",
+    "lost:create:secrets:1": "instead of 1",
+    "refused:create:secrets:1": "secrets/a is missing",
+    "crash:patch:configmaps:1": "secrets/a is missing",
+    "stale:create:secrets:1": "instead of 1",
+    "lag:watch:secrets:1": "instead of 1",
+    "expired:watch:configmaps:2": "1 instead of 0",
+}
+
+
+def run(*line, code=0):
+    ran = subprocess.run(line, capture_output=True, text=True)
+    assert ran.returncode == code, f"{line}: {ran.returncode}\n{ran.stdout}{ran.stderr}"
+    return ran.stdout + ran.stderr
+
+
+def search(controller, scenario, *flags):
+    """The findings by fault."""
+    line = [RUTTER, "test", "run", "-o", "json", "--controller", controller, *flags]
+    progress = None if sys.argv[1:] else subprocess.PIPE
+    ran = subprocess.run(
+        [*line, "--", "sh", "-ec", scenario], stdout=subprocess.PIPE, stderr=progress, text=True
+    )
+    assert ran.returncode in (0, 5), ran.stderr
+    report = json.loads(ran.stdout)
+    equal(ran.returncode, 5 if report["findings"] else 0)
+    if sys.argv[1:]:
+        print(json.dumps(report, indent=1))
+    return {it["fault"]: str(it["symptoms"]) for it in report["findings"]}
+
+
+def injected(is_whole=True):
+    def find(bug, faults, settle):
+        scenario = CREATE + ("; kubectl delete cm a" if bug == "expired" else "")
+        if bug == "expired":
+            scenario = scenario.replace('"kind"', '"data": {"phase": "Ready"}, "kind"')
+        flags = ["--faults"] if is_whole else [f"--fault={fault}" for fault in faults]
+        flags += ["--nodes=0", "--quiet=4s", f"--settle={settle}s"]
+        return search(f"{sys.executable} {HERE}/faulty_operator.py {bug}", scenario, *flags)
+
+    with ThreadPoolExecutor(4) as pool:
+        correct = pool.submit(find, "none", INJECTED, 60)
+        found = {fault: pool.submit(find, fault.split(":")[0], [fault], 5) for fault in INJECTED}
+    for fault, text in INJECTED.items():
+        with step(f"{fault} finds its injected bug"):
+            assert text in found[fault].result().get(fault, ""), found[fault].result()
+    with step("the operator without a bug has no finding"):
+        equal(correct.result(), {})
+
+
+def dask():
+    with step("the two known bugs of Dask's operator are found"):
+        home = Path(os.environ["COMPAT_WORK"]) / "dask"
+        run(sys.executable, "-m", "venv", home)
+        run(home / "bin/pip", "install", "dask-kubernetes==2026.3.0", "kopf==1.45.2")
+        package = next(home.glob("lib/*/site-packages/dask_kubernetes/operator"))
+        found = search(
+            f"{home}/bin/kopf run -A --standalone -m dask_kubernetes.operator.controller",
+            f"kubectl create --validate=false -f {next(package.rglob('simplecluster.yaml'))}",
+            "--faults",
+            f"--setup={next(package.rglob('crds'))}",
+        )
+        assert "Pending instead of Running" in found["late:create:daskworkergroups:1"]
+        assert "daskworkergroups/simple-default is missing" in found["lost:create:services:1"]
+
+
+def deployment():
+    with step("kube-controller-manager's Deployment controller has no finding"):
+        folder = run(HERE.parents[1] / "scripts/conda-package", "kubernetes-server=1.34.3")
+        controller = f"{folder.split()[0]}/kube-controller-manager --kubeconfig $KUBECONFIG"
+        controller += " --controllers deployment,replicaset --leader-elect=false --secure-port 0"
+        scenario = """kubectl create deployment web --image web:1
+            kubectl rollout status deployment/web
+            kubectl set image deployment/web web=web:2"""
+        equal(search(controller, scenario, "--faults", "--without=deployment,replica_set"), {})
+
+
+def clusters():
+    def is_running():
+        return subprocess.run(["pgrep", "-fx", daemon], capture_output=True).returncode == 0
+
+    with step("a test gets a cluster with nodes, and its log is kept if it fails"):
+        script = """kubectl create deployment web --image web --replicas 3
+            kubectl rollout status deployment/web --timeout 60s
+            kubectl get node -l topology.kubernetes.io/zone=zone-3 | grep n3
+            kubectl run bad --image a --restart Never --annotations rutter.dev/hollow=crash
+            kubectl wait pod/bad --for jsonpath={.status.phase}=Failed --timeout 60s; exit 7"""
+        run(RUTTER, "test", "run", "--nodes=3", "--zones=3", "--", "sh", "-ec", script, code=7)
+        assert "pod/bad" in run(RUTTER, "log", "--dir", "rutter-test-1")
+    with step("no process outlives a test, also after kill -9"):
+        daemon = f"sleep 9{os.getpid()}"
+        line = [RUTTER, "test", "run", "--nodes=0", "--", "sh", "-c"]
+        run(*line, f"setsid -f env -i {daemon}; sleep 0.5")
+        assert not is_running() and not Path("rutter-test-2").exists()
+        with subprocess.Popen([*line, f"setsid -f {daemon}; {daemon}"]) as process:
+            eventually("the daemon's start", is_running)
+            process.send_signal(signal.SIGKILL)
+        eventually("the daemon's end", lambda: not is_running())
+
+
+@contextlib.contextmanager
+def envtest(**variables):
+    """Starts the server as envtest does, and yields a function that runs kubectl."""
+
+    def kubectl(words, code=0):
+        login = ["--client-certificate=user.crt", "--client-key=user.key", "--kubeconfig=/dev/null"]
+        return run(
+            "kubectl",
+            f"-shttps://127.0.0.1:{port}",
+            "--insecure-skip-tls-verify",
+            *login,
+            *words.split(),
+            code=code,
+        )
+
+    port = free_ports(1)[0]
+    line = [
+        "assets/kube-apiserver",
+        f"--secure-port={port}",
+        "--cert-dir=.",
+        "--client-ca-file=apiserver.crt",
+        "--disable-admission-plugins=ServiceAccount",
+        "--service-cluster-ip-range=10.0.0.0/24",
+    ]
+    with subprocess.Popen(line, env=os.environ | variables) as process:
+        try:
+            eventually("the server", lambda: kubectl("get --raw /healthz"), retry_on=AssertionError)
+            yield kubectl
+        finally:
+            process.terminate()
+    equal(process.returncode, 0)
+
+
+def assets():
+    run(RUTTER, "test", "assets", "--to", "assets")
+    signed = "-CA apiserver.crt -CAkey apiserver.key -addext basicConstraints=CA:FALSE"
+    for name, more in (("apiserver", ""), ("user", signed)):
+        key = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key"
+        subject = f"-subj /O=system:masters/CN={name}"
+        run(*f"openssl req -x509 {key} -out {name}.crt {subject} {more}".split())
+
+    with step("envtest's server has envtest's admission, and no controllers"), envtest() as kubectl:
+        kubectl("create namespace a")
+        kubectl("-n a run web --image web")
+        kubectl("-n a create serviceaccount default")
+        assert "clusterIP: 10.0.0." in kubectl(
+            "-n a expose pod web --port 80 --external-ip 192.0.2.1 -o yaml"
+        )
+        assert "matchLabels" in kubectl("-n a create job work --image a -o yaml")
+        kubectl("delete namespace a --timeout 2s", code=1)
+        equal(kubectl("-n a get pods -o name"), "pod/web\n")
+    with step("controllers can be switched on, and the log can be kept"):
+        with envtest(
+            RUTTER_TEST_CONTROLLERS="garbage,namespace", RUTTER_TEST_KEEP="kept"
+        ) as kubectl:
+            kubectl("create namespace a")
+            kubectl("-n a create cronjob daily --image a --schedule @daily")
+            kubectl("-n a create job work --from cronjob/daily")
+            kubectl("-n a delete cronjob daily --cascade=foreground --timeout 60s")
+            eventually("the Job's deletion", lambda: kubectl("-n a get jobs -o name") == "")
+            kubectl("delete namespace a --timeout 60s")
+        assert "cronjob/daily" in run(RUTTER, "log", "-A", "--dir", "kept/rutter-test-1")
+    with step("a setting without effect is refused by name"):
+        for flag in (
+            "--feature-gates=Future=true",
+            "--enable-admission-plugins=Future",
+            "--Future",
+        ):
+            assert "Future" in run("assets/kube-apiserver", flag, code=1)
+
+
+with tempfile.TemporaryDirectory() as work:
+    os.chdir(work)
+    Path("kubectl").symlink_to(Path(os.environ["COMPAT_TOOLS"]) / "kubectl-1.35")
+    os.environ |= {"PATH": f"{work}:{os.environ['PATH']}", "KUBECACHEDIR": f"{work}/cache"}
+    for chosen in sys.argv[1:]:
+        {"dask": dask, "deployment": deployment, "injected": injected}[chosen]()
+    if not sys.argv[1:]:
+        clusters()
+        assets()
+        injected(is_whole=False)
+done()
