@@ -46,6 +46,7 @@ CURVES = {
 
 def measure(flags):
     command = [f"{RUTTER}-bench", "scale", *flags.split(), "--patience", "40", "--output", "json"]
+    command += ["--program", shutil.which(RUTTER)]
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True)
     if done.returncode != 0:
         sys.exit(f"{' '.join(command)} did not finish; see the messages above")
