@@ -80,7 +80,7 @@ simulate:      ## simulate SEEDS=10 clusters from FROM=1; options: SCENARIO=name
 scheduler-equality: ## compare the fast scheduler with the plain one on CASES=100000 random clusters
 	@tools/scripts/install build
 	@PROPTEST_CASES=$(CASES) cargo test --locked --release -p rutter-scheduler \
-	  --test decisions fast_equals_plain
+	  --test decisions equals_plain_search
 
 fuzz:          ## fuzz each of the twelve targets for FUZZ=60 seconds, two at a time
 	@tools/scripts/install build
