@@ -75,6 +75,16 @@ async fn agent(
     (agent, sessions)
 }
 
+fn welcome() -> ToNode {
+    ToNode::Welcome {
+        generation: 0,
+        member: "m".into(),
+        full: true,
+        cluster_domain: "cluster.local".into(),
+        features: Features::supported(),
+    }
+}
+
 fn set(resource: &str, object: &Value) -> ToNode {
     ToNode::Set {
         resource: resource.into(),
@@ -94,19 +104,12 @@ async fn with_pod<T>(
         let session = sessions.recv().await.expect("a session");
         let (mut sender, mut receiver) = session.accept().await.expect("a stream");
         assert!(matches!(receiver.json().await, Ok(Some(FromNode::Hello { .. }))));
-        let welcome = ToNode::Welcome {
-            generation: 0,
-            member: "m".into(),
-            full: true,
-            cluster_domain: "cluster.local".into(),
-            features: Features::supported(),
-        };
         let node = json!({
             "metadata": {"name": "n"},
             "status": {"allocatable": {"cpu": "1", "memory": "1Gi", "pods": "1"}},
         });
         for message in [
-            welcome,
+            welcome(),
             set("nodes", &node),
             set("pods", pod),
             ToNode::Through { revision: 1, position: None },
@@ -249,14 +252,7 @@ async fn a_pod_without_the_pull_secret_cannot_use_a_private_image_of_the_node() 
     let member = async {
         let session = sessions.recv().await.expect("a session");
         let (mut sender, mut receiver) = session.accept().await.expect("a stream");
-        let welcome = ToNode::Welcome {
-            generation: 0,
-            member: "m".into(),
-            full: true,
-            cluster_domain: "local".into(),
-            features: Features::supported(),
-        };
-        for message in [welcome, set("nodes", &node), set("secrets", &secret)] {
+        for message in [welcome(), set("nodes", &node), set("secrets", &secret)] {
             sender.json(&message).await.expect("sends");
         }
         for (revision, (name, secrets, policy, expected)) in (1..).zip(&table) {
@@ -289,6 +285,40 @@ async fn a_pod_without_the_pull_secret_cannot_use_a_private_image_of_the_node() 
         runtime.remove_sandbox(&view.id).await.expect("removes");
     }
     assert!(matches!(ended, Some(Either::Left(_))), "a pod has no event about its image");
+}
+
+/// The new session's log may come from a recovery that has taken back the reason for a status.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_session_gets_no_status_before_it_has_sent_all_pods() {
+    let Some(fixture) = RuntimeFixture::process() else { return };
+    let pod = json!({
+        "metadata": {"namespace": "d", "name": "p", "uid": "held-1"},
+        "spec": {"containers": [{
+            "name": "c", "image": "localhost/none:1", "imagePullPolicy": "Never",
+        }]},
+    });
+    let has_status = async |receiver: &mut Receiver, seconds| {
+        let reading = async {
+            loop {
+                if let Some(FromNode::Status { status, .. }) = receiver.json().await.expect("reads")
+                    && status.get().contains("ErrImageNeverPull")
+                {
+                    return;
+                }
+            }
+        };
+        rt::timeout(Duration::from_secs(seconds), reading).await.is_some()
+    };
+    let seen = with_pod(&fixture, &pod, async |sender, receiver| {
+        let first = has_status(receiver, 60).await;
+        for message in [welcome(), set("pods", &pod)] {
+            sender.json(&message).await.expect("sends");
+        }
+        let early = has_status(receiver, 2).await;
+        sender.json(&ToNode::Through { revision: 2, position: None }).await.expect("sends");
+        (first, early, early || has_status(receiver, 60).await)
+    });
+    assert_eq!(seen.await, (true, false, true));
 }
 
 /// Whether the file has this text within 10 s.

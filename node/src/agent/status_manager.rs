@@ -21,6 +21,9 @@ pub(super) struct StatusManager {
     host: HostInfo,
     /// By the pod's uid.
     reports: BTreeMap<String, Reports>,
+    /// The present session has sent all pods. Before that, a status could follow from a deletion
+    /// that a recovery has taken back.
+    pub(super) has_current_pods: bool,
 }
 
 impl StatusManager {
@@ -30,7 +33,7 @@ impl StatusManager {
             runtime: context.runtime.scheme.clone(),
             recursive_read_only: context.runtime.recursive_read_only,
         };
-        Self { host, reports: BTreeMap::new() }
+        Self { host, reports: BTreeMap::new(), has_current_pods: false }
     }
 
     pub(super) fn set_host_ip(&mut self, ip: &str) {
@@ -45,7 +48,7 @@ impl StatusManager {
         saves: &mut SaveSchedule,
         context: &mut NodeContext,
     ) {
-        let can_report = context.outbox.connected && context.cache_synced;
+        let can_report = context.outbox.connected && self.has_current_pods;
         // Before the first listing, a restarted agent would report running containers as waiting.
         if !can_report || state.deleted || !state.listing.has_succeeded() {
             return;
@@ -132,6 +135,7 @@ impl StatusManager {
 
     /// Forgets unacknowledged and refused reports, so that the new session sends them again.
     pub(super) fn begin_session(&mut self) {
+        self.has_current_pods = false;
         if injected(Bug::StatusNotResent) {
             return;
         }

@@ -193,6 +193,7 @@ impl SyncLoop {
             LoopEvent::Connected => self.context.outbox.connected = true,
             LoopEvent::Disconnected => {
                 self.context.outbox.connected = false;
+                self.statuses.has_current_pods = false;
                 self.volumes.set_cache_current(false);
                 self.registration.stop();
             }
@@ -325,6 +326,7 @@ impl SyncLoop {
         self.usage.set_enabled(self.context.cache.choice(Part::Metrics) == Choice::Builtin);
 
         if std::mem::take(&mut self.new_session) {
+            self.statuses.has_current_pods = self.context.outbox.connected;
             self.usage.report_soon();
             for state in self.pods.iter_mut() {
                 pod_worker::request_tokens(state, &mut self.context);
