@@ -1,5 +1,5 @@
 //! Runs the command that a user has written after `--`.
-use crate::failure::Failure;
+use crate::failure::{Failure, Output};
 use futures::future::{Either, select};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -18,6 +18,14 @@ pub(crate) const SIGNAL_EXIT_BASE: i32 = 128;
 pub(crate) fn command(words: &[String]) -> Command {
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]);
+    command
+}
+
+/// If this process prints JSON, the command's standard output goes to standard error.
+pub(crate) fn keep_json_apart(mut command: Command, output: Output) -> Command {
+    if output == Output::Json {
+        command.stdout(std::io::stderr());
+    }
     command
 }
 

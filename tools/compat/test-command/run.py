@@ -113,6 +113,10 @@ def clusters():
             kubectl wait pod/bad --for jsonpath={.status.phase}=Failed --timeout 60s; exit 7"""
         run(RUTTER, "test", "run", "--nodes=3", "--zones=3", "--", "sh", "-ec", script, code=7)
         assert "pod/bad" in run(RUTTER, "log", "--dir", "rutter-test-1")
+    with step("the command's output stays out of the JSON"):
+        line = [RUTTER, "test", "run", "--nodes=0", "-o", "json", "--", "echo", "text"]
+        ran = subprocess.run(line, capture_output=True, text=True)
+        equal((json.loads(ran.stdout), ran.stderr), ({"exitCode": 0, "log": None}, "text\n"))
     with step("no process outlives a test, also after kill -9"):
         daemon = f"sleep 9{os.getpid()}"
         line = [RUTTER, "test", "run", "--nodes=0", "--", "sh", "-c"]

@@ -46,13 +46,16 @@ impl Symptom {
         changes: &[RecordedChange],
     ) -> Self {
         let Difference { place: (group, path), found, expected } = difference;
-        let text = match (found.len(), expected.len()) {
+        let mut text = match (found.len(), expected.len()) {
             _ if path != COUNT => {
                 format!("{group}  {path}: {} instead of {}", shown(found), shown(expected))
             }
             (0, 1) if group.contains('/') => format!("{group} is missing"),
             (found, expected) => format!("{group}: {found} instead of {expected}"),
         };
+        if expectation.unsteady.contains(&difference.place) {
+            text += " (this also varies without faults)";
+        }
         let write = |change: &RecordedChange| {
             let event = &change.event;
             if path == COUNT {
