@@ -22,12 +22,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::runtime::{Handle, Runtime};
 
+/// Enough that one of them has its session with a follower.
+const PROBE_CANDIDATES: usize = 16;
+
 pub(super) struct Fleet {
     authority: Arc<Authority>,
     members: Arc<[String]>,
     tally: Arc<Tally>,
-    /// The node that gets the pod of the readiness probe.
-    pub(super) probe_host: String,
+    /// The nodes that can take the pod of the readiness probe, and the one that has it.
+    pub(super) probe_candidates: Vec<String>,
+    pub(super) probe_host: RefCell<String>,
     /// One for each agent.
     pub(super) proxies: Arc<[Arc<RecordingProxy>]>,
     /// The nodes run until the process ends.
@@ -77,12 +81,13 @@ impl Fleet {
     ) -> Result<Self, Failure> {
         let proxy =
             |node: &PlannedNode| RecordingProxy { node: node.name.clone(), ..Default::default() };
-        let host = plan.with_role(NodeRole::Protocol).next();
+        let candidates = plan.with_role(NodeRole::Protocol).take(PROBE_CANDIDATES);
         Ok(Self {
             authority: authority(layout)?,
             members: (1..=layout.members).map(|number| layout.link(number)).collect(),
             tally,
-            probe_host: host.expect("at most half of the nodes are agents").name.clone(),
+            probe_candidates: candidates.map(|node| node.name.clone()).collect(),
+            probe_host: RefCell::default(),
             proxies: plan.with_role(NodeRole::Agent).map(proxy).map(Arc::new).collect(),
             agent_threads: threads("agents")?,
             protocol_threads: threads("protocol-nodes")?,
@@ -105,8 +110,10 @@ impl Fleet {
                 self.start_agent(node, endpoint, self.proxies[index].clone());
                 continue;
             }
-            let readiness =
-                (node.name == self.probe_host).then(|| self.tally.is_unready.subscribe());
+            let readiness = self
+                .probe_candidates
+                .contains(&node.name)
+                .then(|| self.tally.is_unready.subscribe());
             let node = ProtocolNode::new(node.clone(), self.tally.clone(), readiness);
             rt::spawn("protocol node", node.run(endpoint, self.members.clone()));
         }

@@ -209,7 +209,7 @@ impl<'a> ScaleRun<'a> {
             self.probes.dns_server.get_or_init(|| range.gateway());
         }
         self.set_step("waiting until the agents and the real node's DNS have the first endpoint");
-        for object in objects::readiness_objects(&self.fleet.probe_host) {
+        for object in objects::readiness_objects(self.choose_probe_host().await?) {
             caller.create(&object).await?;
         }
         self.probes.await_readiness().await;
@@ -375,22 +375,36 @@ impl<'a> ScaleRun<'a> {
         Ok(json!({"resumed_events": events}))
     }
 
-    /// Starts the probes on the nodes that have no session with the member of this index.
-    async fn probe_survivors(&self, index: usize) -> Result<(), Failure> {
+    /// The nodes that have no session with the member of this index.
+    async fn survivors(&self, index: usize) -> Result<BTreeSet<String>, Failure> {
         let status = self.caller().get("/rutter/v1/status").await?;
         let member = format!("m{}", index + 1);
         let nodes = status["nodes"].as_array().into_iter().flatten();
         let others = nodes.filter(|node| node["session"]["member"] != member);
-        let all: BTreeSet<String> =
-            others.filter_map(|node| Some(node["name"].as_str()?.into())).collect();
+        Ok(others.filter_map(|node| Some(node["name"].as_str()?.into())).collect())
+    }
+
+    /// Prefers a node that will keep its session in the failover.
+    async fn choose_probe_host(&self) -> Result<&str, Failure> {
+        let leader = self.leadership().await.map_or(0, |leader| leader.index);
+        let survivors = self.survivors(leader).await?;
+        let host = self.fleet.probe_candidates.iter().max_by_key(|name| survivors.contains(*name));
+        let host = host.expect("at most half of the nodes are agents");
+        self.fleet.probe_host.replace(host.clone());
+        Ok(host)
+    }
+
+    async fn probe_survivors(&self, index: usize) -> Result<(), Failure> {
+        let all = self.survivors(index).await?;
         let hosts = self.plan.with_role(NodeRole::Protocol).map(|node| node.name.clone());
         let hosts: Vec<_> = hosts.filter(|name| all.contains(name)).collect();
         eprintln!("{} nodes have their session with another member", all.len());
         *self.probes.survivors.lock() = (!hosts.is_empty()).then_some(Survivors { all, hosts });
 
         let mut probes = Probe::ALL.to_vec();
-        probes
-            .retain(|probe| *probe != Probe::Readiness || self.probes.uses(&self.fleet.probe_host));
+        probes.retain(|probe| {
+            *probe != Probe::Readiness || self.probes.uses(&self.fleet.probe_host.borrow())
+        });
         self.probes.enable(&probes);
         Ok(())
     }

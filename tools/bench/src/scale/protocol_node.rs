@@ -20,7 +20,7 @@ pub(super) struct ProtocolNode {
     name: String,
     reporter: Reporter,
     tally: Arc<Tally>,
-    /// Only the node with the pod of the readiness probe has this.
+    /// Only a node that can take the pod of the readiness probe has this.
     readiness: Option<watch::Receiver<bool>>,
 }
 
