@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 /// A caller to notify when all earlier appends are durable.
 pub(crate) enum FlushWaiter {
     Append(IOFlushed<Types>),
-    /// A flush without a caller. Only an injected bug uses it.
+    /// Nobody waits for this flush.
     NoCaller,
     Caller(oneshot::Sender<io::Result<()>>),
 }

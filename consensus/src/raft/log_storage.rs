@@ -2,7 +2,9 @@
 //! makes them durable in the background.
 
 use crate::config::Tuning;
-use crate::limits::{APPEND_BYTES_MAX, INLINE_READ_ENTRIES_MAX, READ_BYTES_MAX};
+use crate::limits::{
+    APPEND_BYTES_MAX, COMMIT_FLUSH_DELAY, INLINE_READ_ENTRIES_MAX, READ_BYTES_MAX,
+};
 use crate::raft::entry::entry_of;
 use crate::raft::flush;
 use crate::raft::flush::{FlushQueue, FlushWaiter, wait};
@@ -32,6 +34,8 @@ pub(crate) struct LogStorage {
     tuning: Tuning,
     /// Receives read errors, which make the member unhealthy.
     shared: Arc<MemberState>,
+    /// When the last flush that was planned for a commit index is due.
+    commit_flush_at: rt::Instant,
 }
 
 /// Closes the flush queue when the last handle is dropped, which ends the flush thread.
@@ -55,7 +59,8 @@ impl LogStorage {
         let queue = snapshots.flush_queue.clone();
         let pauses = flush::Pauses::start();
         rt::spawn_thread("log", flush::run(queue.clone(), inner.clone(), shared.clone(), pauses));
-        Self { inner, snapshots, queue: Arc::new(FlushQueueGuard(queue)), tuning, shared }
+        let queue = Arc::new(FlushQueueGuard(queue));
+        Self { inner, snapshots, queue, tuning, shared, commit_flush_at: rt::now() }
     }
 
     /// Returns the id of the last entry, or of the snapshot that replaced it.
@@ -235,8 +240,19 @@ impl RaftLogStorage<Types> for LogStorage {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        // The next flush writes it. If it is lost, the member only learns the commit index again.
-        self.inner.save_committed(committed.map(position_of)).map_err(io_error)
+        self.inner.save_committed(committed.map(position_of)).map_err(io_error)?;
+        // Raft can learn it again, but the debugger reads a crashed member's log only up to it. So
+        // it must not wait for the next append of an idle cluster.
+        let now = rt::now();
+        if now >= self.commit_flush_at {
+            self.commit_flush_at = now.after(COMMIT_FLUSH_DELAY);
+            let queue = self.queue.0.clone();
+            rt::spawn("flush commit index", async move {
+                rt::sleep(COMMIT_FLUSH_DELAY).await;
+                flush::wait(&queue, FlushWaiter::NoCaller);
+            });
+        }
+        Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {

@@ -2,12 +2,13 @@
 //! work together.
 use super::LogStorage;
 use crate::config::Tuning;
+use crate::limits::COMMIT_FLUSH_DELAY;
 use crate::raft::runtime::Runtime;
 use crate::raft::state_machine::{SnapshotStore, StateMachine};
 use crate::raft::types::{Entry, Payload, Types, log_id};
 use crate::snapshot::checkpoint::Checkpoints;
 use crate::state::MemberState;
-use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
+use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{AsyncRuntime, StorageError};
 use std::sync::Arc;
@@ -73,4 +74,19 @@ async fn uncommitted_entries_are_not_history_after_a_snapshot_is_installed() {
     deposed.install_snapshot(&sent.meta, sent.snapshot.clone()).await.expect("installs");
     assert_eq!(log.store().reader().entry(2), Err(LogError::NotRetained { index: 2 }));
     assert_eq!(log.store().reader().chain_at(3), Ok(Some(sent.snapshot.chain)));
+}
+
+#[tokio::test]
+async fn a_commit_index_is_written_without_a_further_append() {
+    let (mut log, _machine) = member_with(&[1, 1], 2).await;
+    for index in 0..2 {
+        log.save_committed(Some(log_id(1, index))).await.expect("saves");
+        assert!(log.store().dirty());
+        let written = async {
+            while log.store().dirty() {
+                rt::sleep(COMMIT_FLUSH_DELAY / 10).await;
+            }
+        };
+        rt::timeout(COMMIT_FLUSH_DELAY * 30, written).await.expect("a flush");
+    }
 }
