@@ -245,6 +245,27 @@ proptest! {
         }
     }
 
+    #[test]
+    fn a_cache_that_has_only_followed_some_views_can_take_over(
+        seed: u64,
+        events in vec(any::<u64>(), 1..12),
+    ) {
+        let (mut world, templates) = cluster(seed);
+        let mut standby = scheduler::Cache::default();
+        for event in events {
+            let decision = world.decide();
+            world.apply(decision);
+            Choices(event).event(&mut world, &templates);
+            if Choices(!event).one_in(2) {
+                standby.follow(&world.view());
+            }
+        }
+        world.cache = standby;
+        // It compares the decision with that of the plain search.
+        world.decide();
+        prop_assert_eq!(world.cache.verify(&world.view()), Ok(()));
+    }
+
     /// `TestCluster::settle` fails if the decisions never stop writing.
     #[test]
     fn gangs_that_preempt_reach_a_fixed_point(seed: u64) {

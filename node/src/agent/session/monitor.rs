@@ -120,3 +120,48 @@ impl SessionMonitor {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use link::error::LinkError;
+    use link::peer::Peer;
+    use link::session::{BoxFuture, Reader, SessionTransport, Writer};
+    use std::future::pending;
+
+    struct Silent;
+
+    impl SessionTransport for Silent {
+        fn open(&self) -> BoxFuture<'_, Result<(Writer, Reader), LinkError>> {
+            Box::pin(pending())
+        }
+
+        fn accept(&self) -> BoxFuture<'_, Result<(Writer, Reader), LinkError>> {
+            Box::pin(pending())
+        }
+
+        fn closed(&self) -> BoxFuture<'_, LinkError> {
+            Box::pin(pending())
+        }
+
+        fn close(&self, _: &str) {}
+
+        fn received(&self) -> u64 {
+            0
+        }
+    }
+
+    #[tokio::test]
+    async fn only_short_checks_send_pings() {
+        let (session, _member) =
+            link::memory::pair(Peer::Node("n".into()), Peer::Member("m".into()));
+        let session = session.wrap(|_| std::sync::Arc::new(Silent));
+        let monitor = SessionMonitor::default();
+        for (check_ms, expected) in [(10, 1), (1_400, 0)] {
+            monitor.note(&ToNode::Members { links: Vec::new(), check_ms: Some(check_ms) });
+            let pings = Mutex::new(0);
+            assert!(!monitor.hears(&session, &|_| *pings.lock() += 1).await);
+            assert_eq!(pings.into_inner(), expected, "{check_ms} ms");
+        }
+    }
+}
