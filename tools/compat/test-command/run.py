@@ -122,10 +122,12 @@ def clusters():
         line = [RUTTER, "test", "run", "--nodes=0", "--", "sh", "-c"]
         run(*line, f"setsid -f env -i {daemon}; sleep 0.5")
         assert not is_running() and not Path("rutter-test-2").exists()
-        with subprocess.Popen([*line, f"setsid -f {daemon}; {daemon}"]) as process:
-            eventually("the daemon's start", is_running)
-            process.send_signal(signal.SIGKILL)
-        eventually("the daemon's end", lambda: not is_running())
+        line.append(f"sleep 0.5; setsid -f {daemon}; {daemon}")
+        for kill in (os.kill, os.killpg):
+            with subprocess.Popen(line, start_new_session=True) as process:
+                eventually("the daemon's start", is_running)
+                kill(process.pid, signal.SIGKILL)
+            eventually("the daemon's end", lambda: not is_running())
 
 
 @contextlib.contextmanager

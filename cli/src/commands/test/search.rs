@@ -86,6 +86,10 @@ async fn search(flags: &RunFlags, output: Output) -> Result<SearchReport, Failur
     let planned = search.learn().await?;
     let faults = if flags.fault.is_empty() { &planned } else { &flags.fault };
 
+    eprintln!(
+        "A run that ends differently takes over {} s, and is repeated.",
+        flags.settle.as_secs()
+    );
     let trying = async {
         let tries = futures::stream::iter(faults).map(|fault| search.try_fault(fault));
         let mut results = tries.buffer_unordered(flags.parallel.into());

@@ -6,7 +6,7 @@ use crate::failure::Output;
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
-use nix::unistd::{Pid, getpid, getppid};
+use nix::unistd::{Pid, getpid, getppid, setpgid};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 
@@ -42,7 +42,11 @@ pub(crate) fn main(arguments: &[String]) -> i32 {
     // SAFETY: this process has one thread, and the closure makes one system call.
     unsafe { command.args(arguments).pre_exec(move || Ok(signals.thread_unblock()?)) };
     let code = match prepared.map_err(Into::into).and_then(|()| command.spawn()) {
-        Ok(child) => wait_for(Pid::from_raw(child.id().cast_signed()), signals),
+        Ok(child) => {
+            // In its own group, it survives a SIGKILL of the job. Only a group's leader fails here.
+            let _ = setpgid(getpid(), getpid());
+            wait_for(Pid::from_raw(child.id().cast_signed()), signals)
+        }
         Err(error) => {
             let failure = not_started(program, &error);
             failure.print("rutter", Output::Text);
