@@ -73,6 +73,11 @@ pub fn explain(
     let mut explanation = explain_moment(past, namespace, question)?;
     if let Some(recording) = past.present.recording() {
         explanation.omissions.extend(recording.warnings(None));
+        for command in explanation.commands_mut() {
+            if command.starts_with("rutter undo") || command.starts_with("rutter restore") {
+                *command += " --print";
+            }
+        }
     }
     Ok(explanation)
 }

@@ -180,7 +180,7 @@ fn hash_key() -> Vec<u8> {
     let Some(folder) = crate::flags::cluster::registry() else { return new };
     let path = folder.join("recorder.key");
     std::fs::read(&path).ok().filter(|key| key.len() == new.len()).unwrap_or_else(|| {
-        // Without the file, each Secret seems to change at the next start.
+        // Without the file, the next start cannot compare the values of Secrets.
         let _ = std::fs::create_dir_all(&folder)
             .and_then(|()| durable::write(&path, &new, Readers::Owner));
         new

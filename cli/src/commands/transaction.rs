@@ -251,6 +251,9 @@ impl<'a> Session<'a> {
             let next = "add --force to write the whole plan";
             return Err(Failure::new("nothing was written, because of the conflicts", next));
         }
+        if preview::is_all_left_out(&shown) {
+            return Err(Failure::new("no command can repair this", "change the source by hand"));
+        }
         if is_final {
             return Ok(None);
         }

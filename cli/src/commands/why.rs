@@ -71,15 +71,8 @@ pub(crate) async fn run(why: &Why, format: Output) -> Result<(), Failure> {
     }
 
     if let Some(dir) = why.scope.cluster.recording_dir() {
-        let commands = answer.repair.iter_mut().flat_map(|repair| &mut repair.commands);
-        for command in commands.filter(|command| command.starts_with("rutter ")) {
-            let writes =
-                command.starts_with("rutter undo") || command.starts_with("rutter restore");
-            *command += &format!(
-                " --dir {}{}",
-                super::up::quoted(dir),
-                if writes { " --print" } else { "" }
-            );
+        for command in answer.commands_mut().filter(|command| command.starts_with("rutter ")) {
+            *command += &format!(" --dir {}", super::up::quoted(dir));
         }
     }
     let mut value = json!(answer);

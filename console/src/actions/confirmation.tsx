@@ -55,7 +55,11 @@ export function Confirmation(props: ConfirmationProps) {
       )}
       <div className="space-y-3 border-t p-4">
         {writing.error && <Problem>{writing.error.message}</Problem>}
-        <Command line={command} />
+        {command && (
+          <div className="max-h-48 overflow-y-auto">
+            <Command line={command} />
+          </div>
+        )}
         <div className="flex items-center gap-2">
           <div className="mr-auto">{options}</div>
           <Button onPress={closeAction}>{verb ? "Cancel" : "Close"}</Button>

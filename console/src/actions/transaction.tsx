@@ -29,6 +29,8 @@ interface Plan {
   conflicts: { message: string }[];
   remarks: { topic: string; message: string }[];
   digest: string;
+  /** In a recording: the shell commands that make these changes in its source. */
+  commands?: string[] | null;
   /** Selects the same changes again. */
   undo: object | null;
   revisions: [number, number] | null;
@@ -53,6 +55,7 @@ export function UndoDialog({ namespace, revision, operation }: Undo) {
       )}
       verb="Undo"
       write={write}
+      {...forRecording(plan)}
       options={
         hasConflicts && (
           <Switch isSelected={force} onChange={setForce}>
@@ -83,10 +86,17 @@ export function RestoreDialog({ object, at }: Restore) {
       command={commandLine("rutter restore", namespace, name, at && "--at", at)}
       verb="Restore"
       write={write && (() => write().then(showPresent))}
+      {...forRecording(plan)}
     >
       <Preview plan={plan} error={error} />
     </Confirmation>
   );
+}
+
+/** A recording cannot be changed, so its dialog only shows the commands. */
+function forRecording(plan?: Plan) {
+  if (!plan?.commands) return {};
+  return { verb: undefined, command: plan.conflicts.length ? "" : plan.commands.join(" &&\n") };
 }
 
 function usePlan(kind: "Transaction" | "Restore", namespace: string | undefined, spec: object) {
@@ -126,7 +136,8 @@ function Preview({ plan, error }: { plan?: Plan; error: Error | null }) {
       {conflicts.map(({ message }) => (
         <Problem key={message}>Changed since: {localizeTimes(message)}</Problem>
       ))}
-      {objects.length + conflicts.length === 0 && (
+      {plan.commands && <p>This is a recording. Run the commands against its source.</p>}
+      {objects.length + conflicts.length === 0 && !(plan.commands && remarks.length) && (
         <p className="text-muted">There is nothing to write: the objects are already like that.</p>
       )}
       <ul className="divide-y rounded-md border empty:hidden">

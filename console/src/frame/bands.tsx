@@ -5,7 +5,7 @@ import { RestoreButton } from "../actions/buttons";
 import { isConnected, recordingGaps } from "../api/client";
 import { useMoment } from "../api/history";
 import { useSession } from "../api/session";
-import { dateAndClock } from "../model/format";
+import { dateAndClock, localizeTimes } from "../model/format";
 import { keepScope, useScope } from "../model/scope";
 import { useTravel } from "../model/travel";
 import { Button, Key, buttonClass } from "../ui/controls";
@@ -78,7 +78,7 @@ export function GapsBand() {
   return (
     <section aria-label="Gaps" className={`${BAND} px-4 py-2 text-warn`}>
       <HealthIcon level="warn" />
-      <p className="flex-1">{gaps}</p>
+      <p className="flex-1">{localizeTimes(gaps)}</p>
     </section>
   );
 }

@@ -169,7 +169,7 @@ function SuspectItem({ suspect, isRepair }: { suspect: Suspect; isRepair: boolea
           variant={variant}
           object={object}
           resource={resource}
-          at={/ --at (\d+)$/.exec(command)?.[1]}
+          at={/ --at (\d+)( --print)?$/.exec(command)?.[1]}
         />
       )}
     </div>

@@ -33,7 +33,7 @@ pub fn describe(
                 return Err(Status::bad_request("this is a recording; use `rutter forecast`"));
             }
         };
-        if &*key.resource == Secret::RESOURCE && value.is_some() {
+        if &*key.resource == Secret::RESOURCE {
             let name = short_name(kinds, &key);
             status.remark(Topic::Lost, format!("{name} is left out: its values are not recorded"));
             continue;

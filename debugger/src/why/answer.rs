@@ -53,6 +53,14 @@ pub struct Explanation {
     pub repair: Option<Repair>,
 }
 
+impl Explanation {
+    /// The shell commands of the repair and of the suspects.
+    pub fn commands_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        let repair = self.repair.iter_mut().flat_map(|repair| &mut repair.commands);
+        repair.chain(self.suspects.iter_mut().map(|suspect| &mut suspect.command))
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
     Healthy,

@@ -102,11 +102,12 @@ impl Recording {
     }
 
     /// Joins gaps that overlap, and the oldest ones if there are too many.
-    pub fn add_gap(&mut self, gap: Gap) {
-        match self.gaps.last_mut().filter(|last| gap.from <= last.to) {
-            Some(last) => last.extend(gap),
-            None => self.gaps.push(gap),
+    pub fn add_gap(&mut self, mut gap: Gap) {
+        while let Some(mut last) = self.gaps.pop_if(|last| gap.from <= last.to) {
+            last.extend(gap);
+            gap = last;
         }
+        self.gaps.push(gap);
         if self.gaps.len() > GAPS_MAX {
             let second = self.gaps.remove(1);
             self.gaps[0].extend(second);
@@ -194,5 +195,15 @@ mod tests {
                 |gap: &Gap| gap.from <= from && from + 5 <= gap.to && gap.resource.is_none();
             assert!(recording.gaps.iter().any(covers), "{from}");
         }
+    }
+
+    #[test]
+    fn a_long_gap_joins_all_that_it_overlaps() {
+        let gap = |from, to| Gap { from, to, reason: String::new(), resource: None };
+        let mut recording = Recording::default();
+        for (from, to) in [(0, 1), (3, 4), (6, 7), (2, 9)] {
+            recording.add_gap(gap(from, to));
+        }
+        assert_eq!(recording.gaps, [gap(0, 1), gap(2, 9)]);
     }
 }

@@ -52,7 +52,11 @@ impl RecordedAuthor {
         if let Some(old) = old.filter(|old| old.facet.deleting != new.facet.deleting) {
             return Self::of_deletion(view, old);
         }
-        if let Some(name) = only(all.iter().filter(|one| !known.contains(one))) {
+        // After a gap or a skipped heartbeat, one change has several writers. That of the status
+        // has not made the rest.
+        let keeps_spec = old.is_some_and(|old| spec(&old.bytes).eq(spec(&new.text)));
+        let writers = all.iter().filter(|one| keeps_spec || one.subresource != "status");
+        if let Some(name) = only(writers.filter(|one| !known.contains(one))) {
             return Self::component(name, node).unwrap_or_else(|| Self::new(SOMEBODY, name));
         }
 
@@ -66,6 +70,9 @@ impl RecordedAuthor {
             && old.facet.field("spec.nodeName").unwrap_or_default() != node
         {
             return Self::new("system:kube-scheduler", UNKNOWN);
+        }
+        if &*key.resource == Endpoints::RESOURCE && only(all.iter()) == Some(CONTROLLER_MANAGER) {
+            return Self::new(CONTROLLERS, UNKNOWN);
         }
         let is_status = settings(&old.bytes).eq(settings(&new.text));
         let recent = all.iter().filter(|one| {
@@ -125,6 +132,12 @@ fn settings(json: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
         ["metadata", "status", "managedFields", "creationTimestamp", "resourceVersion", "uid"];
     let fields = raw::fields(json).chain(raw::fields(metadata));
     fields.filter(move |(name, _)| others.iter().all(|other| other.as_bytes() != *name))
+}
+
+/// The settings without those that controllers change together with a status.
+fn spec(json: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    settings(json)
+        .filter(|(name, _)| !matches!(*name, b"annotations" | b"finalizers" | b"generation"))
 }
 
 /// Whether the object's controller is deleted, has too many replicas, or has a newer template.

@@ -13,6 +13,16 @@ pub enum RecordError {
     OtherCluster,
     #[error("the directory has a recording of {}", .0.as_deref().unwrap_or("all namespaces"))]
     OtherNamespace(Option<String>),
-    #[error("the recording cannot be written: {0}")]
+    #[error("the recording cannot be written: {}", reason(.0))]
     Log(#[from] SubmitError),
+}
+
+/// Leaves out the advice for the clients of a cluster.
+fn reason(error: &SubmitError) -> &str {
+    match error {
+        SubmitError::NoSpace(_) => "there is no space for it",
+        SubmitError::Unavailable(text)
+        | SubmitError::Unknown(text)
+        | SubmitError::TooLarge(text) => text,
+    }
 }

@@ -35,16 +35,36 @@ impl SourceObject {
 /// Replaces each value with a hash. Annotations are dropped, because tools copy the values there.
 fn conceal(key: &Key, secret: &Value, hash_key: &[u8]) -> Value {
     let hash_key = blake3::hash(hash_key);
+    let key_id = blake3::keyed_hash(hash_key.as_bytes(), b"id").to_hex();
     let mut concealed = secret.clone();
     Secret::FIELD.metadata().annotations().remove(&mut concealed);
     for (name, value) in Secret::new(secret).data().iter() {
         // Equal values in different places get different hashes, so nobody can test a guess.
         let input = format!("{key}/{name}/{value}");
         let hash = blake3::keyed_hash(hash_key.as_bytes(), input.as_bytes()).to_hex();
-        let text = STANDARD.encode(format!("not-recorded-{}", &hash[..16]));
+        let text = STANDARD.encode(format!("not-recorded-{}-{}", &key_id[..8], &hash[..16]));
         Secret::FIELD.data().insert(&mut concealed, name, text);
     }
     concealed
+}
+
+/// Whether a Secret differs only in its hashes, and another key has made them.
+pub(crate) fn is_rehashed(old: &Object, new: &Body) -> bool {
+    if &*old.key.resource != Secret::RESOURCE {
+        return false;
+    }
+    let [old, new] = [&old.body(), new].map(|body| {
+        let secret = model::json::value(&body.text).unwrap_or_default();
+        let mut rest = secret.clone();
+        let mut key_id = None;
+        for (name, value) in Secret::new(&secret).data().iter() {
+            let text = STANDARD.decode(value).unwrap_or_default();
+            key_id = text.rsplit(|byte| *byte == b'-').nth(1).map(<[u8]>::to_vec);
+            Secret::FIELD.data().insert(&mut rest, name, String::new());
+        }
+        (key_id, rest)
+    });
+    old.0 != new.0 && old.1 == new.1
 }
 
 /// Whether the change only renews a Lease, or repeats the conditions of a Node.

@@ -2,7 +2,7 @@
 use crate::author::RecordedAuthor;
 use crate::backlog::Observation;
 use crate::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, RELIST_MAX, SILENCE_MAX};
-use crate::objects::{SourceObject, is_heartbeat};
+use crate::objects::{SourceObject, is_heartbeat, is_rehashed};
 use crate::source::MADE_LABEL;
 use crate::watcher::DEFINITIONS;
 use consensus::{Member, SubmitError};
@@ -49,6 +49,7 @@ impl LogWriter {
             Observation::Listed(objects, heard) => {
                 let before = self.draft.revision();
                 self.replace_all(&resource, objects).await?;
+                self.resume(&resource);
                 if let Some(heard) = heard
                     && (self.draft.revision() > before
                         || self.member.now().since(heard) > RELIST_MAX)
@@ -56,7 +57,6 @@ impl LogWriter {
                     let reason = "the source no longer had those changes".into();
                     self.add_gap(&resource, Interruption { since: heard.0, reason });
                 }
-                self.resume(&resource);
                 self.recording.resources.insert(resource);
             }
             Observation::Interrupted(new) => {
@@ -152,7 +152,8 @@ impl LogWriter {
             Some(old) if old.has_text(&body.text) || is_heartbeat(old, &body) => return Ok(()),
             _ => {}
         }
-        let author = if is_initial {
+        let has_new_key = self.draft.get_key(&key).is_some_and(|old| is_rehashed(old, &body));
+        let author = if is_initial || has_new_key {
             RecordedAuthor::recorder()
         } else {
             RecordedAuthor::of_write(&self.draft, &key, &body, self.member.now())

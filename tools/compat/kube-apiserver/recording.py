@@ -146,7 +146,7 @@ def compare(source):
 def repair_of(namespace, recording="all.log"):
     _, subject, suspect = INCIDENTS[namespace]
     text = shell(f"rutter why -n {namespace} {subject} --dir {recording}", None)
-    command = re.search(r"rutter (undo|restore) .* --print", has(text, "somebody", "--print"))[0]
+    command = re.search(r"rutter (undo|restore) .* --print .*", has(text, "somebody", "--print"))[0]
     return has(shell(f"{command} 2>/dev/null"), suspect, "kubectl --context prod")
 
 
@@ -161,6 +161,7 @@ def incidents(source):
         with step(f"incident {name}: the printed repair heals the source"):
             soon(lambda: compare(source))
             script = soon(lambda name=name: repair_of(name))
+            assert "delete secrets/" not in script, script
             shell(script)
             shell(f"kubectl -n {name} rollout status deployment/web --timeout 60s")
             soon(lambda name=name: shell(f"rutter why -n {name} service/web --dir all.log"))
@@ -237,6 +238,7 @@ def interruptions(source, relay, recorder):
         relay.is_open = True
         soon(lambda: compare(source))
         soon(lambda: has(shell("rutter why -n value --dir all.log"), "has a gap"))
+        assert re.search("has a gap.* did not answer", shell("rutter log --dir all.log"))
     with step("after kill -9 it is readable, and the same command continues"):
         recorder.kill()
         recorder.wait()
@@ -247,6 +249,18 @@ def interruptions(source, relay, recorder):
             text = has(shell("rutter log -n healthy --dir all.log"), "has a gap")
             assert "secret/" not in text, text
             has(shell("rutter record --to all.log", 1), "in use")
+    with step("after a gap, neither a status nor a new key of the hash gives a wrong author"):
+        shell("""K='kubectl -n scaled'; rutter record -n scaled --to gap --once
+            $K scale deployment web --replicas 0; $K wait pods --all --for delete
+            XDG_STATE_HOME=$PWD/other rutter record -n scaled --to gap --once""")
+        text = shell("rutter log -n scaled --dir gap")
+        assert re.search("somebody.*spec.replicas: 1 -> 0", text), text
+        assert "secret/" not in text and "endpoints/" not in text, text
+        has(shell("rutter why -n scaled service/web --dir gap", None), "--print --dir gap")
+    with step("a changed Secret shows, but has no printed repair"):
+        shell("""kubectl -n scaled patch secret login -p '{"stringData":{"password":"b"}}'
+            rutter record -n scaled --to gap --once""")
+        has(shell("rutter undo -n scaled secret/login --dir gap --print", 1), "by hand")
     with step("a custom kind is served without its definition"):
         shell("kubectl -n value create role boxes --verb list,watch --resource boxes")
         shell("kubectl -n value create rolebinding b --role boxes --serviceaccount default:viewer")

@@ -50,12 +50,17 @@ pub(super) fn of(status: &TransactionStatus, namespace: &str) -> String {
         lines.insert(0, format!("{}:", localize(&status.summary)));
     }
     if status.objects.is_empty() && status.conflicts.is_empty() {
-        let is_lost =
-            status.commands.is_some() && status.remarks.iter().any(|it| it.topic == Topic::Lost);
-        let reason = if is_lost { "" } else { ": the objects are already like that" };
+        let reason =
+            if is_all_left_out(status) { "" } else { ": the objects are already like that" };
         lines.push(format!("Nothing to write{reason}."));
     }
     lines.iter().map(|line| escape(line) + "\n").collect()
+}
+
+/// Whether the plan for a recording has changes, and none of them can be printed.
+pub(super) fn is_all_left_out(status: &TransactionStatus) -> bool {
+    status.commands.as_ref().is_some_and(Vec::is_empty)
+        && status.remarks.iter().any(|remark| remark.topic == Topic::Lost)
 }
 
 /// The commands for the source of a recording, after `preview` as a comment.
