@@ -17,6 +17,8 @@ pub const UNKNOWN: &str = "unknown";
 /// The gaps that are kept apart, and the gaps and resources that a warning names.
 const GAPS_MAX: usize = 32;
 const NAMED_MAX: usize = 3;
+/// Separates the reasons of gaps that were joined.
+const AND: &str = ", and ";
 
 /// Resources are named as in a `Key`. Times are milliseconds since the epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,6 +164,11 @@ impl Gap {
     fn extend(&mut self, other: Self) {
         self.from = self.from.min(other.from);
         self.to = self.to.max(other.to);
+        for reason in other.reason.split(AND) {
+            if !self.reason.contains(reason) {
+                self.reason += &format!("{AND}{reason}");
+            }
+        }
         if self.resource != other.resource {
             self.resource = None;
         }
@@ -199,11 +206,11 @@ mod tests {
 
     #[test]
     fn a_long_gap_joins_all_that_it_overlaps() {
-        let gap = |from, to| Gap { from, to, reason: String::new(), resource: None };
+        let gap = |from, to, reason: &str| Gap { from, to, reason: reason.into(), resource: None };
         let mut recording = Recording::default();
-        for (from, to) in [(0, 1), (3, 4), (6, 7), (2, 9)] {
-            recording.add_gap(gap(from, to));
+        for one in [gap(0, 1, "x"), gap(3, 4, "x"), gap(6, 7, "y"), gap(2, 9, "x")] {
+            recording.add_gap(one);
         }
-        assert_eq!(recording.gaps, [gap(0, 1), gap(2, 9)]);
+        assert_eq!(recording.gaps, [gap(0, 1, "x"), gap(2, 9, "x, and y")]);
     }
 }
