@@ -1,16 +1,22 @@
-//! A member starts from a directory whose log has format 1.
+//! A member starts from the directory of an earlier version.
 //!
-//! `directories/format-1.tar.gz` is never written again. It has the only member of a cluster with a
-//! ConfigMap, a Secret and a Deployment. Its authority serves only this test, and expires in 2035.
+//! The archives in `directories` are never written again. Each has the only member of a cluster.
+//! Their keys serve only these tests, and some of their credentials expire late in 2034.
 use crate::cluster::machines::Machines;
 use crate::cluster::members::{replay, tool};
 use crate::cluster::text;
 use serde_json::{Value, json};
 use testing::eventually;
 
-/// What the old program's `rutter replay` printed.
+/// What `rutter replay` printed when the directory of format 1 was written.
 const OLD_REVISION: &str = "211";
 const OLD_HASH: &str = "3311318c794328116f3ca64f16494f45";
+
+fn unpack(members: &Machines, name: &str) {
+    let archive = format!("{}/tests/directories/{name}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let into = members.dir.path().display().to_string();
+    tool(&["tar", "--no-same-owner", "-xzf", &archive, "-C", &into]).expect("unpacks");
+}
 
 fn kubectl(members: &Machines, line: &str) -> String {
     let output = members.try_kubectl("m1", &line.split(' ').collect::<Vec<_>>(), "");
@@ -46,9 +52,7 @@ fn identity(members: &Machines, name: &str) -> Value {
 #[test]
 fn an_old_directory_continues_in_format_2() {
     let mut members = Machines::new(18_610, &[]);
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/directories/format-1.tar.gz");
-    let into = members.dir.path().display().to_string();
-    tool(&["tar", "--no-same-owner", "-xzf", archive, "-C", &into]).expect("unpacks");
+    unpack(&members, "format-1");
     let old_hash = |members: &Machines| {
         replay(&members.home("m1"), &["--to", OLD_REVISION]).expect("replays")["hash"].clone()
     };
@@ -76,6 +80,40 @@ fn an_old_directory_continues_in_format_2() {
     members.kill("m1");
     assert_eq!(old_hash(&members), OLD_HASH);
     members.begin("m1", &[]);
+    members.agree("m1", 3);
+    assert_eq!(status(&members)["format"], 2);
+}
+
+/// The member was killed with SIGKILL, some writes after a checkpoint. The files beside its
+/// directory have the answers of version 0.1.0.
+#[test]
+fn a_cluster_of_version_0_1_0_continues_unchanged() {
+    let mut members = Machines::new(18_615, &[]);
+    unpack(&members, "0.1.0");
+    let [old_replay, workloads, token] = ["replay.json", "workloads.txt", "reader.token"]
+        .map(|name| std::fs::read_to_string(members.home(name)).expect("a file"));
+    let new = replay(&members.home("m1"), &[]).expect("replays");
+    let old: Value = serde_json::from_str(&old_replay).expect("JSON");
+    assert_eq!(json!({"revision": new["revision"], "hash": new["hash"]}), old);
+
+    members.begin("m1", &[]);
+    let password = kubectl(&members, "get secret login -o jsonpath={.data.password}");
+    assert_eq!(password, api::format::base64::encode(b"before-the-upgrade"));
+    let thing = "get thing a -o jsonpath={.size},{.metadata.managedFields[*].manager}";
+    assert_eq!(kubectl(&members, thing), "3,owner");
+    kubectl(&members, &format!("config set-credentials reader --token {}", token.trim()));
+    let mode = kubectl(&members, "--user reader get configmap settings -o jsonpath={.data.mode}");
+    assert_eq!(mode, "fast");
+
+    // The controllers see each workload again, and roll none of them out.
+    for name in ["deployment/web", "statefulset/db", "daemonset/agent"] {
+        kubectl(&members, &format!("patch {name} -p {}", json!({"spec": {"minReadySeconds": 1}})));
+        kubectl(&members, &format!("wait {name} --for jsonpath={{.status.observedGeneration}}=2"));
+    }
+    assert_eq!(kubectl(&members, "get replicasets,controllerrevisions,pods -o name"), workloads);
+
+    members.join("m2", "m1");
+    members.join("m3", "m1");
     members.agree("m1", 3);
     assert_eq!(status(&members)["format"], 2);
 }
