@@ -134,8 +134,11 @@ impl StatusManager {
     }
 
     /// Forgets unacknowledged and refused reports, so that the new session sends them again.
-    pub(super) fn begin_session(&mut self) {
+    pub(super) fn begin_session(&mut self, full: bool) {
         self.has_current_pods = false;
+        if full {
+            self.forget_acknowledgements();
+        }
         if injected(Bug::StatusNotResent) {
             return;
         }
@@ -148,7 +151,7 @@ impl StatusManager {
     }
 
     /// Makes all statuses due, because a recovery may have lost acknowledged reports.
-    pub(super) fn forget_acknowledgements(&mut self) {
+    fn forget_acknowledgements(&mut self) {
         for reports in self.reports.values_mut() {
             reports.acknowledged = None;
         }

@@ -279,10 +279,7 @@ impl SyncLoop {
                 cache.begin_session(full);
                 self.context.defaults.domain = cluster_domain;
                 self.new_session = true;
-                self.statuses.begin_session();
-                if full {
-                    self.statuses.forget_acknowledgements();
-                }
+                self.statuses.begin_session(full);
                 for state in self.pods.iter_mut() {
                     state.tokens.forget_requests();
                 }
