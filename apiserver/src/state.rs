@@ -12,6 +12,7 @@ use crate::authentication::cluster_keys::{ClusterKeys, SharedKeys};
 use crate::authentication::union::{AuthenticationConfig, TokenAuthenticators};
 use crate::authorization::rbac::authorizer::RbacAuthorizer;
 use crate::discovery::catalog::{Catalog, CatalogCache};
+use crate::discovery::openapi::OpenApiQueues;
 use crate::encryption::Keys;
 use crate::extension::aggregation::identity::FrontProxy;
 use crate::extension::aggregation::routes::{RouteCache, Routes};
@@ -115,6 +116,7 @@ pub(crate) struct ServerState {
     served: KindCache,
     routes: RouteCache,
     catalog: CatalogCache,
+    pub openapi: OpenApiQueues,
     pub rbac: RbacAuthorizer,
     pub admission: AdmissionCache,
     pub workers: WorkerThreads,
@@ -172,6 +174,7 @@ impl ServerState {
             served: KindCache::default(),
             routes: RouteCache::default(),
             catalog: CatalogCache::default(),
+            openapi: OpenApiQueues::default(),
             rbac: RbacAuthorizer::default(),
             admission: AdmissionCache::default(),
             workers: WorkerThreads::default(),

@@ -360,3 +360,20 @@ fn discovery_has_the_address_of_the_member() {
         serde_json::json!([])
     );
 }
+
+#[test]
+fn openapi_is_not_built_on_the_threads_that_serve_requests() {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_all().max_blocking_threads(1).build().expect("a runtime").block_on(async {
+        let server = standalone().await;
+        for path in ["/openapi/v2", "/openapi/v3", "/openapi/v3/api/v1"] {
+            let (release, held) = std::sync::mpsc::channel::<()>();
+            let _busy = rt::blocking("the only other thread", move || held.recv());
+            let mut request = Box::pin(ask(&server, "GET", path, &[], ""));
+            let early = rt::timeout(std::time::Duration::from_millis(100), &mut request).await;
+            assert!(early.is_none(), "{path}");
+            drop(release);
+            assert_eq!(request.await.code, 200);
+        }
+    });
+}

@@ -4,18 +4,55 @@ use super::catalog::Catalog;
 use crate::encoding::negotiation::preferred_of;
 use crate::http::request::{Content, JSON, Request, Response, TEXT};
 use api::openapi;
+use api::status::Status;
 use bytes::Bytes;
 use hyper::header::{
     CACHE_CONTROL, CONTENT_TYPE, ETAG, EXPIRES, HeaderValue, IF_NONE_MATCH, LOCATION, VARY,
 };
 use model::revision::Millis;
 use serde_json::{Value, json};
+use std::sync::Arc;
+use tokio::sync::Mutex;
 
 /// The media type of gnostic's protobuf encoding. Clients still request the older spelling.
 const V2_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 const V2_PROTOBUF_DEPRECATED: &str = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
 /// Cache lifetime of a document that is requested by its hash: one year.
 const CACHE_MILLIS: u64 = 365 * 24 * 60 * 60 * 1_000;
+const V2_PATH: &str = "/openapi/v2";
+
+/// With many definitions, a document takes seconds. So it is built on another thread, and further
+/// requests wait for it instead of building it too.
+#[derive(Default)]
+pub(crate) struct OpenApiQueues {
+    v2: Arc<Mutex<()>>,
+    v3: Arc<Mutex<()>>,
+}
+
+impl OpenApiQueues {
+    /// Answers a request for a `path` below `/openapi`.
+    pub(crate) async fn serve(
+        &self,
+        catalog: Arc<Catalog>,
+        request: Request,
+        path: String,
+        hash: Option<String>,
+    ) -> Result<Response, Status> {
+        let queue = if path == V2_PATH { &self.v2 } else { &self.v3 };
+        let turn = queue.clone().lock_owned().await;
+        let done = rt::blocking("OpenAPI", move || {
+            // The work goes on if the request is cancelled.
+            let _turn = turn;
+            match (path.as_str(), path.strip_prefix("/openapi/v3/")) {
+                (V2_PATH, _) => v2(&catalog, &request),
+                ("/openapi/v3", _) => index(&catalog, &request),
+                (_, Some(name)) => v3(&catalog, &request, name, hash.as_deref()),
+                _ => Response::page_not_found(),
+            }
+        });
+        done.await.map_err(|_| Status::internal("building the document was interrupted; retry"))
+    }
+}
 
 /// A document with an ETag, or 304 if the client has it.
 #[must_use]
@@ -53,8 +90,7 @@ fn fingerprint(bytes: &[u8]) -> u64 {
 }
 
 /// `GET /openapi/v2`.
-#[must_use]
-pub fn v2(catalog: &Catalog, request: &Request) -> Response {
+fn v2(catalog: &Catalog, request: &Request) -> Response {
     let accept = request.header(hyper::header::ACCEPT);
     let Some(format) =
         preferred_of(accept, &["application/json", V2_PROTOBUF_DEPRECATED, V2_PROTOBUF])
@@ -68,7 +104,7 @@ pub fn v2(catalog: &Catalog, request: &Request) -> Response {
         }
         document
     };
-    let Some(json) = catalog.document("/openapi/v2", merge) else {
+    let Some(json) = catalog.document(V2_PATH, merge) else {
         return Response::page_not_found();
     };
     let tag = format!("{:016X}", fingerprint(&json));
@@ -91,8 +127,7 @@ fn not_acceptable() -> Response {
 }
 
 /// `GET /openapi/v3`. Kubernetes sets no content type here, so Go sends `text/plain`.
-#[must_use]
-pub fn index(catalog: &Catalog, request: &Request) -> Response {
+fn index(catalog: &Catalog, request: &Request) -> Response {
     let merge = || {
         let mut index = openapi::index(&catalog.served.kinds);
         for (api, _) in &catalog.remote {
@@ -120,8 +155,7 @@ fn document_v3(catalog: &Catalog, group: &str, version: &str) -> Option<(Bytes, 
 
 /// `GET /openapi/v3/NAME`. With the current `hash` the response is immutable; an outdated hash is
 /// redirected.
-#[must_use]
-pub fn v3(catalog: &Catalog, request: &Request, name: &str, hash: Option<&str>) -> Response {
+fn v3(catalog: &Catalog, request: &Request, name: &str, hash: Option<&str>) -> Response {
     let (group, version) = match name.split('/').collect::<Vec<_>>()[..] {
         ["api", version] => ("", version),
         ["apis", group, version] => (group, version),

@@ -1,7 +1,7 @@
 //! Non-resource URLs: discovery, OpenAPI, version, health, metrics and `/rutter/v1/`.
 use crate::authentication::issuer_discovery;
 use crate::discovery::catalog::Catalog;
-use crate::discovery::openapi::{self, with_etag};
+use crate::discovery::openapi::with_etag;
 use crate::encoding::negotiation::aggregated;
 use crate::encoding::{decode, pretty};
 use crate::http::request::{Content, JSON, Request, Response, TEXT};
@@ -113,8 +113,6 @@ pub async fn serve(
             "/" => Ok(Response::json(200, pretty::text(&root(&catalog)))),
             // Kubernetes always indents this response.
             "/version" => Ok(Response::json(200, pretty::text(&version()))),
-            "/openapi/v2" => Ok(openapi::v2(&catalog, request.http)),
-            "/openapi/v3" => Ok(openapi::index(&catalog, request.http)),
             issuer_discovery::CONFIGURATION => {
                 let issuer = ClusterNetwork::read(&*state.member().view()).issuer();
                 Ok(issuer_discovery::configuration(&issuer))
@@ -126,9 +124,9 @@ pub async fn serve(
                 Ok(Response::new(200, METRICS, Content::Whole(page::render(state).into())))
             }
             "/healthz" | "/livez" | "/readyz" => Ok(health(state, &path, request.query).await),
-            other if other.starts_with("/openapi/v3/") => {
+            other if other.starts_with("/openapi/") => {
                 let hash = request.query.get("hash").filter(|_| request.past.is_none());
-                Ok(openapi::v3(&catalog, request.http, &other["/openapi/v3/".len()..], hash))
+                state.openapi.serve(catalog, request.http.clone(), path, hash.map(Into::into)).await
             }
             other if authorization::is_health_check(other) => {
                 Ok(health(state, other, request.query).await)
