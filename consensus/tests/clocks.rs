@@ -9,6 +9,16 @@ use testing::eventually_async;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_jump_back_is_repeated_if_raft_refused_its_entry() {
+    for _ in 0..5 {
+        if refuse_and_repeat().await {
+            return;
+        }
+    }
+    panic!("each attempt had an election");
+}
+
+/// Returns false after an election: a restarted member waits before it sets the time back.
+async fn refuse_and_repeat() -> bool {
     let network = Network::default();
     let (members, disks) = network.three().await;
     let member = &members[leader(&members).await];
@@ -22,6 +32,7 @@ async fn a_jump_back_is_repeated_if_raft_refused_its_entry() {
     member.submit(put(2, "a", "1", Condition::Absent)).await.expect("applies");
     member.set_peer_clocks(Vec::new());
     eventually_async("the time is ahead", async || member.must_set_time_back()).await;
+    let term = member.leading();
     let jumps = range_of(&member.view());
 
     // Without followers the leader's lease expires, and Raft refuses entries in the same term.
@@ -36,8 +47,13 @@ async fn a_jump_back_is_repeated_if_raft_refused_its_entry() {
         network.start(id, disk.clone()).await;
     }
     write().await.expect("applies");
+    if term.is_none() || member.leading() != term {
+        eprintln!("an election has ended the attempt");
+        return false;
+    }
 
     let view = member.view();
     assert!(view.time() < rt::wall() + CLOCK_TOLERANCE, "the log's time is still ahead");
     assert_eq!(range_of(&view), jumps + 1);
+    true
 }
