@@ -104,6 +104,7 @@ fn an_invalid_moment_or_a_missing_cluster_is_reported() {
     for (when, code, expected) in [("a/b", 2, "invalid moment"), ("15m", 1, "rutter up")] {
         let mut command = Command::new(rutter());
         command.args(["asof", when, "--", "true"]).current_dir(dir.path()).env_remove("KUBECONFIG");
+        command.env("HOME", dir.path()).env_remove("XDG_STATE_HOME");
         let output = command.output().expect("rutter runs");
         let printed = text(&output.stderr);
         assert!(
