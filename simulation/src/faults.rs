@@ -292,6 +292,15 @@ mod tests {
     }
 
     #[test]
+    fn a_fault_that_is_applied_again_ends_as_planned() {
+        let read = |line| PlannedFault::read(line).expect("a valid line");
+        let stall = read("at 1s for 20s disk-stall m1");
+        let rest = stall.rest_after(&read("at 5s for 10s isolate m1"));
+        assert_eq!(rest, Some(read("at 15s for 6s disk-stall m1")));
+        assert_eq!(stall.rest_after(&read("at 5s for 10s isolate m2")), None);
+    }
+
+    #[test]
     fn clusters_without_nodes_get_every_kind_that_needs_no_node() {
         let size = Size { nodes: 0, ..Size::default() };
         let plans: Vec<Plan> =

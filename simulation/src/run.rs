@@ -515,7 +515,7 @@ pub(crate) fn schedule_faults(harness: &Harness, scenario: &Scenario) {
             let others: Vec<faults::PlannedFault> = {
                 let mut active = active.lock();
                 active.remove(&number);
-                active.values().filter(|other| other.is_reset_by(&step)).cloned().collect()
+                active.values().filter_map(|other| other.rest_after(&step)).collect()
             };
             (step.fault.undo)(&here, &step);
             // `undo` may have reset a state that an overlapping fault still needs.

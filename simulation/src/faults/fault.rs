@@ -253,12 +253,15 @@ impl Process {
 }
 
 impl PlannedFault {
-    /// Whether this active fault must be applied again after `ended` was undone.
-    pub(crate) fn is_reset_by(&self, ended: &Self) -> bool {
+    /// The rest of this active fault, if it must be applied again after `ended` was undone.
+    pub(crate) fn rest_after(&self, ended: &Self) -> Option<Self> {
         let shared = self.targets.iter().any(|process| ended.targets.contains(process));
         let all = self.targets.is_empty() && self.fault.name == ended.fault.name;
         // All permanent faults end together, after the others.
-        self.fault.sets_state && !ended.is_permanent && (shared || all)
+        let is_reset = self.fault.sets_state && !ended.is_permanent && (shared || all);
+        let at = ended.at + ended.lasts;
+        let lasts = (self.at + self.lasts).saturating_sub(at);
+        is_reset.then(|| Self { at, lasts, ..self.clone() })
     }
 
     /// The targets. Empty for kinds that affect the whole cluster.
