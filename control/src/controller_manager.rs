@@ -14,7 +14,10 @@ pub mod timings;
 mod work_queue;
 
 use crate::leader::{panic_message, tick, while_leading};
-use crate::limits::{CLOCK_POLL, DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX, SLOW_WORK};
+use crate::limits::{
+    CLOCK_POLL, DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX, EVENTS_BEFORE_TERM_AGE,
+    EVENTS_BEFORE_TERM_MAX, SLOW_WORK,
+};
 use crate::stop::Stop;
 use apiserver::server::ApiServer;
 use consensus::{Leader, Member, SubmitError, Watch};
@@ -172,6 +175,7 @@ async fn run_term(
         return "the watch fell behind the log";
     };
     let began = view.time();
+    let unhandled = events_before_term(leader, &view);
     let (completions, mut completed) = mpsc::unbounded_channel();
     // Reading a large cluster can take longer than an election timeout, so it must not occupy a
     // thread that Raft needs.
@@ -188,6 +192,7 @@ async fn run_term(
         reviews,
         completions,
     };
+    manager.enqueue_affected(unhandled);
     let mut leadership = leader.leadership();
     let mut before = (leader.now(), began);
     loop {
@@ -224,6 +229,17 @@ async fn run_term(
             manager.complete(completion);
         }
     }
+}
+
+/// The last changes in `view`, on which no leader may have acted. The first pass covers them too,
+/// but it takes many seconds in a large cluster.
+fn events_before_term(leader: &Leader, view: &View) -> Batch {
+    let through = view.revision();
+    let mut events = leader.last_events(through, EVENTS_BEFORE_TERM_MAX);
+    events.retain(|event| {
+        event.time + EVENTS_BEFORE_TERM_AGE > view.time() && !injected(Bug::InitialSyncSkipped)
+    });
+    Batch { events, through }
 }
 
 /// Queues all keys and fills the scheduler's cache.

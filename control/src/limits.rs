@@ -227,6 +227,9 @@ pub(crate) const CATCH_UP_EXACT_MAX: usize = 32;
 pub(crate) const SNAPSHOT_REUSE_RATIO: usize = 10;
 /// Queued messages for a node are sent in one write until it has this many bytes.
 pub const NODE_WRITE_BYTES: usize = 16 * 1024;
+/// A new leader's controllers get this many events from before its term, up to this age.
+pub(crate) const EVENTS_BEFORE_TERM_MAX: usize = 1_024;
+pub(crate) const EVENTS_BEFORE_TERM_AGE: Duration = Duration::from_secs(10);
 /// A new leader takes no member out of the Service `kubernetes` for this long, because it does not
 /// yet know which ones serve.
 pub(crate) const SERVICE_REPORTS_WAIT: Duration = Duration::from_secs(2);

@@ -140,6 +140,27 @@ async fn existing_and_new_objects_are_reconciled() {
 }
 
 #[tokio::test]
+async fn a_change_just_before_a_term_does_not_wait_for_the_first_pass() {
+    let member = Member::standalone();
+    let stop = Stop::default();
+    put(&member, "of-a", json!({"x": "new"})).await;
+    // Its first pass never reaches the object.
+    let controller = Controller { all: |_| Vec::new(), ..COPIER };
+    rt::spawn(
+        "decide",
+        controller_manager::run(
+            member.clone(),
+            api(&member),
+            vec![Reconciler::Controller(controller)],
+            Default::default(),
+            stop.clone(),
+        ),
+    );
+    copied(&member, "copy-a", &json!({"x": "new"})).await;
+    stop.stop();
+}
+
+#[tokio::test]
 async fn a_timer_appends_an_entry_and_fires_on_time() {
     let member = Member::standalone();
     let stop = Stop::default();

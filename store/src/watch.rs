@@ -240,6 +240,14 @@ impl Hub {
         woken.into_iter().for_each(Waker::wake);
     }
 
+    /// Returns the last events up to `through` that are in memory, at most `max`, oldest first.
+    #[must_use]
+    pub fn last_events(&self, through: Revision, max: usize) -> Vec<Arc<WatchEvent>> {
+        let events = &lock(&self.shared.registry).recent.events;
+        let end = events.partition_point(|event| event.revision <= through);
+        events.range(end.saturating_sub(max)..end).cloned().collect()
+    }
+
     /// Creates a watcher for the events after `from`.
     ///
     /// # Errors

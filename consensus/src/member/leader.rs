@@ -4,6 +4,7 @@ use crate::history::Watch;
 use crate::submit::SubmitError;
 use model::command::{Command, Outcome};
 use model::revision::{Millis, Revision};
+use model::watch_event::WatchEvent;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -74,6 +75,12 @@ impl Leader {
     /// If the revision is no longer retained.
     pub fn watch(&self, filter: WatchFilter, after: Revision) -> Result<Watch, RevisionTooOld> {
         self.member.watch(filter, after)
+    }
+
+    /// See `Hub::last_events`.
+    #[must_use]
+    pub fn last_events(&self, through: Revision, max: usize) -> Vec<Arc<WatchEvent>> {
+        self.member.shared.hub.last_events(through, max)
     }
 
     /// Like `Member::submit`, but in that term or not at all. A busy leader may delay the command
