@@ -107,7 +107,9 @@ fn v2(catalog: &Catalog, request: &Request) -> Response {
     let Some(json) = catalog.document(V2_PATH, merge) else {
         return Response::page_not_found();
     };
-    let tag = format!("{:016X}", fingerprint(&json));
+    let hash = || Some(format!("{:016X}", fingerprint(&json)).into());
+    let tag = catalog.cached_bytes("the ETag of /openapi/v2", hash).unwrap_or_default();
+    let tag = String::from_utf8_lossy(&tag);
     let (document, media) = if format == "application/json" {
         (json, JSON)
     } else {
