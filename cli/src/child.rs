@@ -21,9 +21,9 @@ pub(crate) fn command(words: &[String]) -> Command {
     command
 }
 
-/// If this process prints JSON, the command's standard output goes to standard error.
-pub(crate) fn keep_json_apart(mut command: Command, output: Output) -> Command {
-    if output == Output::Json {
+/// If this process prints JSON or YAML, the command's standard output goes to standard error.
+pub(crate) fn keep_output_apart(mut command: Command, output: Output) -> Command {
+    if output != Output::Text {
         command.stdout(std::io::stderr());
     }
     command

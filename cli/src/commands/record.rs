@@ -95,7 +95,7 @@ async fn record(
     }
     // A recording that fails must not end the command.
     let (ended, stop) = tokio::sync::oneshot::channel::<()>();
-    let mut command = child::keep_json_apart(child::command(&flags.command), output);
+    let mut command = child::keep_output_apart(child::command(&flags.command), output);
     let running = child::run(&mut command).inspect(|_| drop(ended));
     let (ran, recorded) =
         futures::future::join(running, recorder.run(stop.map(drop).boxed())).await;

@@ -56,7 +56,7 @@ pub(crate) async fn run(command: &TestCommand, output: Output) -> Result<(), Fai
 async fn run_once(flags: &RunFlags, output: Output) -> Result<(), Failure> {
     let running = RunningCluster::start(flags).await?;
     let command = supervisor::command(&flags.command, &running.kubeconfig.0);
-    let result = child::run(&mut child::keep_json_apart(command, output)).await;
+    let result = child::run(&mut child::keep_output_apart(command, output)).await;
     let code = result.as_ref().err().map_or(0, |failure| failure.code);
     let mut log = None;
     if code != 0 {
