@@ -104,6 +104,8 @@ fn a_cluster_of_version_0_1_0_continues_unchanged() {
     kubectl(&members, &format!("config set-credentials reader --token {}", token.trim()));
     let mode = kubectl(&members, "--user reader get configmap settings -o jsonpath={.data.mode}");
     assert_eq!(mode, "fast");
+    let history = text(&members.try_rutter("m1", &["log", "configmap/settings"]).stdout);
+    assert!(history.contains("slow") && history.contains("fast"), "{history}");
 
     // The controllers see each workload again, and roll none of them out.
     for name in ["deployment/web", "statefulset/db", "daemonset/agent"] {
