@@ -273,6 +273,10 @@ async fn run_phases(
     }
     if converged.is_ok() {
         harness.await_history().await;
+        if !harness.equal() {
+            // An entry for a controller's timer may be on its way to the followers.
+            rt::sleep(POLL_INTERVAL).await;
+        }
     }
     harness.record_divergence();
     RecoveryResult {
