@@ -37,6 +37,11 @@ pub(crate) fn is_recording(dir: &Path) -> bool {
     dir.join(RECORDING_FILE).is_file()
 }
 
+/// Whether a process may write the log while this one reads it.
+fn may_grow(dir: &Path) -> bool {
+    is_backup(dir) || is_recording(dir)
+}
+
 /// Like `open_newest`, and returns the log's path for messages.
 pub(crate) fn open(dir: &Path) -> Result<(Log, String), Failure> {
     open_newest(dir).map(|(log, member)| (log, member.join("log").display().to_string()))
@@ -84,11 +89,7 @@ pub(crate) fn open_disk(dir: &Path) -> Result<Arc<dyn Disk>, Failure> {
             "give the directory of `rutter up` (.rutter), of a stopped member or of a backup",
         ));
     }
-    let open = if is_backup(dir) || is_recording(dir) {
-        RealDisk::open_unlocked
-    } else {
-        RealDisk::open_read_only
-    };
+    let open = if may_grow(dir) { RealDisk::open_unlocked } else { RealDisk::open_read_only };
     let disk = open(&path).map_err(|error| {
         let next = match error {
             DiskError::Locked(_) => "stop the member first, or give a copy of its directory",
@@ -108,6 +109,11 @@ fn open_member(dir: &Path) -> Result<Log, Failure> {
             "use another member's log, which has the same history; `rutter member replace` \
              replaces this member",
         ));
+    }
+    if !may_grow(dir)
+        && let Err(error) = log.check_end()
+    {
+        eprintln!("warning: {shown}: {error}; for the last changes, use another member's log");
     }
     Ok(log)
 }

@@ -4,7 +4,7 @@
 //! Their keys serve only these tests, and some of their credentials expire late in 2034.
 use crate::cluster::machines::Machines;
 use crate::cluster::members::{replay, tool};
-use crate::cluster::text;
+use crate::cluster::{rutter, text};
 use serde_json::{Value, json};
 use testing::eventually;
 
@@ -118,4 +118,22 @@ fn a_cluster_of_version_0_1_0_continues_unchanged() {
     members.join("m3", "m1");
     members.agree("m1", 3);
     assert_eq!(status(&members)["format"], 2);
+}
+
+#[test]
+fn reading_a_log_that_was_cut_gives_a_warning() {
+    let members = Machines::new(18_619, &[]);
+    unpack(&members, "0.1.0");
+    let warning = || {
+        let mut command = std::process::Command::new(rutter());
+        let output = command.args(["replay", "--dir"]).arg(members.home("m1")).output();
+        let output = output.expect("rutter runs");
+        assert!(output.status.success());
+        text(&output.stderr)
+    };
+    assert_eq!(warning(), "");
+
+    let segment = members.home("m1").join("log/segment-0000000000000002.log");
+    tool(&["truncate", "-s", "1000", &segment.display().to_string()]).expect("cuts");
+    assert!(warning().contains("deleted or cut"), "{}", warning());
 }

@@ -98,11 +98,22 @@ impl Log {
         Ok(log)
     }
 
-    fn mark_end(&self) {
+    /// Does the check of `Options::guards_end` on an open log. No process may write to it.
+    ///
+    /// # Errors
+    /// If the log was once longer, or the disk fails.
+    pub fn check_end(&self) -> Result<(), LogError> {
+        EndMark::read(&*self.reader.disk)?.check(self.end().unwrap_or_default())
+    }
+
+    fn end(&self) -> Option<EndMark> {
         let end =
             |active: &Segment| EndMark { sequence: active.header.sequence, bytes: active.bytes };
-        let end = self.reader.log_index().segments.last().map(end);
-        if let Some(end) = end
+        self.reader.log_index().segments.last().map(end)
+    }
+
+    fn mark_end(&self) {
+        if let Some(end) = self.end()
             && self.options.guards_end
             && !self.options.read_only
         {
