@@ -44,12 +44,24 @@ pub fn run(
             }
         };
     let result = runtime.block_on(command);
-    // A system call that hangs, such as a mount, must not prevent the exit.
-    runtime.shutdown_timeout(std::time::Duration::from_secs(5));
+    shut_down(runtime);
     if let Err(failure) = &result {
         failure.print(name, output);
     }
     exit_without_destructors(result.map_or_else(|failure| failure.code, |()| 0))
+}
+
+/// Cancels all tasks. tokio ends one on a blocking thread with a panic when it next uses a timer.
+/// That is no failure, so it is not printed.
+fn shut_down(runtime: tokio::runtime::Runtime) {
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if !panic.payload_as_str().is_some_and(|text| text.ends_with("it is being shutdown.")) {
+            print(panic);
+        }
+    }));
+    // A system call that hangs, such as a mount, must not prevent the exit.
+    runtime.shutdown_timeout(std::time::Duration::from_secs(5));
 }
 
 /// Waits for SIGINT or SIGTERM.
@@ -146,5 +158,32 @@ fn raise_open_file_limit() {
     {
         // On failure the old limit remains.
         let _ = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use std::sync::mpsc::channel;
+    use std::time::Duration;
+
+    #[test]
+    fn a_task_that_uses_a_timer_during_the_shutdown_prints_no_panic() {
+        let (print, printed) = channel();
+        std::panic::set_hook(Box::new(move |panic| _ = print.send(panic.to_string())));
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        let (start, started) = channel();
+        let task = runtime.spawn_blocking(move || {
+            start.send(()).expect("the test waits");
+            loop {
+                rt::sleep(Duration::from_secs(60)).now_or_never();
+            }
+        });
+        started.recv().expect("the task starts");
+
+        super::shut_down(runtime);
+        drop(std::panic::take_hook());
+        assert!(task.is_finished());
+        assert_eq!(printed.try_recv().ok(), None);
     }
 }
