@@ -117,7 +117,7 @@ pub(super) fn repeat_command(fault: &Fault) -> String {
 impl FaultFinding {
     pub(super) fn text(&self) -> String {
         let indented = |write| format!("    {write}");
-        let mut lines = vec![format!("{} ends differently each time:", self.fault)];
+        let mut lines = vec![format!("{} changes the result each time:", self.fault)];
         for symptom in self.symptoms.iter().take(DIFFERENCES_MAX) {
             lines.push(format!("  {}", symptom.text));
             lines.extend(symptom.writes.iter().map(indented));
