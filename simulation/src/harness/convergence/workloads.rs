@@ -1,5 +1,6 @@
 //! Convergence checks that need only a view: nodes are ready, and workloads have their desired
 //! pods.
+use api::kinds::conditions;
 use model::object::Object;
 use model::object::uid::Uid;
 use serde_json::Value;
@@ -64,7 +65,9 @@ pub(crate) fn check_deployment(deployment: &Value) -> Result<(), String> {
     let all = ["replicas", "updatedReplicas", "readyReplicas", "availableReplicas"];
     let current =
         status["observedGeneration"] == meta["generation"] && meta["deletionTimestamp"].is_null();
-    if current && all.iter().all(|member| is(member) == wanted) && is("unavailableReplicas") == 0 {
+    let is_failing =
+        is("unavailableReplicas") > 0 || conditions::find(deployment, "ReplicaFailure").is_some();
+    if current && all.iter().all(|member| is(member) == wanted) && !is_failing {
         return Ok(());
     }
     Err(format!("deployment {}/{} wants {wanted}: {status}", meta["namespace"], meta["name"]))
@@ -201,4 +204,18 @@ pub(crate) fn check_stateful_set(view: &View, set: &Object) -> Result<(), String
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::check_deployment;
+    use serde_json::json;
+
+    #[test]
+    fn a_deployment_that_still_reports_a_failure_has_not_converged() {
+        let mut deployment = json!({"spec": {"replicas": 0}, "status": {}});
+        assert_eq!(check_deployment(&deployment), Ok(()));
+        deployment["status"]["conditions"] = json!([{"type": "ReplicaFailure", "status": "True"}]);
+        assert!(check_deployment(&deployment).is_err());
+    }
 }
