@@ -50,6 +50,19 @@ pub(crate) unsafe fn delay_purges() {
     unsafe { mi_option_set_default(PURGE_DELAY, 1_000) };
 }
 
+/// Makes glibc, which allocates for RocksDB, return large blocks to the kernel. By default it
+/// raises this threshold, and then keeps the buffers of each checkpoint (mallopt(3)).
+///
+/// # Safety
+/// No other thread may run.
+pub(crate) unsafe fn return_large_blocks() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: the caller is the only thread.
+    unsafe {
+        nix::libc::mallopt(nix::libc::M_MMAP_THRESHOLD, 128 * 1024);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

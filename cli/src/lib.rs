@@ -178,6 +178,8 @@ pub fn main() -> ExitCode {
     if matches!(cli.command, Command::Control(_)) {
         // SAFETY: no other thread has started yet.
         unsafe { allocator::delay_purges() };
+        // SAFETY: no other thread has started yet.
+        unsafe { allocator::return_large_blocks() };
     }
     program::init_logging(match cli.command {
         // Their clusters would flood the output.
