@@ -141,11 +141,18 @@ async fn existing_and_new_objects_are_reconciled() {
 
 #[tokio::test]
 async fn a_change_just_before_a_term_does_not_wait_for_the_first_pass() {
+    copies_an_existing_object(Controller { all: |_| Vec::new(), ..COPIER }).await;
+}
+
+#[tokio::test]
+async fn the_first_pass_needs_no_event() {
+    copies_an_existing_object(Controller { keys: |_, _| Vec::new(), ..COPIER }).await;
+}
+
+async fn copies_an_existing_object(controller: Controller) {
     let member = Member::standalone();
     let stop = Stop::default();
     put(&member, "of-a", json!({"x": "new"})).await;
-    // Its first pass never reaches the object.
-    let controller = Controller { all: |_| Vec::new(), ..COPIER };
     rt::spawn(
         "decide",
         controller_manager::run(
