@@ -237,6 +237,7 @@ async fn retention_by_age_deletes_only_old_entries() -> Test {
         assert!(member.oldest() <= young[0].0, "{} of {}", member.oldest(), young[0].0);
         assert!(member.view_at(old[0].0).await?.is_none());
         assert_eq!(member.view_at(young[1].0).await?.expect("it is kept").hash(), young[1].1);
+        network.flush(member.status().id);
         assert_eq!(replayed(disk).1, young[59].1);
     }
     Ok(())

@@ -29,6 +29,7 @@ pub struct Network {
 #[derive(Default)]
 struct Inner {
     members: BTreeMap<u64, Member>,
+    logs: BTreeMap<u64, Log>,
     /// Pairs (from, to) whose messages are lost.
     cut: BTreeSet<(u64, u64)>,
     delay: Duration,
@@ -113,6 +114,7 @@ impl Network {
         let id = info.id;
         let transport = Arc::new(MemoryTransport { from: id, network: self.clone() });
         let log = Log::open(disk.clone(), setup.log).expect("opens");
+        self.inner.lock().logs.insert(id, log.clone());
         let index = Some(Arc::new(store::history::index::MemoryIndex::default()) as _);
         let checkpoints = setup.checkpoints.clone();
         let tuning = setup.tuning;
@@ -147,9 +149,19 @@ impl Network {
         self.inner.lock().members[&id].clone()
     }
 
+    /// Writes the member's entries to its disk. A member applies an entry that the others have
+    /// committed without waiting for its own disk.
+    pub fn flush(&self, id: u64) {
+        let log = self.inner.lock().logs[&id].clone();
+        // Some tests fill the disk.
+        let _ = log.flush();
+    }
+
+    /// Stops the member, and leaves its flush thread nothing to write later.
     pub async fn kill(&self, id: u64) {
         let member = self.inner.lock().members.remove(&id);
         member.expect("it was up").stop().await;
+        self.flush(id);
     }
 
     pub fn delay(&self, delay: Duration) {
