@@ -75,13 +75,13 @@ pub(crate) fn count_event(monitor: &Monitor, event: Event<'_>) {
 fn report_nodes(view: &View, report: &mut Report) {
     let mut ready = 0;
     let mut failed = Vec::new();
-    let mut bad = [0; BAD_CONDITIONS.len()];
+    let mut bad = BAD_CONDITIONS.map(|condition| (condition, Vec::new()));
     for object in view.list(Node::RESOURCE, None) {
         let conditions = Node::FIELD.status().conditions().decode(object);
         let node = serde_json::json!({"status": {"conditions": conditions}});
         let is_true = |name: &str| api::kinds::conditions::is_true(&node, name);
-        for (count, name) in bad.iter_mut().zip(BAD_CONDITIONS) {
-            *count += u64::from(is_true(name));
+        for (condition, names) in &mut bad {
+            names.extend(is_true(condition).then_some(&*object.key.name));
         }
         if is_true("Ready") {
             ready += 1;
@@ -92,20 +92,30 @@ fn report_nodes(view: &View, report: &mut Report) {
 
     report.count(&NODES, &[("ready", "true")], ready);
     report.count(&NODES, &[("ready", "false")], view.count(Node::RESOURCE, None) as u64 - ready);
-    for (count, name) in bad.into_iter().zip(BAD_CONDITIONS) {
-        report.count(&CONDITIONS, &[("condition", name)], count);
+    for (condition, names) in bad {
+        report.count(&CONDITIONS, &[("condition", condition)], names.len() as u64);
+        if let Some(first) = names.first() {
+            report.notices.push(format!(
+                "Nodes with the condition {condition}: {}. See `kubectl describe node {first}`.",
+                first_names(&names)
+            ));
+        }
     }
     if let Some(first) = failed.first() {
-        let more = if failed.len() > NAMES_SHOWN_MAX { ", ..." } else { "" };
-        let names = failed[..failed.len().min(NAMES_SHOWN_MAX)].join(", ");
+        let names = first_names(&failed);
         let mut remedy =
             format!("see `kubectl describe node {first}`; cordon a node that is off on purpose");
         if crate::recovery::is_from_backup(view) {
             remedy += "; if the authority was rotated after the backup from which the cluster was \
                 recovered, run `rutter authority rotate`, and only then give the nodes new tokens";
         }
-        report.problem("node-not-ready", format!("nodes are not Ready: {names}{more}"), remedy);
+        report.problem("node-not-ready", format!("nodes are not Ready: {names}"), remedy);
     }
+}
+
+fn first_names(names: &[&str]) -> String {
+    let more = if names.len() > NAMES_SHOWN_MAX { ", ..." } else { "" };
+    names[..names.len().min(NAMES_SHOWN_MAX)].join(", ") + more
 }
 
 /// It is only a notice, because a distribution may have patched an old version.
@@ -153,6 +163,35 @@ fn report_pods(view: &View, now: Millis, report: &mut Report) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use feed::report::put;
+    use model::command::Condition;
+    use model::object::key::Key;
+    use store::testing::ViewBuilder;
+
+    #[test]
+    fn a_ready_node_with_a_bad_condition_is_named_in_a_notice() {
+        for condition in BAD_CONDITIONS {
+            let nodes = [("n1", "False"), ("n2", "True"), ("n3", "True")].map(|(name, status)| {
+                let node = serde_json::json!({
+                    "apiVersion": "v1", "kind": "Node", "metadata": {"name": name},
+                    "status": {"conditions": [
+                        {"type": "Ready", "status": "True"},
+                        {"type": condition, "status": status},
+                    ]},
+                });
+                put(Key::new(Node::RESOURCE, "", name), Condition::Absent, &node).expect("a body")
+            });
+            let mut builder = ViewBuilder::default();
+            builder.apply(Millis(1), nodes.into());
+            let mut report = Report::default();
+            report_nodes(&builder.view(), &mut report);
+            let notice = format!(
+                "Nodes with the condition {condition}: n2, n3. See `kubectl describe node n2`."
+            );
+            assert_eq!(report.notices, [notice]);
+            assert!(report.problems.is_empty());
+        }
+    }
 
     #[test]
     fn the_versions_of_runc_before_the_fixes_have_known_escapes() {
