@@ -102,6 +102,15 @@ def run(name, kubeconfig, known):
     return steps
 
 
+def require_network(cluster):
+    """Exits if the node has no pod network, because each later step would wait for its timeout."""
+    if any("NetworkUnavailable" in notice for notice in cluster.status()["notices"]):
+        sys.exit(
+            "the node has no pod network: stop any other cluster on this machine, and run "
+            "`rutter purge --dir DIR` for its directory (those of tests are /tmp/.rutter-*/cluster)"
+        )
+
+
 def main():
     """Runs the named suites, or all of them."""
     parser = argparse.ArgumentParser(
@@ -120,10 +129,11 @@ def main():
     known = expected()
     results = {}
     with contextlib.ExitStack() as stack:
-        kubeconfig = arguments.kubeconfig
+        kubeconfig, cluster = arguments.kubeconfig, None
         if not kubeconfig:
             up = clusters.up([os.environ["RUTTER"]], members=1, port=arguments.port)
-            kubeconfig = stack.enter_context(up).kubeconfig
+            cluster = stack.enter_context(up)
+            kubeconfig = cluster.kubeconfig
         for name in arguments.suites or SUITES:
             print(f"== {name}", flush=True)
             began = time.monotonic()
@@ -132,6 +142,8 @@ def main():
                 "seconds": round(time.monotonic() - began, 1),
                 "steps": [{"step": step, "outcome": outcome} for step, outcome in steps],
             }
+            if cluster and any(outcome == "failed" for _, outcome in steps):
+                require_network(cluster)
     print("== summary")
     bad = 0
     for name, result in results.items():

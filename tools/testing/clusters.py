@@ -24,6 +24,11 @@ READY = {"up": "The cluster is up", "control": "serves the API", "node": "runs p
 # The kernel never chooses these for a socket, so they stay free until a server binds them.
 SERVER_PORTS = itertools.cycle(random.sample(range(12_000, 16_000), 4_000))
 
+# Python's default runs no `finally` block, and would leave pods and networks on the machine.
+for number in (signal.SIGTERM, signal.SIGHUP):
+    if signal.getsignal(number) == signal.SIG_DFL:
+        signal.signal(number, signal.default_int_handler)
+
 
 def eventually(what, check, seconds=30, pause=0.2, retry_on=()):
     """Polls until `check` returns a true value, and returns it. An exception of `retry_on` counts
@@ -122,10 +127,13 @@ class Cluster:
         self.directory = directory
         self.kubeconfig = f"{directory}/kubeconfig"
 
-    def members(self):
+    def status(self):
         # The exit code is not checked, because a degraded cluster also lists its members.
         line = [*self.rutter, "status", "--kubeconfig", self.kubeconfig, "--output", "json"]
-        return json.loads(subprocess.run(line, stdout=subprocess.PIPE).stdout)["members"]
+        return json.loads(subprocess.run(line, stdout=subprocess.PIPE).stdout)
+
+    def members(self):
+        return self.status()["members"]
 
     def leader(self):
         def leaders():

@@ -5,6 +5,7 @@ import base64
 import contextlib
 import http.client
 import json
+import select
 import ssl
 import subprocess
 import sys
@@ -55,6 +56,9 @@ class Server:
     def send(self, method, path, content_type="application/json", body=""):
         """Returns the answer's code, warnings and body."""
         headers = self.headers | {"Content-Type": content_type}
+        if self.connection.sock and select.select([self.connection.sock], [], [], 0)[0]:
+            # The server has closed the idle connection. The request opens a new one.
+            self.connection.close()
         self.connection.request(method, path, body.encode(), headers)
         response = self.connection.getresponse()
         text = response.read()
