@@ -12,7 +12,8 @@ mod walk;
 use crate::base_snapshot::{self, BasePosition, BaseSnapshot};
 use crate::history::index::shared::Index;
 use crate::limits::{
-    CACHED_STATE_INTERVAL, CACHED_STATES_BYTES_MAX, CACHED_STATES_MAX, REBUILT_STATES_MAX,
+    CACHED_STATE_INTERVAL, CACHED_STATES_BYTES_MAX, CACHED_STATES_MAX, DENSE_STATES,
+    REBUILT_STATES_MAX, SPARSE_STATE_INTERVAL,
 };
 use crate::log::reader::Reader;
 use crate::log::{Log, Retention};
@@ -59,6 +60,27 @@ struct StateCache {
     jumps: Option<Arc<Object>>,
 }
 
+impl StateCache {
+    /// Adds the newest state, and drops older ones that exceed a limit.
+    fn push(&mut self, state: State) {
+        let recent = &mut self.recent;
+        recent.push_back((state, std::mem::take(&mut self.replaced)));
+
+        let at = recent.len().saturating_sub(DENSE_STATES + 1);
+        if at > 0 && recent[at].0.view.index < recent[at - 1].0.view.index + SPARSE_STATE_INTERVAL {
+            recent[at + 1].1 += recent[at].1;
+            recent.remove(at);
+        }
+
+        // A cached state keeps the objects in memory that were replaced after it.
+        let mut alive: usize = recent.iter().skip(1).map(|(_, replaced)| replaced).sum();
+        while recent.len() > CACHED_STATES_MAX || alive > CACHED_STATES_BYTES_MAX {
+            recent.pop_front();
+            alive -= recent.front().map_or(0, |(_, replaced)| *replaced);
+        }
+    }
+}
+
 impl History {
     /// The past of the log that `reader` reads.
     ///
@@ -95,16 +117,7 @@ impl History {
             newest.view.index + CACHED_STATE_INTERVAL <= state.view.index
         });
         if due {
-            let replaced = std::mem::take(&mut cache.replaced);
-            cache.recent.push_back((state.clone(), replaced));
-        }
-        // A cached state keeps the objects in memory that were replaced after it.
-        let mut alive: usize = cache.recent.iter().skip(1).map(|(_, replaced)| replaced).sum();
-        while cache.recent.len() > CACHED_STATES_MAX
-            || (alive > CACHED_STATES_BYTES_MAX && cache.recent.len() > 1)
-        {
-            cache.recent.pop_front();
-            alive -= cache.recent.front().map_or(0, |(_, replaced)| *replaced);
+            cache.push(state.clone());
         }
     }
 
@@ -302,5 +315,39 @@ impl History {
             self.cache().bases.retain(|base| *base != position);
         }
         Ok(gone)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the ages of the cached states in entries, newest first, after a long run in which
+    /// `replaced` bytes were replaced between two states.
+    fn ages(replaced: usize) -> Vec<u64> {
+        let mut cache = StateCache::default();
+        let mut state = State::default();
+        for _ in 0..5_000 {
+            state.view.index += CACHED_STATE_INTERVAL;
+            cache.replaced = replaced;
+            cache.push(state.clone());
+        }
+        cache.recent.iter().rev().map(|(kept, _)| state.view.index - kept.view.index).collect()
+    }
+
+    #[test]
+    fn older_states_are_cached_at_longer_intervals() {
+        let ages = ages(0);
+        let gaps: Vec<u64> = ages.windows(2).map(|pair| pair[1] - pair[0]).collect();
+        assert_eq!(gaps[..63], [16; 63]);
+        assert!(gaps[63] <= 64);
+        assert_eq!(gaps[64..], [64; 239]);
+    }
+
+    #[test]
+    fn the_bytes_of_a_dropped_state_still_count() {
+        let oldest = ages(CACHED_STATES_BYTES_MAX / 200).pop().expect("a state");
+        assert!((197..=200).contains(&(oldest / CACHED_STATE_INTERVAL)), "{oldest}");
+        assert_eq!(ages(CACHED_STATES_BYTES_MAX + 1), [0]);
     }
 }

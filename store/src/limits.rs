@@ -24,10 +24,14 @@ pub const TOPICS_SWEPT: usize = 4;
 pub const SNAPSHOT_BLOCK_BYTES_MAX: usize = 2 * model::limits::ENTRY_BYTES_MAX;
 /// Entries between two states that are cached for reads of the past.
 pub const CACHED_STATE_INTERVAL: u64 = 16;
+/// The newest cached states, which have that interval.
+pub const DENSE_STATES: usize = 64;
+/// Entries between two older ones. Each state has its own copies of the changed nodes of all maps.
+pub const SPARSE_STATE_INTERVAL: u64 = 64;
 /// Bytes of the metadata of a base snapshot.
 pub const BASE_NOTE_BYTES_MAX: u32 = 1024 * 1024;
-/// States that are cached for reads of the past.
-pub const CACHED_STATES_MAX: usize = 1_024;
+/// States that are cached for reads of the past. They cover about 16,000 entries.
+pub const CACHED_STATES_MAX: usize = 304;
 /// Total bytes of replaced objects that the cached states may keep in memory.
 pub const CACHED_STATES_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Rebuilt states that are cached, because a client usually reads the same old revision several
