@@ -43,7 +43,7 @@ pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
         let removed: Vec<&str> =
             result["removed"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         if removed.is_empty() {
-            "nothing to remove\n".into()
+            "there were no pods; any links, rules and mounts of the nodes are removed\n".into()
         } else {
             format!("removed {}\n", removed.join(", "))
         }
