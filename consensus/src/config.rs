@@ -2,7 +2,7 @@
 //! and retention.
 use crate::limits::{
     CHECKPOINT_INTERVAL, ELECTION_TIMEOUT_MIN, ENTRIES_BEHIND_CHECKPOINT, NAMESPACE_BYTES,
-    NAMESPACE_DAILY_BYTES, RETENTION_AGE, RETENTION_BYTES, RETENTION_INTERVAL,
+    NAMESPACE_DAILY_BYTES, RETENTION_AGE, RETENTION_BYTES, RETENTION_INTERVAL, SEAL_INTERVAL,
     SNAPSHOT_CHUNK_BYTES, SNAPSHOT_ENTRIES, STATE_BYTES, VERIFY_INTERVAL,
 };
 use model::cluster::Format;
@@ -69,6 +69,8 @@ pub struct Tuning {
     pub limits: WriteLimits,
     /// The longest time between a new entry and a checkpoint.
     pub checkpoint_every: Duration,
+    /// The longest time between a new entry and the sealing of its segment.
+    pub seal_every: Duration,
     /// How often all old files are verified.
     pub verify_every: Duration,
     /// A follower campaigns when it has heard no leader for 2.8 to 3.6 times this long. Members may
@@ -96,6 +98,7 @@ impl Default for Tuning {
             format_max: Format::MAX,
             limits: WriteLimits::default(),
             checkpoint_every: CHECKPOINT_INTERVAL,
+            seal_every: SEAL_INTERVAL,
             verify_every: VERIFY_INTERVAL,
             election_timeout: ELECTION_TIMEOUT_MIN,
             bug: None,

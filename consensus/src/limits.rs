@@ -128,7 +128,10 @@ pub(crate) const RETENTION_SHARE_PARTS: u64 = 10;
 /// A pod that fills the disk is evicted sooner.
 pub(crate) const RETENTION_SHORTAGE_ROUNDS: u32 = 30;
 /// How often a member seals its segment and writes a checkpoint, if it has new entries.
-pub(crate) const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(3_600);
+pub(crate) const SEAL_INTERVAL: Duration = Duration::from_secs(3_600);
+/// The age at which a checkpoint is replaced, if there are new entries. The newest one keeps the
+/// outcomes in memory that have expired since.
+pub(crate) const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(600);
 /// A checkpoint is also due when the objects that only the newest one keeps in memory have this
 /// many bytes, and one of this many parts of the state's.
 pub(crate) const REPLACED_BYTES_MIN: u64 = 64 * 1024 * 1024;

@@ -145,10 +145,10 @@ async fn a_replacement_gets_the_history_that_the_others_retain() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_checkpoint_is_written_regularly_unless_the_member_is_idle() {
+async fn a_segment_is_sealed_regularly_unless_the_member_is_idle() {
     let mut setup = keeping_all();
     let disk = MemoryDisk::default();
-    setup.tuning.checkpoint_every = Duration::from_millis(100);
+    setup.tuning.seal_every = Duration::from_millis(100);
     let member = Network::default().try_start(1, disk.clone(), &setup).await.expect("starts");
     member.bootstrap().await.expect("founds");
     write(&member, 0..3).await;
@@ -156,6 +156,22 @@ async fn a_checkpoint_is_written_regularly_unless_the_member_is_idle() {
     eventually_async("there is a checkpoint", async || disk.contents().contains_key(&name)).await;
 
     let segments = count(&disk, "segment-");
-    rt::sleep(4 * setup.tuning.checkpoint_every).await;
+    rt::sleep(4 * setup.tuning.seal_every).await;
     assert!(count(&disk, "segment-") <= segments + 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_checkpoint_is_replaced_without_a_new_segment() {
+    let mut setup = Setup { tuning: keeping_all().tuning, ..Setup::default() };
+    let disk = MemoryDisk::default();
+    setup.tuning.checkpoint_every = Duration::from_millis(100);
+    let member = Network::default().try_start(1, disk.clone(), &setup).await.expect("starts");
+    member.bootstrap().await.expect("founds");
+    for numbers in [0..3, 3..6] {
+        write(&member, numbers).await;
+        let name = format!("checkpoint-{:020}", member.view().index());
+        eventually_async("there is a checkpoint", async || disk.contents().contains_key(&name))
+            .await;
+    }
+    assert_eq!(count(&disk, "segment-"), 1);
 }

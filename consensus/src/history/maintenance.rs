@@ -28,7 +28,9 @@ pub(crate) struct Maintenance {
 
 /// What is due next.
 pub(crate) struct Schedule {
-    checkpoint_at: rt::Instant,
+    seal_at: rt::Instant,
+    /// The index of the newest checkpoint, and the time at which it is replaced.
+    checkpoint: (u64, rt::Instant),
     verification_at: rt::Instant,
     /// The files that the current verification has not read yet, with their sizes.
     unverified: Vec<(OldFile, u64)>,
@@ -42,8 +44,12 @@ enum OldFile {
 impl Schedule {
     pub(crate) fn new(tuning: &Tuning) -> Self {
         let now = rt::now();
-        let unverified = Vec::new();
-        Self { checkpoint_at: now.after(tuning.checkpoint_every), verification_at: now, unverified }
+        Self {
+            seal_at: now.after(tuning.seal_every),
+            checkpoint: (0, now.after(tuning.checkpoint_every)),
+            verification_at: now,
+            unverified: Vec::new(),
+        }
     }
 }
 
@@ -57,11 +63,11 @@ impl Maintenance {
 
         let reader = self.log.reader();
         let damaged = reader.last_damaged().map(|(last, _)| last.index);
-        let is_due = rt::now() >= self.schedule.checkpoint_at && self.log.has_unsealed_entries();
+        let is_due = rt::now() >= self.schedule.seal_at && self.log.has_unsealed_entries();
         if is_due || reader.is_active_segment_damaged() || damaged > Some(self.snapshots.index()) {
-            self.schedule.checkpoint_at = rt::now().after(self.tuning.checkpoint_every);
+            self.schedule.seal_at = rt::now().after(self.tuning.seal_every);
             self.snapshots.seal_and_checkpoint(&self.raft, &self.shared).await?;
-        } else if self.shared.sizes.is_checkpoint_outdated() {
+        } else if self.is_checkpoint_old() || self.shared.sizes.is_checkpoint_outdated() {
             self.snapshots.request_checkpoint();
             self.raft.trigger().snapshot().await.map_err(io::Error::other)?;
         }
@@ -74,6 +80,15 @@ impl Maintenance {
             self.raft.trigger().purge_log(last).await.map_err(io::Error::other)?;
         }
         Ok(())
+    }
+
+    fn is_checkpoint_old(&mut self) -> bool {
+        let newest = self.snapshots.index();
+        let (index, due) = &mut self.schedule.checkpoint;
+        if std::mem::replace(index, newest) != newest {
+            *due = rt::now().after(self.tuning.checkpoint_every);
+        }
+        rt::now() >= *due && self.shared.applied.reached() > newest
     }
 
     /// Fetches one missing file. Returns whether there may be more to fetch at once.
