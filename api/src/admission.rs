@@ -19,7 +19,9 @@ pub mod match_conditions;
 pub mod matching;
 pub mod node_restriction;
 pub mod persistent_volume_claim_resize;
+pub mod pod_node_selector;
 pub mod pod_security;
+pub mod pod_toleration_restriction;
 pub mod pod_topology_labels;
 pub mod policy;
 pub mod priority;
@@ -44,12 +46,14 @@ use serde_json::Value;
 use std::sync::LazyLock;
 
 /// The plug-ins that also apply to objects created by controllers, in Kubernetes' order.
-pub const SHARED: [&Plugin; 9] = [
+pub const SHARED: [&Plugin; 11] = [
     &limit_ranger::PLUGIN,
     &service_account::PLUGIN,
     &pod_security::PLUGIN,
+    &pod_node_selector::PLUGIN,
     &priority::PLUGIN,
     &default_toleration_seconds::PLUGIN,
+    &pod_toleration_restriction::PLUGIN,
     &default_storage_class::PLUGIN,
     &storage_object_in_use_protection::PLUGIN,
     &runtime_class::PLUGIN,

@@ -1,6 +1,7 @@
 //! Builds the Events that controllers record and `kubectl describe` shows. A repeated event
 //! increases the count of the existing Event. Names are derived from the content, so a replay
 //! produces the same writes.
+use model::command::Write;
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Millis;
@@ -46,6 +47,15 @@ impl KubernetesEvent<'_> {
         // A name has at most 253 bytes, including the dot and the hash.
         let stem: String = meta("name").chars().take(236).collect();
         Key::new("events", namespace, &format!("{stem}.{}", &hash[..16]))
+    }
+
+    /// Returns the write that creates the Event, or that increases the count of the existing Event
+    /// `old`. Returns `None` if it may not be stored, because only another Event could report that.
+    #[must_use]
+    pub fn write(&self, about: &Value, old: Option<&Object>, now: Millis) -> Option<Write> {
+        let event = self.value(about, old, now);
+        let body = crate::kinds::body("events", &event).ok()?;
+        crate::writes::put_built("events", old, &event, body).ok()
     }
 
     /// Builds the Event, or increases the count of the existing Event `old`.

@@ -36,3 +36,4 @@ pub mod usage;
 pub mod user;
 pub mod validation;
 pub mod volume_binding;
+pub mod writes;

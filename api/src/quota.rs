@@ -249,10 +249,7 @@ pub fn recount(quotas: &[Arc<Object>], list: ListObjects<'_>) -> Vec<Write> {
         let mut value = object.value();
         let counted = Quota::read(&value).compute_usage(list);
         set_status(&mut value, &counted);
-        let body = crate::kinds::replacement(object, &value).ok()?;
-        let condition = Condition::Revision(object.revision);
-        let same = body.text == object.body().text;
-        (!same).then(|| Write { key: object.key.clone(), condition, change: Change::Put(body) })
+        crate::writes::update_if_changed(object, &value).ok()?
     };
     quotas.iter().filter_map(one).collect()
 }

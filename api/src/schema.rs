@@ -34,6 +34,51 @@ pub fn unknown_fields(kind: &Kind, value: &mut Value) -> Result<Vec<String>, Sta
     })
 }
 
+/// Like [`read_fields`], for a patched version of the stored object `old`.
+///
+/// The spec and the lists in the metadata are left as they are if the patch has not changed them.
+/// An earlier version may have stored wrong types or unknown fields there, and such an object must
+/// still be able to get a status and to lose its finalizers.
+///
+/// # Errors
+/// As [`read_fields`].
+pub fn read_patched_fields(
+    kind: &Kind,
+    old: &Value,
+    value: &mut Value,
+) -> Result<Vec<String>, String> {
+    const PARTS: [&str; 4] =
+        ["/spec", "/metadata/labels", "/metadata/annotations", "/metadata/finalizers"];
+    // The schema of a custom kind can change, so its objects are pruned in every write.
+    if kind.custom() {
+        return read_fields(kind, value);
+    }
+
+    let mut unchanged = Vec::new();
+    for pointer in PARTS {
+        let Some(part) = value.pointer_mut(pointer) else { continue };
+        if !is_empty(part) && old.pointer(pointer) == Some(part) {
+            unchanged.push((pointer, part.take()));
+        }
+    }
+    let unknown = read_fields(kind, value)?;
+    for (pointer, part) in unchanged {
+        let path: Vec<&str> = pointer.split('/').skip(1).collect();
+        crate::unstructured::set(value, &path, part);
+    }
+    Ok(unknown)
+}
+
+/// Whether normalization would remove the value.
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
+        _ => false,
+    }
+}
+
 /// Like [`unknown_fields`], but returns a plain error message.
 ///
 /// # Errors

@@ -1,6 +1,7 @@
 //! Validates an object of any kind: first its metadata, then the rules of its strategy. Errors use
 //! Kubernetes' messages. Objects arrive decoded, pruned and defaulted. Where Kubernetes' rule is
 //! not known, the object is accepted.
+pub mod annotations;
 pub(crate) mod checks;
 pub mod errors;
 pub mod invalid;
@@ -9,6 +10,7 @@ pub(crate) mod labels;
 pub(crate) mod metadata;
 pub mod names;
 pub(crate) mod resources;
+pub mod stored;
 
 use crate::kind::Kind;
 use crate::kinds;
@@ -59,7 +61,7 @@ pub fn check(kind: &Kind, change: Change<'_>, effort: &Effort) -> Result<Vec<Str
     let strategy = kinds::strategy(kind);
     let mut errors = FieldErrors::default();
     if let Some(old) = old {
-        metadata::validate_update(old, new, &mut errors);
+        metadata::validate_update(strategy, old, new, &mut errors);
         if matches!(subresource, "" | "scale") {
             if content_differs(old, new) {
                 errors.causes.extend(new_causes(strategy.validate, kind, old, new));
@@ -87,14 +89,21 @@ fn new_causes(validate: Validate, kind: &Kind, old: &Value, new: &Value) -> Vec<
         errors.causes
     };
     let mut found = causes(new);
-    // A full list may lack a new error.
-    if (1..model::limits::FIELD_ERRORS_MAX).contains(&found.len()) && !kind.custom() {
-        let before = causes(old);
-        let known: BTreeSet<_> =
-            before.iter().map(|cause| (&cause.field, &cause.message)).collect();
-        found.retain(|cause| !known.contains(&(&cause.field, &cause.message)));
+    if !kind.custom() {
+        remove_known_causes(&mut found, || causes(old));
     }
     found
+}
+
+/// Removes from `found` the errors that `known` returns. It calls `known` only if there are errors.
+fn remove_known_causes(found: &mut Vec<Cause>, known: impl FnOnce() -> Vec<Cause>) {
+    // A full list may lack a new error, so it stays as it is.
+    if found.is_empty() || found.len() >= model::limits::FIELD_ERRORS_MAX {
+        return;
+    }
+    let known = known();
+    let known: BTreeSet<_> = known.iter().map(|cause| (&cause.field, &cause.message)).collect();
+    found.retain(|cause| !known.contains(&(&cause.field, &cause.message)));
 }
 
 /// Whether the objects differ in more than metadata and status.

@@ -39,9 +39,10 @@ use std::sync::{Arc, OnceLock};
 use store::view::View;
 
 /// The plug-ins that Kubernetes 1.35 enables, in its order (`kubeapiserver/options/plugins.go`),
-/// DenyServiceExternalIPs, and NodeRestriction, which comes early so that it sees an object before
-/// any plug-in changes it. ResourceQuota runs last and is not listed, because its charges are part
-/// of the command (`write/quota.rs`).
+/// and four more: DenyServiceExternalIPs, PodNodeSelector, PodTolerationRestriction and
+/// NodeRestriction. The last comes early so that it sees an object before any plug-in changes it.
+/// ResourceQuota runs last and is not listed, because its charges are part of the command
+/// (`write/quota.rs`).
 const ORDER: &[&Plugin] = &[
     &namespace_lifecycle::PLUGIN,
     &node_restriction::PLUGIN,
@@ -50,8 +51,10 @@ const ORDER: &[&Plugin] = &[
     &taint_nodes_by_condition::PLUGIN,
     &cloud_node::PLUGIN,
     &pod_security::PLUGIN,
+    &api::admission::pod_node_selector::PLUGIN,
     &priority::PLUGIN,
     &default_toleration_seconds::PLUGIN,
+    &api::admission::pod_toleration_restriction::PLUGIN,
     &default_storage_class::PLUGIN,
     &storage_object_in_use_protection::PLUGIN,
     &persistent_volume_claim_resize::PLUGIN,

@@ -4,6 +4,7 @@ pub(crate) mod attributes;
 pub(crate) mod caller;
 pub(crate) mod history;
 pub(crate) mod node;
+pub(crate) mod permit;
 pub mod rbac;
 
 use crate::state::ServerState;

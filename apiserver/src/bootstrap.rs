@@ -19,7 +19,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{HeaderMap, Method};
-use model::command::{Change, Condition, Write};
+use model::command::Write;
 use model::object::Object;
 use model::object::key::Key;
 use serde_json::{Value, json};
@@ -126,11 +126,8 @@ async fn ensure_map(
         return Ok(());
     }
 
-    let body = api::kinds::body(&key.resource, &value)
-        .map_err(|error| Status::internal(error.to_string()))?;
-    let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
     let conflict = Status::conflict("", ConfigMap::RESOURCE, &key.name, MODIFIED);
-    let writes = vec![Write { key, condition, change: Change::Put(body) }];
+    let writes = vec![api::writes::put(&key.resource, old.map(AsRef::as_ref), &value)?];
     submit::as_cluster(state, view.revision(), note, writes).await?.map(drop).map_err(|_| conflict)
 }
 
@@ -207,24 +204,18 @@ fn missing_policy_writes(view: &View) -> Result<Vec<Write>, Status> {
     for (resource, expected) in bootstrap_policy::objects().iter().chain([&own]) {
         let text = |field: &str| expected["metadata"][field].as_str().unwrap_or_default();
         let key = Key::new(resource, text("namespace"), text("name"));
-        let (condition, value) = match view.get_key(&key) {
-            None => (Condition::Absent, Some(expected.clone())),
-            Some(object) => (
-                Condition::Revision(object.revision),
-                bootstrap_policy::reconcile(expected, &object.value()),
-            ),
+        let Some(stored) = view.get_key(&key) else {
+            writes.push(api::writes::create(resource, expected)?);
+            continue;
         };
-        let Some(value) = value else { continue };
-        let body = api::kinds::body(resource, &value)
-            .map_err(|error| Status::internal(error.to_string()))?;
-        writes.push(Write { key, condition, change: Change::Put(body) });
+        if let Some(value) = bootstrap_policy::reconcile(expected, &stored.value()) {
+            writes.push(api::writes::update(stored, &value)?);
+        }
     }
     for (resource, expected) in api::flow_control::objects() {
         let key = Key::new(resource, "", expected["metadata"]["name"].as_str().unwrap_or_default());
         if view.get_key(&key).is_none() {
-            let body = api::kinds::body(resource, expected)
-                .map_err(|error| Status::internal(error.to_string()))?;
-            writes.push(Write { key, condition: Condition::Absent, change: Change::Put(body) });
+            writes.push(api::writes::create(resource, expected)?);
         }
     }
     Ok(writes)

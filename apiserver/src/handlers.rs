@@ -1,4 +1,4 @@
-//! The choice of a handler (`dispatch`), and the handlers other than those in `read`, `write` and
+//! The call of a handler (`dispatch`), and the handlers other than those in `read`, `write` and
 //! `streams`.
 pub mod binding;
 pub mod component_status;

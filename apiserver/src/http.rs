@@ -5,29 +5,30 @@ pub mod console;
 pub(crate) mod forwarding;
 pub(crate) mod large_response;
 pub mod request;
+mod request_body;
+mod unread;
 pub(crate) mod unsent;
 pub(crate) mod websocket;
 
 use crate::authentication::x509;
 use crate::filters::holder::Holder;
-use crate::http::request::{Chunks, Content, Duplex, Request, Response};
+use crate::http::request::{Chunks, Content, Duplex, PendingBody, Request, Response};
+use crate::http::unread::{UnreadBodies, UnreadBody};
 use crate::limits::{
-    ANONYMOUS_DISCARD_BYTES_MAX, ANONYMOUS_DISCARD_TIMEOUT, BODY_BYTES_PER_SECOND_MIN,
-    BODY_RATE_GRACE, BODY_READ_TIMEOUT, DISCARD_BYTES_MAX, DISCARD_TIMEOUT, HANDSHAKE_TIMEOUT,
-    HEADER_BYTES_MAX, HEADER_READ_TIMEOUT, IDLE_TIMEOUT, SHUTDOWN_MAX, STREAMS_MAX,
+    ANONYMOUS_DISCARD_BYTES_MAX, ANONYMOUS_DISCARD_TIMEOUT, DISCARD_BYTES_MAX, DISCARD_TIMEOUT,
+    HANDSHAKE_TIMEOUT, HEADER_BYTES_MAX, HEADER_READ_TIMEOUT, IDLE_TIMEOUT, SHUTDOWN_MAX,
+    STREAMS_MAX,
 };
 use crate::server::ApiServer;
-use api::status::Status;
 use api::user::UserInfo;
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, select};
-use http_body_util::BodyExt;
+use https::body::Share;
 use hyper::StatusCode;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::header::{AUTHORIZATION, CACHE_CONTROL, HeaderValue};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use model::limits::REQUEST_BYTES_MAX;
 use parking_lot::Mutex;
 use rt::fair::{Busy, Slot, Slots};
 use rustls::crypto::{CryptoProvider, ring};
@@ -41,7 +42,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
-use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, mpsc};
 use tokio_rustls::TlsAcceptor;
@@ -297,14 +297,22 @@ async fn serve_http(stream: Box<dyn Duplex>, client: Client, api: &ApiServer) {
     let activity = Arc::new(ConnectionActivity::default());
     let server = api.clone();
     let counted = activity.clone();
+    let share = Share::of_slot(client.slot.clone(), api.state().config.buffered_bytes_max);
+    let unread_bodies = UnreadBodies::new(share);
+    let stream = unread_bodies.meter(stream);
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
         let api = server.clone();
         let client = client.clone();
         let open = (counted.open(), client.slot.busy());
+        let unread = (!request.body().is_end_stream()).then(|| unread_bodies.add());
+        let unread_bodies = unread_bodies.clone();
         // hyper reserves memory for this future for the life of the connection or stream. A box is
         // freed with the response.
         Box::pin(async move {
-            let response = serve(&api, client, request).await;
+            let response = serve(&api, client, request, unread).await;
+            if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+                unread_bodies.note_upgrade();
+            }
             Ok::<_, Infallible>(response.map(|content| TrackedBody { content, open }))
         })
     });
@@ -377,6 +385,7 @@ async fn serve(
     api: &ApiServer,
     client: Client,
     mut incoming: hyper::Request<Incoming>,
+    mut unread: Option<UnreadBody>,
 ) -> hyper::Response<BodyContent> {
     let Client { peer, user, slot } = client;
     let upgrade = incoming
@@ -389,7 +398,16 @@ async fn serve(
     let headers = head.headers;
     let no_credentials = user.is_none() && !headers.contains_key(AUTHORIZATION);
     let request = Request { method, uri, headers, body: Bytes::new(), user, from: Some(peer.ip()) };
-    let response = api.handle_on(Some(&slot), request, Box::pin(read_body(&mut body))).await;
+
+    let share = Share::of_slot(slot.clone(), api.state().config.buffered_bytes_max);
+    let pending = PendingBody::new(|bytes_max| {
+        // From here on, the reader counts the bytes.
+        drop(unread.take());
+        request_body::read(&mut body, bytes_max, &share)
+    });
+    let response = api.handle_on(Some(&slot), request, pending).await;
+    drop(unread);
+
     if !body.is_end_stream() {
         // Unauthenticated clients get tighter limits.
         let unknown = no_credentials || response.code == StatusCode::UNAUTHORIZED;
@@ -398,51 +416,9 @@ async fn serve(
         } else {
             (DISCARD_BYTES_MAX, DISCARD_TIMEOUT)
         };
-        discard_body(body, bytes_max, time_max).await;
+        request_body::discard(body, bytes_max, time_max).await;
     }
     to_hyper_response(response, upgrade)
-}
-
-/// Reads a body that is within the limits of size, time and rate.
-async fn read_body(body: &mut Incoming) -> Result<Bytes, Status> {
-    let began = rt::now();
-    let mut chunks = Vec::<Bytes>::new();
-    let mut length = 0;
-    while !body.is_end_stream() {
-        let earned = Duration::from_millis(length as u64 * 1_000 / BODY_BYTES_PER_SECOND_MIN);
-        let allowed = (BODY_RATE_GRACE + earned).min(BODY_READ_TIMEOUT);
-        let frame = rt::timeout(allowed.saturating_sub(rt::now().since(began)), body.frame()).await;
-        let late = || Status::new(408, "Timeout", "timed out reading the request body");
-        let Some(frame) = frame.ok_or_else(late)? else { break };
-        let frame = frame.map_err(|error| {
-            Status::bad_request(format!("the body of the request could not be read: {error}"))
-        })?;
-
-        let Ok(chunk) = frame.into_data() else { continue };
-        length += chunk.len();
-        if length > REQUEST_BYTES_MAX {
-            let message = format!("Request entity too large: limit is {REQUEST_BYTES_MAX}");
-            return Err(Status::new(413, "RequestEntityTooLarge", message));
-        }
-        chunks.push(chunk);
-    }
-    // Most bodies are one chunk, which needs no copy.
-    Ok(if chunks.len() == 1 { chunks.remove(0) } else { chunks.concat().into() })
-}
-
-/// Discards the unread rest of a body, within limits. A client that is still sending may not read
-/// the response.
-async fn discard_body(mut body: Incoming, bytes_max: usize, time_max: Duration) {
-    let reading = async {
-        let mut discarded = 0;
-        while discarded < bytes_max
-            && let Some(Ok(frame)) = body.frame().await
-        {
-            discarded += frame.data_ref().map_or(0, Bytes::len);
-        }
-    };
-    // After the timeout, respond anyway.
-    let _ = rt::timeout(time_max, reading).await;
 }
 
 fn to_hyper_response(

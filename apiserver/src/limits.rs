@@ -201,6 +201,11 @@ pub const TAG_BYTES_MAX: usize = 64 * 1024;
 pub const GZIP_CHUNK_BYTES: usize = 4 * 1024;
 /// Ports of one port-forward over WebSocket channels.
 pub const FORWARD_PORTS_MAX: usize = 127;
+/// Bytes of one WebSocket message of a port-forward: a SPDY frame or a client's read of 1 MiB, with
+/// its header, and perhaps in base64.
+pub const FORWARD_MESSAGE_BYTES_MAX: usize = 2 << 20;
+/// The data of a port-forward waits for its pod in pieces of at most this size.
+pub const FORWARD_PIECE_BYTES: usize = 32 * 1024;
 /// Time for a SPDY client to open the streams of an exec or attach, as in Kubernetes.
 pub const STREAMS_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Time for a SPDY client to close the connection after its exec has ended.
@@ -240,6 +245,9 @@ pub const AGGREGATED_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 pub const AGGREGATED_DOCUMENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Values in a discovery or OpenAPI document of such a server.
 pub const AGGREGATED_DOCUMENT_VALUES_MAX: usize = 400_000;
+/// The memory of such a document when it is decoded. It may describe many kinds, so it gets twice
+/// as much as an object.
+pub const AGGREGATED_DECODED_BYTES_MAX: usize = 2 * model::limits::DECODED_DOCUMENT_BYTES_MAX;
 /// How much of such a server's error message a condition shows.
 pub const AGGREGATED_ERROR_BYTES_MAX: usize = 256;
 /// The pause between two checks of a server, or two attempts to empty a namespace. It doubles with
@@ -265,9 +273,23 @@ pub const TRANSACTION_ATTEMPTS: usize = 16;
 /// The bytes of the objects that a transaction reads and writes.
 pub const TRANSACTION_BYTES_MAX: usize = 48 << 20;
 
-/// Bytes of the responses that clients have not read yet. Smaller pieces are not counted.
-pub const UNSENT_BYTES_MAX: usize = 512 << 20;
+/// Bytes of the request bodies that a member holds, and of the responses that clients have not read
+/// yet, shared fairly between clients.
+pub const BUFFERED_BYTES_MAX: usize = 512 << 20;
+/// How much of an upgraded connection's input counts as buffered: the largest frame of SPDY, or
+/// message of an exec. So 512 streams may have uploaded that much.
+pub const UPGRADED_BYTES_CHARGED: u64 = 1 << 20;
+/// Smaller pieces of a response are not counted, unless they are tiny.
 pub const CHARGED_BYTES_MIN: usize = 1024;
+/// A piece below this size counts as `QUEUED_PIECE_BYTES`, which is about the memory of its entry
+/// in the send queue of HTTP/2. No watch event is that small.
+pub const TINY_PIECE_BYTES: usize = 64;
+pub const QUEUED_PIECE_BYTES: usize = 512;
+/// Bytes of the answers of all webhooks and aggregated API servers that are being read, shared
+/// fairly between these servers.
+pub const EXTENSION_ANSWERS_BYTES_MAX: usize = 256 << 20;
+/// The same for the answers of one token webhook or OIDC issuer.
+pub const OUTBOUND_ANSWERS_BYTES_MAX: usize = 32 << 20;
 /// A request whose decoded objects need more memory than this runs on a worker thread.
 pub const INLINE_DECODED_BYTES_MAX: usize = 512 << 10;
 /// That memory for all such requests, and for those of one queue. Further ones wait.

@@ -2,6 +2,7 @@
 pub(crate) mod admission_record;
 pub(crate) mod context;
 pub(crate) mod draft;
+pub(crate) mod handler;
 pub mod info;
 pub(crate) mod metadata;
 pub mod options;

@@ -5,16 +5,17 @@
 //! 1. `handle_on`: the tracing span and panic recovery; on the way back indentation, metrics,
 //!    flow control headers and the audit event.
 //! 2. `serve`: authentication, impersonation, parsing of path and query.
-//! 3. `serve_resource`: timeout.
+//! 3. `serve_resource`: the choice of the handler (`request::handler`), timeout.
 //! 4. `filter`: audit, the member's health, authorization, priority and fairness; then the past
-//!    view, the body and the kind.
-//! 5. `handlers::dispatch`: the handler of the verb, for large objects on a worker thread.
+//!    view, the body if the handler uses it, and the kind.
+//! 5. `handlers::dispatch`: the authorized handler, for large objects on a worker thread.
 //!
 //! `serve_aggregated` replaces steps 3 to 5 if an APIService names another server. The console's
 //! files pass none of the steps.
 use crate::admission::question;
 use crate::authentication::agent::Agent;
 use crate::authentication::cluster_keys::ClusterKeys;
+use crate::authorization::permit::Permit;
 use crate::authorization::{self, attributes, history};
 use crate::encoding::{object, pretty};
 use crate::extension::aggregation::forward::{self, Forwarded};
@@ -27,14 +28,15 @@ use crate::handlers::history::reading::resolve_mark;
 use crate::handlers::large_request;
 use crate::handlers::non_resource::{self, NonResourceRequest};
 use crate::http::large_response::{self, Preferences};
-use crate::http::request::{Content, PendingBody, Request, Response};
+use crate::http::request::{BodyFuture, Content, PendingBody, Request, Response};
 use crate::http::{console, unsent};
-use crate::limits::{PIECE_BYTES, REQUEST_MAX};
+use crate::limits::{PIECE_BYTES, PLAIN_BYTES_MAX, REQUEST_MAX};
 use crate::request::context::{AUDIT_ID, RequestContext};
+use crate::request::handler::Handler;
 use crate::request::info::{self, RequestInfo, Route};
 use crate::request::options::{Parameters, ResourceVersionMatch, list_options};
 use crate::request::resolve;
-use crate::request::resource::{ResourceRequest, not_allowed};
+use crate::request::resource::{ResourceRequest, no_resource, not_allowed};
 use crate::request::scopes;
 use crate::state::consistency;
 use crate::state::{ServerConfig, ServerState};
@@ -50,6 +52,7 @@ use futures::future::{BoxFuture, ready};
 use hyper::Method;
 use hyper::header::ACCEPT;
 use model::command::Write;
+use model::limits::REQUEST_BYTES_MAX;
 use rt::fair::Slot;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
@@ -79,9 +82,9 @@ impl ApiServer {
     pub fn handle_with<'a>(
         &'a self,
         request: Request,
-        body: PendingBody<'a>,
+        body: BodyFuture<'a>,
     ) -> BoxFuture<'a, Response> {
-        self.handle_on(None, request, body)
+        self.handle_on(None, request, PendingBody::in_process(body))
     }
 
     /// As `handle_with`. If the request authenticates, `connection` then counts for its user.
@@ -151,7 +154,7 @@ impl ApiServer {
             let response = state.flows.add_headers(state.member(), &context, response);
             let mut response = audit::record_response(state, context, response);
             if let Some(connection) = connection {
-                response = unsent::charge(response, connection);
+                response = unsent::charge(response, connection, state.config.buffered_bytes_max);
             }
             match pace {
                 Some(pace) => large_response::send(response, preferences, pace),
@@ -287,9 +290,8 @@ async fn serve_resource(
     target: Arc<RequestInfo>,
     body: PendingBody<'_>,
 ) -> Result<Response, Status> {
-    context.verb = info::verb(&request.http.method, &target, request.query.flag("watch"));
-    context.span.record("verb", context.verb);
-    context.target = Some(target.clone());
+    let handler = Handler::of(&request.http.method, &target, &request.query);
+    context.choose(handler, target.clone());
     let limit = if context.long_running() { REQUEST_MAX } else { timeout::of(&request.query)? };
     if history::is_moment(&target) {
         return timeout::within(limit, Box::pin(serve_moment(state, context, &request, &target)))
@@ -297,18 +299,19 @@ async fn serve_resource(
     }
     if context.long_running() {
         // For watches and streams, the timeout ends before the handler starts.
-        let mut request =
-            timeout::within(limit, pin!(filter(state, context, request, target, body))).await?;
-        if context.verb != "watch" {
+        let (mut request, permit) =
+            timeout::within(limit, pin!(filter(state, context, request, handler, target, body)))
+                .await?;
+        if handler != Handler::Watch {
             request.seat = Arc::default();
         }
-        return dispatch(request, context.verb).await;
+        return dispatch(request, permit).await;
     }
     let serving = async {
-        let request = filter(state, context, request, target, body).await?;
-        match large_request::decoded_bytes(&request, context.verb) {
-            Some(bytes) => Box::pin(large_request::serve(request, context.verb, bytes)).await,
-            None => dispatch(request, context.verb).await,
+        let (request, permit) = filter(state, context, request, handler, target, body).await?;
+        match large_request::decoded_bytes(&request, handler) {
+            Some(bytes) => Box::pin(large_request::serve(request, permit, bytes)).await,
+            None => dispatch(request, permit).await,
         }
     };
     timeout::within(limit, pin!(serving)).await
@@ -320,9 +323,10 @@ async fn filter(
     state: &Arc<ServerState>,
     context: &mut RequestContext,
     request: ParsedRequest<'_>,
+    handler: Handler,
     target: Arc<RequestInfo>,
     body: PendingBody<'_>,
-) -> Result<ResourceRequest, Status> {
+) -> Result<(ResourceRequest, Permit), Status> {
     let ParsedRequest { mut http, user, path, query, as_of } = request;
     audit::request_received(state, context);
     // An unhealthy member does not even serve stale reads: its state may be wrong, or may never
@@ -334,20 +338,9 @@ async fn filter(
         .is_some_and(|kind| is_served(&kind, &target));
 
     let fields = attributes::required_fields(query.get("fieldSelector"));
+    let permit = Permit::obtain(state, &user, handler, &target, &fields).await?;
+    context.rule = Some(permit.rule());
     let attributes = attributes::of(&target, context.verb, &fields);
-    context.rule = Some(authorization::authorize(state, &user, &attributes).await?);
-    if context.verb == "get"
-        && matches!(target.subresource.as_str(), "exec" | "attach" | "portforward")
-    {
-        // A WebSocket upgrade is a GET but not a read (Kubernetes'
-        // AuthorizePodWebsocketUpgradeCreatePermission).
-        authorization::authorize(
-            state,
-            &user,
-            &AuthorizationAttributes { verb: "create", ..attributes },
-        )
-        .await?;
-    }
     // Reviews use the current permissions even under `/asof/`, so they need no past view.
     let reads_history = as_of.is_some() && !history::is_review(&http.method, &target);
     if reads_history {
@@ -363,8 +356,11 @@ async fn filter(
         Some(_) => Some(state.member().view()),
         None => None,
     };
-    http.body = seat.receive(body).await?;
-    context.body = http.body.clone();
+    if handler.uses_body() {
+        let bytes_max = body_bytes_max(handler, &http.method, &target);
+        http.body = seat.receive(body.read(bytes_max)).await?;
+        context.body = http.body.clone();
+    }
     let kind = resolve::kind(state, &target, past.as_deref()).await?;
     context.kind_served = is_served(&kind, &target);
     let format = resolve::response_format(&http, &query, &kind, &target, context.verb)?;
@@ -372,7 +368,7 @@ async fn filter(
     let origin = context.origin();
     let holder = context.holder();
     let state = state.clone();
-    Ok(ResourceRequest {
+    let request = ResourceRequest {
         state,
         http,
         user,
@@ -385,7 +381,23 @@ async fn filter(
         past,
         origin,
         draft: None,
-    })
+    };
+    Ok((request, permit))
+}
+
+/// The limit that applies while a body is read. Every user may send reviews, so their smaller limit
+/// must not wait until the body is complete.
+fn body_bytes_max(handler: Handler, method: &Method, target: &RequestInfo) -> usize {
+    let is_plain = matches!(
+        handler,
+        Handler::UpdateScale
+            | Handler::Bind
+            | Handler::Evict
+            | Handler::IssueToken
+            | Handler::Delete
+            | Handler::DeleteCollection
+    );
+    if is_plain || history::is_review(method, target) { PLAIN_BYTES_MAX } else { REQUEST_BYTES_MAX }
 }
 
 fn is_served(kind: &api::kind::Kind, target: &RequestInfo) -> bool {
@@ -443,7 +455,8 @@ async fn serve_non_resource(
     // These handlers have their own time limits, but an invalid `timeout` is still rejected.
     let limit = timeout::of(&query)?;
     audit::request_received(state, context);
-    context.rule = Some(non_resource::authorize(state, &user, &http.method, path).await?);
+    let permit = non_resource::authorize(state, &user, &http.method, path).await?;
+    context.rule = Some(permit.rule.clone());
     let seat = take_seat(state, context, path, &query, false).await?;
     // If the past view is forbidden or unavailable, discovery shows the current kinds. The client
     // then continues to its real request, which reports the reason.
@@ -457,12 +470,12 @@ async fn serve_non_resource(
         }
         _ => None,
     };
-    if !matches!(http.method, Method::GET | Method::HEAD) {
-        http.body = seat.receive(body).await?;
+    if permit.uses_body() {
+        http.body = seat.receive(body.read(PLAIN_BYTES_MAX)).await?;
         context.body = http.body.clone();
     }
-    let request = NonResourceRequest { http: &http, user: &user, path, query: &query, past };
-    non_resource::serve(state, route, request).await
+    let request = NonResourceRequest { http: &http, user: &user, query: &query, past };
+    non_resource::serve(state, permit, route, request).await
 }
 
 /// The aggregated API server that has the path.
@@ -489,9 +502,7 @@ async fn serve_aggregated(
     let ParsedRequest { mut http, user, path, query, as_of } = request;
     context.delegated = true;
     if let Route::Resource(target) = route {
-        context.verb = info::verb(&http.method, &target, query.flag("watch"));
-        context.span.record("verb", context.verb);
-        context.target = Some(Arc::new(target));
+        context.choose(Handler::of_aggregated(&http.method, &target, &query), Arc::new(target));
     }
     let limit = if context.long_running() { REQUEST_MAX } else { timeout::of(&query)? };
     audit::request_received(state, context);
@@ -500,22 +511,29 @@ async fn serve_aggregated(
     }
 
     forward::check_path(path, context.target.as_deref())?;
-    context.rule = Some(match &context.target {
-        Some(target) => {
+    context.rule = Some(match context.handler.zip(context.target.as_ref()) {
+        Some((handler, target)) => {
             let fields = attributes::required_fields(query.get("fieldSelector"));
-            let attributes = attributes::of(target, context.verb, &fields);
-            authorization::authorize(state, &user, &attributes).await?
+            Permit::obtain(state, &user, handler, target, &fields).await?.rule()
         }
-        None => non_resource::authorize(state, &user, &http.method, path).await?,
+        None => non_resource::authorize(state, &user, &http.method, path).await?.rule,
     });
+    match context.handler {
+        Some(Handler::NotFound(_)) => return Err(no_resource()),
+        Some(Handler::NotAllowed(_)) => return Err(not_allowed()),
+        _ => {}
+    }
     if as_of.is_some() {
         let message = format!("the past of {} is not recorded; read it without /asof/", api.group);
         return Err(Status::bad_request(message));
     }
 
     let seat = take_seat(state, context, path, &query, false).await?;
-    http.body = seat.receive(body).await?;
-    context.body = http.body.clone();
+    // Without a handler, the request is for a discovery document.
+    if context.handler.is_some_and(Handler::uses_body) {
+        http.body = seat.receive(body.read(REQUEST_BYTES_MAX)).await?;
+        context.body = http.body.clone();
+    }
     // Each aggregated server has its own limit of open requests.
     drop(seat);
     forward::forward(state, &api, Forwarded { http, user: &user, context, limit }).await
@@ -541,7 +559,7 @@ async fn serve_moment(
         }
         authorized => authorized?,
     });
-    if context.verb != "get" || request.as_of.is_some() {
+    if context.handler != Some(Handler::Get) || request.as_of.is_some() {
         return Err(not_allowed());
     }
     let _seat = take_seat(state, context, request.path, &request.query, true).await?;

@@ -16,13 +16,16 @@ use crate::discovery::openapi::OpenApiQueues;
 use crate::encryption::Keys;
 use crate::extension::aggregation::identity::FrontProxy;
 use crate::extension::aggregation::routes::{RouteCache, Routes};
-use crate::extension::client::ExtensionClient;
+use crate::extension::client::{Address, ExtensionClient};
 use crate::extension::conversion::cache::ConversionCache;
 use crate::extension::https_client::HttpsExtensionClient;
 use crate::filters::holder::Holder;
 use crate::filters::priority_and_fairness::FlowControl;
 use crate::http::console::ConsoleHandler;
-use crate::limits::{CONNECTIONS_MAX, PAGED_VIEWS_MAX, TURN, WATCH_SHARDS, WATCHES_MAX};
+use crate::limits::{
+    BUFFERED_BYTES_MAX, CONNECTIONS_MAX, EXTENSION_ANSWERS_BYTES_MAX, PAGED_VIEWS_MAX, TURN,
+    WATCH_SHARDS, WATCHES_MAX,
+};
 use crate::metrics::{Metrics, monitored};
 use crate::read::watch::encoded_events::EncodedEventCache;
 use crate::state::metrics_source::MetricsSource;
@@ -33,6 +36,7 @@ use api::kinds::registry::KindRegistry;
 use api::status::Status;
 use consensus::Member;
 use dashmap::DashMap;
+use https::body::Budget;
 use model::revision::Revision;
 use parking_lot::Mutex;
 use rt::fair::{Slot, Slots};
@@ -76,6 +80,8 @@ pub struct ServerConfig {
     pub connections_max: usize,
     /// Open watches, which clients share fairly.
     pub watches_max: usize,
+    /// Bytes of request bodies and of unsent responses, which clients share fairly.
+    pub buffered_bytes_max: usize,
     /// The names of the admission plug-ins that are off.
     pub disabled_plugins: Vec<String>,
     /// Whether a namespace is created together with its service account and the CA's ConfigMap.
@@ -104,6 +110,7 @@ impl ServerConfig {
             keys: Keys::default(),
             connections_max: CONNECTIONS_MAX,
             watches_max: WATCHES_MAX,
+            buffered_bytes_max: BUFFERED_BYTES_MAX,
         }
     }
 }
@@ -120,6 +127,8 @@ pub(crate) struct ServerState {
     pub rbac: RbacAuthorizer,
     pub admission: AdmissionCache,
     pub workers: WorkerThreads,
+    /// The memory for the answers of webhooks and aggregated API servers.
+    pub extension_answers: Budget<Address>,
     pub flows: FlowControl,
     pub conversions: ConversionCache,
     watches: Arc<OpenWatches>,
@@ -178,6 +187,7 @@ impl ServerState {
             rbac: RbacAuthorizer::default(),
             admission: AdmissionCache::default(),
             workers: WorkerThreads::default(),
+            extension_answers: Budget::new(EXTENSION_ANSWERS_BYTES_MAX),
             flows: FlowControl::default(),
             conversions: ConversionCache::default(),
             watches,

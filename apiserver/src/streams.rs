@@ -19,26 +19,15 @@ mod websocket_message;
 
 use crate::http::request::Response;
 use crate::http::websocket::Handshake;
-use crate::request::info::RequestInfo;
+use crate::request::handler::Stream;
 use crate::request::resource::ResourceRequest;
 use api::status::Status;
-
-/// Whether the target is a streaming subresource.
-#[must_use]
-pub fn is_stream(target: &RequestInfo) -> bool {
-    target.group.is_empty()
-        && matches!(
-            (target.resource.as_str(), target.subresource.as_str()),
-            ("pods", "log" | "exec" | "attach" | "portforward" | "proxy")
-                | ("services" | "nodes", "proxy")
-        )
-}
 
 /// Dispatches a request for a streaming subresource.
 ///
 /// # Errors
 /// 404, 400 if the pod or container cannot be streamed, 405 under `/asof/`, or the node's error.
-pub async fn serve(mut request: ResourceRequest) -> Result<Response, Status> {
+pub async fn serve(mut request: ResourceRequest, stream: Stream) -> Result<Response, Status> {
     if request.past.is_some() {
         return Err(Status::new(
             405,
@@ -46,22 +35,22 @@ pub async fn serve(mut request: ResourceRequest) -> Result<Response, Status> {
             "logs, exec, attach, port-forward and proxy are not available under /asof/",
         ));
     }
-    if request.target.subresource != "log" {
+    if stream != Stream::Log {
         connect::admit(&mut request).await?;
     }
-    match request.target.subresource.as_str() {
-        "log" => log::log(&request).await,
-        "exec" | "attach" => {
-            let exec = exec::parse(&request).await?;
+    match stream {
+        Stream::Log => log::log(&request).await,
+        Stream::Exec | Stream::Attach => {
+            let exec = exec::parse(&request, stream).await?;
             match Handshake::of(&request.http) {
                 Some(handshake) => exec_websocket::upgrade(&request, exec, &handshake).await,
                 None => exec_spdy::upgrade(&request, exec).await,
             }
         }
-        "portforward" if port_forward_websocket::is_requested(&request) => {
+        Stream::PortForward if port_forward_websocket::is_requested(&request) => {
             port_forward_websocket::upgrade(request).await
         }
-        "portforward" => port_forward_spdy::upgrade(request).await,
-        _ => proxy::proxy(request).await,
+        Stream::PortForward => port_forward_spdy::upgrade(request).await,
+        Stream::Proxy | Stream::NodeProxy => proxy::proxy(request).await,
     }
 }

@@ -264,9 +264,14 @@ fn a_server_gets_only_authorized_requests_and_the_user_that_was_authenticated() 
             (format!("/asof/1{BOATS}"), 400),
             (format!("{BOATS}/moved"), 502),
             ("/apis/a.dev/v2/boats/b/sail/north".into(), 404),
+            ("/apis/a.dev/v1/watch/namespaces/default/boats/b/exec".into(), 404),
+            ("/apis/a.dev/v1/proxy/namespaces/default/boats/b".into(), 404),
         ] {
             assert_eq!(cluster.get(&path, &[]).await.code, code, "{path}");
         }
+        // The server would take this for a watch, and not for a create.
+        let watched = "/apis/a.dev/v1/watch/namespaces/default/boats";
+        assert_eq!(ask(&cluster.api, "POST", watched, &[], "").await.code, 405);
     });
 }
 

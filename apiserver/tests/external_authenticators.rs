@@ -1,5 +1,6 @@
 //! External authenticators: an OIDC issuer and a token webhook, both served over HTTPS in this
 //! process.
+#![expect(clippy::disallowed_methods, reason = "the test reads its own bodies")]
 
 use crate::serve::ask_as;
 use apiserver::authentication::config;

@@ -16,8 +16,8 @@ const METADATA: &str = "application/vnd.kubernetes.protobuf;\
     as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,\
     application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
 
-struct Answer {
-    code: u16,
+pub(crate) struct Answer {
+    pub(crate) code: u16,
     media: String,
     body: Vec<u8>,
 }
@@ -51,7 +51,7 @@ async fn send(
     Answer { code, media: media.unwrap_or_default(), body }
 }
 
-async fn get(server: &ApiServer, path: &str, accept: &str) -> Answer {
+pub(crate) async fn get(server: &ApiServer, path: &str, accept: &str) -> Answer {
     send(server, "GET", path, accept, "", "").await
 }
 

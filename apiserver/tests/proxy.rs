@@ -1,5 +1,6 @@
 //! The pod, service and node proxies, and port-forward over WebSocket channels, against a fake
 //! node.
+#![expect(clippy::disallowed_methods, reason = "the test reads its own bodies")]
 
 use crate::serve::{Reply, ask};
 use apiserver::http::request::Duplex;

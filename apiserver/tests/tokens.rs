@@ -547,4 +547,10 @@ async fn the_rules_for_token_secrets_see_a_generated_name() {
         who(&server, &String::from_utf8_lossy(&token)).await.is_ok(),
         "the token names its Secret"
     );
+
+    let labels = json!({"kubernetes.io/legacy-token-invalid-since": "2026-01-01"});
+    let patch = json!({"metadata": {"labels": labels}});
+    let labelled = crate::serve::send(&server, "PATCH", &format!("{secrets}/{name}"), patch).await;
+    assert_eq!(labelled.code, 200, "{labelled:?}");
+    assert!(who(&server, &String::from_utf8_lossy(&token)).await.is_err(), "the label suspends it");
 }

@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use bytes::Bytes;
 use client::{ApiError, ApiServer, Kubeconfig};
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use http_body_util::BodyExt as _;
+use https::body::{pieces, read_alone};
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response};
 use parking_lot::Mutex;
@@ -191,11 +191,10 @@ impl Connection {
         if path.contains(api::history::GROUP) {
             print_new_warnings(response.headers());
         }
-        let whole =
-            response.into_body().collect().await.map_err(|error| {
-                Failure::new(format!("cannot read the response: {error}"), NEXT)
-            })?;
-        Ok((status, whole.to_bytes()))
+        let whole = read_alone(pieces(response.into_body()), client::RESPONSE_BYTES_MAX)
+            .await
+            .map_err(|error| Failure::new(format!("cannot read the response: {error}"), NEXT))?;
+        Ok((status, whole.into()))
     }
 
     /// As `call`, but a JSON value in and out, and a Kubernetes `Status` becomes a failure.
@@ -234,7 +233,7 @@ fn print_new_warnings(headers: &hyper::HeaderMap) {
             && let Ok(text) = serde_json::from_slice::<String>(quoted)
             && PRINTED.lock().insert(text.clone())
         {
-            eprintln!("{}", crate::escape::escape(&crate::local_time::localize(&text)));
+            crate::output::remark(&crate::local_time::localize(&text));
         }
     }
 }

@@ -2,7 +2,8 @@
 use api::status::Status;
 use bytes::Bytes;
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Full};
+use https::body::{pieces, read_alone};
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderValue};
 use hyper::{Response, StatusCode};
@@ -15,9 +16,11 @@ pub(crate) fn new_secret() -> String {
     format!("{:016x}{:016x}", rt::random(), rt::random())
 }
 
+/// Reads the body of a request. Only the user who started the proxy knows its secret, so there is
+/// nobody to share a budget with.
 pub(crate) async fn read_body(body: Incoming) -> Result<Bytes, Status> {
-    match Limited::new(body, REQUEST_BYTES_MAX).collect().await {
-        Ok(collected) => Ok(collected.to_bytes()),
+    match read_alone(pieces(body), REQUEST_BYTES_MAX).await {
+        Ok(collected) => Ok(collected.into()),
         Err(error) => Err(Status::bad_request(format!("cannot read the request's body: {error}"))),
     }
 }

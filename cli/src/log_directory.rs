@@ -25,7 +25,10 @@ impl LogDirectory {
             Failure::new(what, "set TMPDIR, or make a copy with `rutter backup`")
         })?;
         if output == Output::Text {
-            eprintln!("copying the cluster's log to {} for this command", copy.path.display());
+            crate::output::remark(&format!(
+                "copying the cluster's log to {} for this command",
+                copy.path.display()
+            ));
         }
         backup::copy_log(cluster, &copy.path).await?;
         Ok(copy)

@@ -1,8 +1,13 @@
 //! Prints the results of commands, as text, JSON or YAML.
 use crate::escape::{escape, escape_except};
 use crate::failure::{Failure, Output};
+use api::format::shell;
 use serde_json::Value;
 use std::io::Write as _;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// Whether this process prints a script for a shell.
+static PRINTS_SCRIPT: AtomicBool = AtomicBool::new(false);
 
 /// A JSON field as escaped text; `-` if it is missing.
 pub fn field(value: &Value, name: &str) -> String {
@@ -41,6 +46,18 @@ pub fn print(output: Output, value: &Value, text: impl Fn(&Value) -> String) {
         }
         Output::Text => write(output, &text(value)),
     }
+}
+
+/// Prints a line beside the result, on standard error.
+pub(crate) fn remark(text: &str) {
+    let line = escape(text);
+    eprintln!("{}", if PRINTS_SCRIPT.load(Relaxed) { shell::note(&line) } else { line });
+}
+
+/// Makes later remarks harmless in a shell. They may name a tenant's object, and a person who
+/// copies a script from the terminal copies standard error too.
+pub(crate) fn begin_script() {
+    PRINTS_SCRIPT.store(true, Relaxed);
 }
 
 /// Asks a question, and fails unless the answer on standard input is yes.

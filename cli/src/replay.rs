@@ -113,7 +113,9 @@ fn open_member(dir: &Path) -> Result<Log, Failure> {
     if !may_grow(dir)
         && let Err(error) = log.check_end()
     {
-        eprintln!("warning: {shown}: {error}; for the last changes, use another member's log");
+        crate::output::remark(&format!(
+            "warning: {shown}: {error}; for the last changes, use another member's log"
+        ));
     }
     Ok(log)
 }

@@ -3,6 +3,7 @@
 use crate::escape::escape;
 use crate::failure::Failure;
 use crate::flags::passphrase;
+use crate::output;
 use crate::replay;
 use control::recovery::secret_keys::SecretKeys;
 use control::single::offline;
@@ -21,7 +22,9 @@ pub(crate) async fn serve(dir: &Path) -> Result<TemporaryFile, Failure> {
     let view = member.view();
     let revision = view.revision();
     let time = view.time().rfc3339();
-    eprintln!("{shown} ends with revision {revision} at {time}, which counts as now");
+    output::remark(&format!(
+        "{shown} ends with revision {revision} at {time}, which counts as now"
+    ));
     let kubeconfig = offline::serve(member, keys).await;
     let next = "check that the loopback interface is up";
     TemporaryFile::new(&kubeconfig.map_err(|error| Failure::new(error, next))?)

@@ -2,6 +2,7 @@
 mod full_state;
 mod revocation;
 mod routes;
+mod spellings;
 
 use crate::cluster::machines::Machines;
 use crate::cluster::text;

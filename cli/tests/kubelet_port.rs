@@ -1,4 +1,5 @@
 //! The metrics of nodes in a real cluster: on the kubelet port and through `nodes/proxy`.
+#![expect(clippy::disallowed_methods, reason = "the test reads its own bodies")]
 use crate::cluster::{Cluster, any_kubectl, text};
 use http_body_util::BodyExt as _;
 use https::{Client, Identity, Tls, Trust};

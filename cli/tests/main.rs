@@ -28,6 +28,7 @@ mod members;
 mod monitoring;
 mod network;
 mod parts;
+mod pasted_commands;
 mod pressure;
 mod readme_tour;
 mod real_faults;

@@ -238,7 +238,7 @@ impl Instances {
         for (name, node) in &self.nodes {
             match self.record_for(node) {
                 Ok(Some(record)) if node.record.as_ref() != Some(&record) => {
-                    write_record(node, &record, writes);
+                    write_record(context, node, &record, writes);
                 }
                 Ok(_) => {}
                 Err(error) => report_invalid(context, node, &error, writes),
@@ -332,7 +332,12 @@ impl Instances {
     }
 }
 
-fn write_record(node: &KnownNode, record: &InstanceRecord, writes: &mut Decision) {
+fn write_record(
+    Context { view, now, .. }: Context<'_>,
+    node: &KnownNode,
+    record: &InstanceRecord,
+    writes: &mut Decision,
+) {
     let mut value = node.object.value();
     record.write(&mut value);
     Node::FIELD.metadata().annotations().remove_key(&mut value, REFUSAL_ANNOTATION);
@@ -340,7 +345,7 @@ fn write_record(node: &KnownNode, record: &InstanceRecord, writes: &mut Decision
         Ok(write) => {
             writes.push(Vec::from_iter(write), format!("the machine is {:?}", record.state))
         }
-        Err(error) => tracing::warn!(node = %node.object.key, %error, "cannot record a machine"),
+        Err(error) => writes.push(Vec::from_iter(error.warning(view, now)), error.to_string()),
     }
 }
 

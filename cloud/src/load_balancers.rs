@@ -7,6 +7,7 @@ use crate::limits::CLOUD_ITEMS_MAX;
 use crate::messages::{LoadBalancer, LoadBalancerSpec, Port, Target};
 use crate::provider::CloudError;
 use api::event_recorder::KubernetesEvent;
+use api::kinds::core::service::guards;
 use api::typed::core_v1::{Service, ServicePort};
 use api::validation::names;
 use controllers::cloud::load_balancer::{asks_for_one, is_claimed, release};
@@ -24,8 +25,6 @@ use store::context::Context;
 
 /// The reporting component of the Events about load balancers, as in Kubernetes.
 pub const COMPONENT: &str = "service-controller";
-/// The older form of `spec.loadBalancerSourceRanges`.
-const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 
 /// A Service that has or needs a load balancer, decoded once for each change.
 struct KnownService {
@@ -76,17 +75,12 @@ fn spec_of(object: &Object, service: Service<'_>) -> LoadBalancerSpec {
         port: number(port.port()),
         node_port: number(port.node_port()),
     };
-    let mut ranges: Vec<&str> = service.spec().load_balancer_source_ranges().iter().collect();
-    if ranges.is_empty() {
-        let annotated = service.metadata().annotations().get(SOURCE_RANGES).unwrap_or_default();
-        ranges.extend(annotated.split(',').filter(|range| !range.trim().is_empty()));
-    }
     LoadBalancerSpec {
         service_uid: object.uid.to_string(),
         service_name: format!("{}/{}", object.key.namespace, object.key.name),
         ports: service.spec().ports().iter().map(port).collect(),
         health_check_port: number(service.spec().health_check_node_port()),
-        source_ranges: ranges.into_iter().map(|range| range.trim().to_owned()).collect(),
+        source_ranges: guards::source_ranges(service).into_iter().map(str::to_owned).collect(),
         ..LoadBalancerSpec::default()
     }
 }
@@ -203,8 +197,6 @@ fn write_addresses(
     Service::FIELD.status().load_balancer().ingress().set_items(&mut value, entries);
     match replace(&service.object, &value) {
         Ok(write) => writes.push(write.into_iter().chain(event).collect(), message),
-        Err(error) => {
-            tracing::warn!(service = %service.object.key, %error, "cannot record a load balancer");
-        }
+        Err(error) => writes.push(Vec::from_iter(error.warning(view, now)), error.to_string()),
     }
 }

@@ -12,6 +12,7 @@ use api::typed::core_v1::{ConfigMap, Node, Pod, Taint};
 use api::typed::{ConditionStatus, PodPhase};
 use controllers::cloud::drain::{self, COMPONENT, Obstacle};
 use controllers::framework::events;
+use controllers::framework::previews::suppose_replaced;
 use controllers::framework::writes::{create, remove, replace};
 use model::command::Write;
 use model::decision::Decision;
@@ -236,7 +237,7 @@ impl Scaler {
         let mut sizes = self.open_groups();
         let coming = self.nodes.values().filter(|node| node.is_coming(view)).filter_map(|node| {
             let ready = ready_node(&node.object.key.name, &node.group, groups.get(&node.group)?);
-            replace(&node.object, &ready).ok().flatten()
+            suppose_replaced(&node.object, &ready).ok().flatten()
         });
         let mut future = preview(view, coming.collect());
         let mut placed = self.placeable(context, &future);
@@ -404,7 +405,7 @@ impl Scaler {
             let mut value = pod.value();
             Pod::FIELD.spec().node_name().remove(&mut value);
             Pod::FIELD.status().set(&mut value, json!({"phase": PodPhase::Pending.as_str()}));
-            replace(pod, &value).ok().flatten()
+            suppose_replaced(pod, &value).ok().flatten()
         };
         let writes = pods.iter().filter_map(unbind).chain([remove(node)]).collect();
         let placed = self.placeable(context, &preview(context.view, writes));

@@ -6,8 +6,9 @@ use super::provider::CloudError;
 use super::scaling::Scaler;
 use super::{description, instances, load_balancers};
 use api::cloud::{self, DRAINED_ANNOTATION, DRAINING_TAINT, GROUP_LABEL, UNINITIALIZED_TAINT};
-use controllers::framework::writes::{create, remove, replace};
-use model::command::Write;
+use api::typed::AnyObject;
+use controllers::framework::writes::remove;
+use model::command::{Change, Condition, Write};
 use model::decision::Decision;
 use model::object::key::Key;
 use model::revision::Millis;
@@ -81,7 +82,7 @@ fn pod(name: &str, node: &str, cpu: &str) -> Value {
         },
         "status": match node {
             "" => json!({"phase": "Pending", "conditions": [refused]}),
-            _ => json!({"phase": "Running"}),
+            _ => json!({"qosClass": "Burstable", "phase": "Running"}),
         },
     })
 }
@@ -145,14 +146,14 @@ impl Leader {
         decision.commands.into_iter().for_each(|command| self.write(command.writes));
     }
 
+    /// Stores `value` as it is. It needs only the fields that the cloud's decisions read.
     fn put(&mut self, resource: &str, value: Value) {
-        let new = create(resource, &value).expect("the object is valid");
-        let old = self
-            .model
-            .view()
-            .get_key(&new.key)
-            .map(|old| replace(old, &value).expect("it is valid"));
-        self.write(Vec::from_iter(old.unwrap_or(Some(new))));
+        let metadata = AnyObject::new(&value).metadata();
+        let key = Key::new(resource, metadata.namespace(), metadata.name());
+        let exists = self.model.view().get_key(&key).is_some();
+        let condition = if exists { Condition::Exists } else { Condition::Absent };
+        let change = Change::Put(api::kinds::body(resource, &value).expect("an object"));
+        self.write(vec![Write { key, condition, change }]);
     }
 
     fn delete(&mut self, key: &Key) {

@@ -1,7 +1,19 @@
 // Functions that need no browser.
 import { expect, test } from "@playwright/test";
+import { readFileSync } from "node:fs";
 import { continueLines, parseLines, searchLines, type Line } from "../src/model/output";
 import { amountText, parseQuantity } from "../src/model/resources";
+import { asOf, commandLine, flag, foreignWord } from "../src/model/shell";
+
+// cli/tests/scripts/pasted_commands.py gives the same words to real shells.
+test("foreign text stays one argument of a command", () => {
+  const table = new URL("../../tools/testing/shell-words.json", import.meta.url);
+  for (const { text, word } of JSON.parse(readFileSync(table, "utf8"))) {
+    expect(foreignWord(text)).toBe(word);
+  }
+  const line = commandLine("kubectl logs", "shop", "--server=x", flag("-f"));
+  expect(asOf("7;x", line)).toBe("rutter asof '7;x' -- kubectl logs -n shop '%2D-server=x' -f");
+});
 
 test("quantities are read in each notation", () => {
   for (const [measure, quantity, text] of [

@@ -17,7 +17,6 @@ use apiserver::server::ApiServer;
 use consensus::{Leader, Member};
 use controllers::service_load_balancer::ports::LINK_PORTS;
 use model::command::{Change, Command, CommandId, Condition, Write};
-use model::object::key::Key;
 use model::revision::Revision;
 use pki::authority::Lineage;
 use reconciler::MEMBER_ACTOR;
@@ -318,19 +317,23 @@ fn target_port(view: &View, slices: &BTreeMap<String, Value>) -> Option<Write> {
 
 /// The write that sets the object to `value`; `None` if it is up to date.
 fn put(view: &View, resource: &str, name: &str, value: &Value) -> Option<Write> {
-    let key = Key::new(resource, NAMESPACE, name);
-    let body = api::kinds::body(resource, value).ok()?;
-    let condition = match view.get_key(&key) {
-        None => Condition::Absent,
-        Some(known) if known.body().text == body.text => return None,
-        Some(known) => Condition::Revision(known.revision),
+    let write = match view.get(resource, NAMESPACE, name) {
+        None => api::writes::create(resource, value).map(Some),
+        Some(known) => api::writes::update_if_changed(known, value),
     };
-    Some(Write { key, condition, change: Change::Put(body) })
+    write.unwrap_or_else(|error| {
+        tracing::warn!(
+            resource, name, %error,
+            "cannot publish the members' addresses; pods keep the previous ones"
+        );
+        None
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::object::key::Key;
 
     async fn write(member: &Member, writes: Vec<Write>) {
         member.submit(store::testing::command(rt::unique(), writes)).await.expect("it is written");

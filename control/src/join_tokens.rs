@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consensus::Member;
 use link::error::LinkError;
-use model::command::{Change, Condition, Outcome, Write};
+use model::command::{Outcome, Write};
 use model::object::key::Key;
 use model::reserved_names::{JOIN_TOKEN_HASH, JOIN_TOKEN_PREFIX};
 use model::revision::Millis;
@@ -89,13 +89,7 @@ pub(crate) async fn create(
     if let Replaces::Node(name) = replaces {
         Secret::FIELD.data().insert(&mut object, NODE, STANDARD.encode(name));
     }
-    let body = api::kinds::body(Secret::RESOURCE, &object)
-        .map_err(|why| Status::internal(why.to_string()))?;
-    let writes = vec![Write {
-        key: key(&token.id),
-        condition: Condition::Absent,
-        change: Change::Put(body),
-    }];
+    let writes = vec![api::writes::create(Secret::RESOURCE, &object)?];
     let read = member.view().revision();
     match submit(member, by, read, writes).await {
         Ok(Outcome::Done { .. }) => Ok(token),
@@ -171,13 +165,8 @@ pub(crate) async fn redeem(
     }
     Secret::FIELD.data().insert(&mut value, USED_BY, STANDARD.encode(name));
     Secret::FIELD.data().insert(&mut value, USED_KEY, STANDARD.encode(fingerprint));
-    let body = api::kinds::body(Secret::RESOURCE, &value)
-        .map_err(|error| LinkError::Refused(error.to_string()))?;
-    let writes = vec![Write {
-        key,
-        condition: Condition::Revision(secret.revision),
-        change: Change::Put(body),
-    }];
+    let write = api::writes::update(secret, &value);
+    let writes = vec![write.map_err(|error| LinkError::Refused(error.to_string()))?];
     let actor = format!("system:bootstrap:{}", token.id);
     let role = token.role.text();
     let by = Actor { actor: &actor, agent: "rutter" };
@@ -239,8 +228,7 @@ pub(crate) fn mark_registered(view: &View, id: &str) -> Option<Write> {
     let secret = view.get_key(&key(id))?;
     let mut value = secret.value();
     Secret::FIELD.data().insert(&mut value, REGISTERED, STANDARD.encode("true"));
-    let change = Change::Put(api::kinds::body(Secret::RESOURCE, &value).ok()?);
-    Some(Write { key: key(id), condition: Condition::Revision(secret.revision), change })
+    api::writes::update(secret, &value).ok()
 }
 
 /// Lists the stored tokens without their hashes.

@@ -1,6 +1,7 @@
 //! What the leader reports about nodes, pods and the cloud, so that alerts need only the members as
 //! targets.
 use crate::limits::NAMES_SHOWN_MAX;
+use api::format::shell::Command;
 use api::typed::core_v1::{Event, Node, Pod};
 use consensus::Member;
 use model::revision::Millis;
@@ -96,15 +97,16 @@ fn report_nodes(view: &View, report: &mut Report) {
         report.count(&CONDITIONS, &[("condition", condition)], names.len() as u64);
         if let Some(first) = names.first() {
             report.notices.push(format!(
-                "Nodes with the condition {condition}: {}. See `kubectl describe node {first}`.",
-                first_names(&names)
+                "Nodes with the condition {condition}: {}. See `{}`.",
+                first_names(&names),
+                Command::new("kubectl describe node").word(first)
             ));
         }
     }
     if let Some(first) = failed.first() {
         let names = first_names(&failed);
-        let mut remedy =
-            format!("see `kubectl describe node {first}`; cordon a node that is off on purpose");
+        let describe = Command::new("kubectl describe node").word(first);
+        let mut remedy = format!("see `{describe}`; cordon a node that is off on purpose");
         if crate::recovery::is_from_backup(view) {
             remedy += "; if the authority was rotated after the backup from which the cluster was \
                 recovered, run `rutter authority rotate`, and only then give the nodes new tokens";
@@ -163,9 +165,6 @@ fn report_pods(view: &View, now: Millis, report: &mut Report) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use feed::report::put;
-    use model::command::Condition;
-    use model::object::key::Key;
     use store::testing::ViewBuilder;
 
     #[test]
@@ -179,7 +178,7 @@ mod tests {
                         {"type": condition, "status": status},
                     ]},
                 });
-                put(Key::new(Node::RESOURCE, "", name), Condition::Absent, &node).expect("a body")
+                api::writes::create(Node::RESOURCE, &node).expect("a valid Node")
             });
             let mut builder = ViewBuilder::default();
             builder.apply(Millis(1), nodes.into());

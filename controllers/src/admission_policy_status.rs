@@ -1,7 +1,7 @@
 //! Writes the type check of each generation of a ValidatingAdmissionPolicy into its status
 //! (upstream: `validatingadmissionpolicystatus`).
 use crate::framework::controller::Controller;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::replace;
 use api::kinds::admissionregistration::type_checking;
 use api::typed::admissionregistration_v1::ValidatingAdmissionPolicy as Policy;
@@ -19,7 +19,7 @@ pub(crate) const CONTROLLER: Controller = Controller {
     decide,
 };
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     let status = Policy::FIELD.status();
     if status.observed_generation().decode(object) == object.facet.generation {

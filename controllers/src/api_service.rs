@@ -4,7 +4,7 @@
 //! A key names a group. The empty name stands for all built-in groups, so a new cluster needs one
 //! command.
 use crate::framework::controller::Controller;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::{begin_deletion, create, replace};
 use api::kinds::apiextensions::custom_resource_definition::outline::{self, DEFINITIONS};
 use api::kinds::apiregistration::api_service::{
@@ -49,7 +49,7 @@ fn key_name(object: &Object) -> &str {
     if is_builtin_group(group) { "" } else { group }
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let mut wanted = if key.name.is_empty() { builtin() } else { custom(view, &key.name) };
     let mut writes = Vec::new();
     for object in view.list(APIService::RESOURCE, None).filter(|one| key_name(one) == &*key.name) {

@@ -12,7 +12,7 @@ mod keys;
 
 use crate::framework::controller::Controller;
 use crate::framework::events;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::{
     begin_deletion_without, create, drop_finalizer, has_finalizer, replace,
 };
@@ -53,7 +53,7 @@ pub(crate) const CONTROLLER: Controller =
 /// The pods that need a volume, by node.
 type Consumers<'a> = BTreeMap<&'a str, Vec<&'a Object>>;
 
-fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let view = context.view;
     let volume = view.get_key(key).cloned().map(Volume::new);
     let storage = volume.as_ref().and_then(|volume| storage_of(view, volume));
@@ -127,7 +127,7 @@ fn attach(
     storage: &Attachable<'_>,
     waiting: Consumers<'_>,
     decision: &mut Decision,
-) -> Result<(), EncodeError> {
+) -> Result<(), ObjectError> {
     let view = context.view;
     let name = &*volume.object.key.name;
     let label = &sha256_hex(&[&storage.unique_name])[..32];
@@ -200,7 +200,7 @@ fn report(
     context: Context<'_>,
     attachment: &Object,
     pods: &[&Object],
-) -> Result<Vec<Write>, EncodeError> {
+) -> Result<Vec<Write>, ObjectError> {
     let value = attachment.value();
     let typed = VolumeAttachment::new(&value);
     let name = typed.spec().source().persistent_volume_name();
@@ -229,7 +229,7 @@ fn report(
 }
 
 /// Deletes the VolumeAttachment, unless its node may have the volume mounted.
-fn detach(context: Context<'_>, attachment: &Object) -> Result<Vec<Write>, EncodeError> {
+fn detach(context: Context<'_>, attachment: &Object) -> Result<Vec<Write>, ObjectError> {
     let mut writes = Vec::new();
     if attachment.facet.deleting.is_some() && !has_finalizer(attachment, FINALIZER) {
         return Ok(writes);

@@ -3,7 +3,7 @@
 //! It never changes existing objects. The Service `kubernetes` is not created here, because it
 //! needs an allocated address and the list of members.
 use crate::framework::controller::Controller;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::create;
 use api::kinds::core::service_account::{DEFAULT, default_account};
 use api::typed::core_v1::{Namespace, ServiceAccount};
@@ -38,7 +38,7 @@ fn all(_view: &View) -> Vec<Key> {
     vec![key()]
 }
 
-fn decide(Context { view, .. }: Context<'_>, _key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, .. }: Context<'_>, _key: &Key) -> Result<Decision, ObjectError> {
     let mut writes = Vec::new();
     for name in NAMESPACES {
         if view.get(Namespace::RESOURCE, "", name).is_none() {

@@ -4,7 +4,7 @@
 //! controller no longer provides endpoints. While the part `dns` is not `builtin`, it deletes its
 //! Service, so that a user can create another.
 use crate::framework::controller::Controller;
-use crate::framework::objects::{EncodeError, admit};
+use crate::framework::objects::{ObjectError, admit};
 use crate::framework::writes::{begin_deletion, create, remove, replace};
 use api::cluster_network::ClusterNetwork;
 use api::kinds::core::service::allocation;
@@ -103,7 +103,7 @@ fn all(view: &View) -> Vec<Key> {
     [service()].into_iter().chain(nodes).chain(left).collect()
 }
 
-fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Context { view, now, .. } = context;
     if view
         .get(Namespace::RESOURCE, "", NAMESPACE)
@@ -137,7 +137,7 @@ fn is_own(service: Service<'_>) -> bool {
 
 /// Creates the Service and its IPAddress, unless the Service exists or another Service has the
 /// address.
-fn create_service(context: Context<'_>) -> Result<Vec<Write>, EncodeError> {
+fn create_service(context: Context<'_>) -> Result<Vec<Write>, ObjectError> {
     let view = context.view;
     let ip = cluster_ip(view);
     let claim = view.get(IPAddress::RESOURCE, "", &ip).map(|claim| claim.value());
@@ -179,7 +179,7 @@ fn create_service(context: Context<'_>) -> Result<Vec<Write>, EncodeError> {
 
 /// Reconciles the slice of one node. With a slice for each node, adding or removing a node changes
 /// one small object.
-fn endpoint(view: &View, key: &Key) -> Result<Option<Write>, EncodeError> {
+fn endpoint(view: &View, key: &Key) -> Result<Option<Write>, ObjectError> {
     let name = slice_name(key);
     let known = view.get(EndpointSlice::RESOURCE, NAMESPACE, &name);
     let ours = view

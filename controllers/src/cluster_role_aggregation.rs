@@ -1,7 +1,7 @@
 //! Sets the rules of each ClusterRole that has an `aggregationRule` to the union of the selected
 //! roles' rules (upstream: `clusterroleaggregation`).
 use crate::framework::controller::Controller;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::replace;
 use api::rbac::CLUSTER_ROLES;
 use api::rbac::aggregation::{selectors, union};
@@ -29,7 +29,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(CLUSTER_ROLES, None).filter(aggregates).map(|role| role.key.clone()).collect()
 }
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(role) = view.get_key(key) else { return Ok(Decision::idle()) };
     let mut value = role.value();
     let Some(selectors) = selectors(&value) else { return Ok(Decision::idle()) };

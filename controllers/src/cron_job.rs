@@ -5,7 +5,7 @@ use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::fields;
 use crate::framework::namespaces;
-use crate::framework::objects::{EncodeError, refusal};
+use crate::framework::objects::{ObjectError, refusal};
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
 use crate::framework::writes::{begin_deletion, create, replace};
 use api::event_recorder::KubernetesEvent;
@@ -49,7 +49,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(CronJob::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Context { view, now, .. } = context;
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Ok(Decision::idle());
@@ -82,7 +82,7 @@ struct CronJobSync<'a> {
 }
 
 impl CronJobSync<'_> {
-    fn decide(mut self) -> Result<Decision, EncodeError> {
+    fn decide(mut self) -> Result<Decision, ObjectError> {
         let jobs: Vec<(Arc<Object>, Value)> = controlled(self.view, Job::RESOURCE, self.object)
             .into_iter()
             .map(|job| (job.clone(), job.value()))
@@ -185,7 +185,7 @@ impl CronJobSync<'_> {
         &mut self,
         limit: i64,
         jobs: impl Iterator<Item = &'b (Arc<Object>, Value)>,
-    ) -> Result<(), EncodeError> {
+    ) -> Result<(), ObjectError> {
         let limit = usize::try_from(limit).unwrap_or(0);
         let mut jobs: Vec<&Arc<Object>> = jobs.map(|(job, _)| job).collect();
         jobs.sort_by_key(|job| (self.view.timer_start(job.created), job.key.clone()));
@@ -196,7 +196,7 @@ impl CronJobSync<'_> {
         Ok(())
     }
 
-    fn delete_job(&mut self, job: &Object) -> Result<(), EncodeError> {
+    fn delete_job(&mut self, job: &Object) -> Result<(), ObjectError> {
         if let Some(write) = begin_deletion(job, "", self.now)? {
             self.writes.push(write);
             self.record_event(false, "SuccessfulDelete", &format!("Deleted job {}", job.key.name));
@@ -206,7 +206,7 @@ impl CronJobSync<'_> {
 
     /// Creates the Job that is due, if any, and sets a timer for the next one. Replaced Jobs leave
     /// `active`.
-    fn schedule(&mut self, active: &mut Vec<(Arc<Object>, Value)>) -> Result<(), EncodeError> {
+    fn schedule(&mut self, active: &mut Vec<(Arc<Object>, Value)>) -> Result<(), ObjectError> {
         let spec = self.cron_job.spec();
         let zone = spec.time_zone();
         let Some(zone) = schedule::zone(if zone.is_empty() { "UTC" } else { zone }) else {
@@ -256,7 +256,7 @@ impl CronJobSync<'_> {
         Ok(())
     }
 
-    fn create_job(&mut self, due: Millis, local_time: &str) -> Result<(), EncodeError> {
+    fn create_job(&mut self, due: Millis, local_time: &str) -> Result<(), ObjectError> {
         let namespace = &*self.object.key.namespace;
         if namespaces::is_terminating(self.view, namespace) {
             return Ok(());

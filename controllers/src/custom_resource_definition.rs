@@ -4,7 +4,7 @@
 //! The custom resources are deleted first, then the definition. A definition that waits for a name
 //! gets it when the name becomes free.
 use crate::framework::controller::Controller;
-use crate::framework::objects::{EncodeError, or_warning};
+use crate::framework::objects::{ObjectError, or_warning};
 use crate::framework::writes::{batch, begin_deletion, drop_finalizer, replace};
 use crate::limits::SWEEP_COMMANDS;
 use api::kinds::apiextensions::custom_resource_definition::FINALIZER;
@@ -62,7 +62,7 @@ fn all(view: &View) -> Vec<Key> {
         .collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(definition) = view.get_key(key) else { return Ok(Decision::idle()) };
     if !is_finalizing(&definition) {
         return accept_names(view, definition, now);
@@ -93,7 +93,7 @@ fn accept_names(
     view: &View,
     definition: &Arc<Object>,
     now: Millis,
-) -> Result<Decision, EncodeError> {
+) -> Result<Decision, ObjectError> {
     if !waits_for_names(&definition) || definition.facet.deleting.is_some() {
         return Ok(Decision::idle());
     }

@@ -14,7 +14,7 @@ use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::controller_revisions::History;
 use crate::framework::namespaces;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
     without_owners,
@@ -124,7 +124,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(DaemonSet::RESOURCE, None).chain(orphans).map(|object| object.key.clone()).collect()
 }
 
-fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Context { view, now, .. } = context;
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     if object.facet.deleting.is_some() || namespaces::is_terminating(view, &key.namespace) {
@@ -159,7 +159,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
 }
 
 /// Gives an orphaned pod to the oldest DaemonSet that selects it.
-fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
+fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, ObjectError> {
     let sets = view
         .list(DaemonSet::RESOURCE, Some(&pod.key.namespace))
         .filter(|set| set.facet.deleting.is_none());
@@ -216,7 +216,7 @@ impl DaemonSetSync<'_> {
         self.bytes >= COMMAND_BYTES || self.writes.len() >= 2 * BURST_DAEMONS
     }
 
-    fn decide(mut self) -> Result<Decision, EncodeError> {
+    fn decide(mut self) -> Result<Decision, ObjectError> {
         let pods = self.claim_pods()?;
         let mut history = History::read(self.view, self.object, &self.selector, &REVISION_OWNER);
         history.choose(self.view, self.object, &mut self.value);
@@ -257,7 +257,7 @@ impl DaemonSetSync<'_> {
 
     /// Returns the set's pods and releases those that no longer match. A new set also adopts
     /// matching orphans.
-    fn claim_pods(&mut self) -> Result<Vec<PodSummary>, EncodeError> {
+    fn claim_pods(&mut self) -> Result<Vec<PodSummary>, ObjectError> {
         let mut pods = Vec::new();
         let uid = self.object.uid.to_string();
         for pod in controlled(self.view, Pod::RESOURCE, self.object) {
@@ -281,7 +281,7 @@ impl DaemonSetSync<'_> {
     }
 
     /// Relabels pods that have the current template under the hash of a duplicate revision.
-    fn relabel_pods(&mut self, pods: &[PodSummary], history: &History) -> Result<(), EncodeError> {
+    fn relabel_pods(&mut self, pods: &[PodSummary], history: &History) -> Result<(), ObjectError> {
         let aliases = history.aliases();
         for pod in pods.iter().filter(|pod| pod.object.facet.deleting.is_none()) {
             if !self.is_full() && aliases.contains(labels::hash(&pod.object)) {
@@ -293,7 +293,7 @@ impl DaemonSetSync<'_> {
         Ok(())
     }
 
-    fn delete(&mut self, plan: &PodChanges) -> Result<(), EncodeError> {
+    fn delete(&mut self, plan: &PodChanges) -> Result<(), ObjectError> {
         let mut names = Vec::new();
         for pod in plan.delete.iter().take(BURST_DAEMONS) {
             if self.bytes >= COMMAND_BYTES {

@@ -6,11 +6,12 @@ mod status;
 
 use crate::framework::controller::Controller;
 use crate::framework::namespaces;
-use crate::framework::objects::{EncodeError, refusal};
+use crate::framework::objects::{ObjectError, refusal};
 use crate::framework::owner_references::{
     controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
 };
 use crate::framework::pods::PodSummary;
+use crate::framework::pods::hashed_name;
 use crate::framework::writes::{begin_deletion, create, replace};
 use crate::framework::{events, selectors};
 use crate::limits::REVISION_HISTORY;
@@ -76,7 +77,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(Deployment::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Context { view, now, .. } = context;
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Ok(Decision::idle());
@@ -157,7 +158,7 @@ impl DeploymentSync<'_> {
 
     /// Collects the Deployment's ReplicaSets, adopts matching orphans, and releases sets that no
     /// longer match.
-    fn claim(&mut self, selector: &LabelSelector) -> Result<(), EncodeError> {
+    fn claim(&mut self, selector: &LabelSelector) -> Result<(), ObjectError> {
         for set in controlled(self.view, ReplicaSet::RESOURCE, self.object) {
             if selector.matches(&set.facet) {
                 self.sets.push(OwnedSet::new(set, set.value()));
@@ -175,7 +176,7 @@ impl DeploymentSync<'_> {
         Ok(())
     }
 
-    fn decide(mut self) -> Result<Decision, EncodeError> {
+    fn decide(mut self) -> Result<Decision, ObjectError> {
         let template = history::without_hash(self.deployment().spec().template());
         let new = self
             .sets
@@ -210,7 +211,7 @@ impl DeploymentSync<'_> {
 
     /// Advances the rollout by one step. Returns the name of the ReplicaSet that it created, if
     /// any.
-    fn roll(&mut self, new: Option<usize>) -> Result<Option<String>, EncodeError> {
+    fn roll(&mut self, new: Option<usize>) -> Result<Option<String>, ObjectError> {
         if self.limits.recreate {
             let mut waiting = false;
             for (at, set) in self.sets.iter_mut().enumerate() {
@@ -242,7 +243,7 @@ impl DeploymentSync<'_> {
     }
 
     /// Creates a ReplicaSet for the current template and returns its name.
-    fn create_replica_set(&mut self) -> Result<Option<String>, EncodeError> {
+    fn create_replica_set(&mut self) -> Result<Option<String>, ObjectError> {
         let namespace = &*self.object.key.namespace;
         if namespaces::is_terminating(self.view, namespace) {
             return Ok(None);
@@ -250,7 +251,7 @@ impl DeploymentSync<'_> {
         let mut collisions = self.deployment().status().collision_count().unwrap_or(0);
         let (name, hash) = loop {
             let hash = history::hash(self.deployment().spec().template(), collisions);
-            let name = format!("{}-{hash}", self.object.key.name);
+            let name = hashed_name(&self.object.key.name, &hash);
             if self.view.get(ReplicaSet::RESOURCE, namespace, &name).is_none() {
                 break (name, hash);
             }
@@ -318,7 +319,7 @@ impl DeploymentSync<'_> {
         new: Option<usize>,
         created: Option<String>,
         resize: bool,
-    ) -> Result<Option<Millis>, EncodeError> {
+    ) -> Result<Option<Millis>, ObjectError> {
         let counts = self.counts(new);
         for at in 0..self.sets.len() {
             self.write_set(at, Some(at) == new, resize)?;
@@ -355,7 +356,7 @@ impl DeploymentSync<'_> {
         }
     }
 
-    fn write_set(&mut self, at: usize, newest: bool, resize: bool) -> Result<(), EncodeError> {
+    fn write_set(&mut self, at: usize, newest: bool, resize: bool) -> Result<(), ObjectError> {
         let set = &mut self.sets[at];
         let was = set.replica_set().spec().replicas().unwrap_or(1);
         let wanted = set.numbers.wanted;
@@ -389,7 +390,7 @@ impl DeploymentSync<'_> {
     }
 
     /// Deletes the oldest empty ReplicaSets beyond the history limit.
-    fn prune_history(&mut self, new: Option<usize>) -> Result<(), EncodeError> {
+    fn prune_history(&mut self, new: Option<usize>) -> Result<(), ObjectError> {
         let limit = self
             .deployment()
             .spec()

@@ -5,7 +5,7 @@ mod scale;
 use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::events;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::pods::{PodSummary, is_minor_update};
 use crate::framework::selectors::{has_labels, selected};
 use crate::framework::writes::replace;
@@ -102,7 +102,7 @@ fn selector(selector: &Value) -> LabelSelector {
     LabelSelector::of(selector).unwrap_or_else(|_| LabelSelector::of_map(&Value::Null))
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Ok(Decision::idle());
     };
@@ -133,7 +133,7 @@ struct DisruptedPods {
 }
 
 impl BudgetSync<'_> {
-    fn decide(mut self) -> Result<Decision, EncodeError> {
+    fn decide(mut self) -> Result<Decision, ObjectError> {
         let mut value = self.budget.json().clone();
         let (note, wake_at) = match self.expected() {
             Ok((expected, desired)) => {

@@ -2,7 +2,7 @@
 //! ignores slices of other managers.
 use crate::framework::controller::Controller;
 use crate::framework::fields;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
 use crate::framework::pods::{generate_name, is_minor_update};
 use crate::framework::selectors::{has_labels, has_selector, of_labels, selected};
@@ -77,7 +77,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(Service::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let view = context.view;
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Ok(Decision::idle());
@@ -94,7 +94,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     // A named target port can differ between pods. Each set of port numbers has its own slices.
     let targets = TargetPorts::of(service);
     let mut groups: BTreeMap<_, Vec<PodEndpoint<'_>>> = BTreeMap::new();
-    for endpoint in pods.into_iter().filter_map(|pod| PodEndpoint::of(pod)) {
+    for endpoint in pods.into_iter().filter_map(|pod| PodEndpoint::of(view, pod)) {
         groups.entry(targets.resolve(&endpoint)).or_default().push(endpoint);
     }
 
@@ -143,7 +143,7 @@ impl<'a> SliceSync<'a> {
 
     /// Puts endpoints with the same ports into slices of at most `SLICE_ENDPOINTS`, changing as few
     /// slices as it can: an endpoint stays where it is. It stops when the command is full.
-    fn reconcile(&mut self, ports: &[Value], pods: &[PodEndpoint<'_>]) -> Result<(), EncodeError> {
+    fn reconcile(&mut self, ports: &[Value], pods: &[PodEndpoint<'_>]) -> Result<(), ObjectError> {
         // The JSON of each endpoint, by the JSON of its pod's uid.
         let mut left: BTreeMap<Vec<u8>, Cow<'_, [u8]>> = pods
             .iter()
@@ -208,7 +208,7 @@ impl<'a> SliceSync<'a> {
         ports: &[Value],
         endpoints: &[Cow<'_, [u8]>],
         old: Option<&OldSlice<'_>>,
-    ) -> Result<Option<Write>, EncodeError> {
+    ) -> Result<Option<Write>, ObjectError> {
         let object = self.object;
         let service = self.service;
         let mut labels =
@@ -247,7 +247,7 @@ impl<'a> SliceSync<'a> {
     /// The clients that should prefer an endpoint, by `trafficDistribution` (KEP-4444, KEP-3015).
     fn hints(&self, node: &str, zone: Option<&str>) -> Option<Value> {
         let node = match self.service.spec().traffic_distribution() {
-            "PreferSameNode" => Some(node),
+            "PreferSameNode" => Some(node).filter(|name| !name.is_empty()),
             "PreferSameZone" | "PreferClose" => None,
             _ => return None,
         };

@@ -3,7 +3,7 @@
 //! managers.
 use crate::framework::controller::Controller;
 use crate::framework::fields;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
 use crate::framework::pods::generate_name;
 use crate::framework::selectors::has_selector;
@@ -54,7 +54,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(Endpoints::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let view = context.view;
     // The garbage collector deletes the slices of deleted Endpoints.
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {

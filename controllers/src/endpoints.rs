@@ -1,7 +1,7 @@
 //! The Endpoints controller: maintains the Endpoints of each Service that has a selector, for
 //! clients that do not read EndpointSlices.
 use crate::framework::controller::Controller;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::controller_key;
 use crate::framework::selectors::{of_labels, selected};
 use crate::framework::service_endpoints::{PodEndpoint, TargetPorts, json_array, push_json};
@@ -61,7 +61,7 @@ fn all(view: &View) -> Vec<Key> {
     services.chain(left.filter(|key| view.get_key(key).is_none())).collect()
 }
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let known = view.get(Endpoints::RESOURCE, &key.namespace, &key.name);
     let Some(object) = view.get_key(key) else {
         let left = known.filter(|known| {
@@ -86,17 +86,18 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Enco
     }
     let pods = selected(view, Pod::RESOURCE, &key.namespace, &selector);
     Ok(Decision::one(
-        reconcile(known.map(AsRef::as_ref), service, &pods)?.into_iter().collect(),
+        reconcile(view, known.map(AsRef::as_ref), service, &pods)?.into_iter().collect(),
         "",
     ))
 }
 
 fn reconcile(
+    view: &View,
     known: Option<&Object>,
     service: Service<'_>,
     pods: &[&Arc<Object>],
-) -> Result<Option<Write>, EncodeError> {
-    let (subsets, over) = subsets(service, pods);
+) -> Result<Option<Write>, ObjectError> {
+    let (subsets, over) = subsets(view, service, pods);
     let labels = labels(service);
     let metadata = match known {
         Some(known) => Endpoints::FIELD.metadata().decode(known),
@@ -176,9 +177,9 @@ fn triggered(
 /// Groups the pods' addresses by their common ports, and returns the canonical JSON. It keeps at
 /// most `ENDPOINTS_ADDRESSES` addresses, ready ones first, and also returns whether it left any
 /// out.
-fn subsets(service: Service<'_>, pods: &[&Arc<Object>]) -> (Vec<u8>, bool) {
+fn subsets(view: &View, service: Service<'_>, pods: &[&Arc<Object>]) -> (Vec<u8>, bool) {
     let publish = service.spec().publish_not_ready_addresses();
-    let listed = pods.iter().filter_map(|pod| PodEndpoint::of(pod));
+    let listed = pods.iter().filter_map(|pod| PodEndpoint::of(view, pod));
     let mut listed: Vec<_> = listed.filter(|pod| publish || !pod.is_terminating()).collect();
     listed.sort_by_key(|pod| (pod.ip, pod.pod.uid));
 

@@ -119,7 +119,10 @@ mod tests {
         for (namespace, count) in [("quiet", 2), ("flood", 9), ("busy", 5)] {
             for number in (0..count).rev() {
                 let metadata = json!({"namespace": namespace, "name": number.to_string()});
-                let event = json!({"apiVersion": "v1", "kind": "Event", "metadata": metadata});
+                let event = json!({
+                    "apiVersion": "v1", "kind": "Event", "metadata": metadata,
+                    "involvedObject": {"namespace": namespace},
+                });
                 builder.apply(Millis(0), vec![create(Event::RESOURCE, &event).expect("encodes")]);
             }
         }

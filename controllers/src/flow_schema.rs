@@ -1,7 +1,7 @@
 //! Sets the condition `Dangling` of each FlowSchema, which is true if its
 //! PriorityLevelConfiguration is missing.
 use crate::framework::controller::Controller;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::replace;
 use api::flow_control::{LEVELS, SCHEMAS};
 use api::kinds::conditions::{StatusCondition, put};
@@ -28,7 +28,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(SCHEMAS, None).map(|schema| schema.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(schema) = view.get_key(key) else { return Ok(Decision::idle()) };
     let before = schema.value();
     let level = FlowSchema::new(&before).spec().priority_level_configuration().name();

@@ -12,6 +12,7 @@ pub mod objects;
 pub(crate) mod owner_lookup;
 pub(crate) mod owner_references;
 pub(crate) mod pods;
+pub mod previews;
 pub mod quota;
 pub(crate) mod retry_rejected;
 pub mod selectors;

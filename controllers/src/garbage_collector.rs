@@ -5,7 +5,7 @@
 //! object with a namespaced owner.
 use crate::framework::controller::Controller;
 use crate::framework::events;
-use crate::framework::objects::{EncodeError, or_warning};
+use crate::framework::objects::{ObjectError, or_warning};
 use crate::framework::owner_lookup::{self, OwnerLookup};
 use crate::framework::owner_references::without_owners;
 use crate::framework::writes::{batch, begin_deletion, drop_finalizer, has_finalizer, replace};
@@ -76,7 +76,7 @@ fn all(view: &View) -> Vec<Key> {
     view.all().filter(concerned).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     if object.facet.deleting.is_some() {
         return Ok(finalize_owner(view, object, now));
@@ -129,7 +129,7 @@ fn collect_dependent(
     view: &View,
     object: &Arc<Object>,
     now: Millis,
-) -> Result<Decision, EncodeError> {
+) -> Result<Decision, ObjectError> {
     let references = AnyObject::FIELD.metadata().owner_references().decode(object);
     let mut live = 0;
     let mut deleted = BTreeSet::new();
@@ -230,7 +230,7 @@ fn invalid_namespace(
 }
 
 /// Returns the same write with `blockOwnerDeletion: false` on all owner references.
-fn unblocked(object: &Object, write: &Write) -> Result<Option<Write>, EncodeError> {
+fn unblocked(object: &Object, write: &Write) -> Result<Option<Write>, ObjectError> {
     let Change::Put(body) = &write.change else { return Ok(Some(write.clone())) };
     let mut value: Value = model::json::value(&body.text).expect("an encoded object is valid JSON");
     for owner in AnyObject::FIELD.metadata().owner_references().items_mut(&mut value) {

@@ -13,7 +13,7 @@ mod reconcile;
 mod target;
 
 use crate::framework::controller::Controller;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use api::kinds::apiextensions::custom_resource_definition::outline::{self, DEFINITIONS};
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
 use api::typed::apiregistration_v1::APIService;
@@ -78,7 +78,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|autoscaler| autoscaler.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(object) = reconcile::active(view, key) else { return Ok(Decision::idle()) };
     reconcile::decide(view, object, object.value(), now)
 }

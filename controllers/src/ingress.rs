@@ -11,7 +11,7 @@ mod table;
 
 use crate::framework::controller::Controller;
 use crate::framework::events;
-use crate::framework::objects::{EncodeError, or_warning};
+use crate::framework::objects::{ObjectError, or_warning};
 use crate::framework::writes::{batch, begin_deletion, create, replace};
 use crate::limits::INGRESS_READ_BYTES;
 use api::event_recorder::KubernetesEvent;
@@ -165,7 +165,7 @@ fn stored_table(view: &View) -> RouteTable {
 fn reconcile_class(
     Context { view, now, .. }: Context<'_>,
     enabled: bool,
-) -> Result<Option<Write>, EncodeError> {
+) -> Result<Option<Write>, ObjectError> {
     Ok(match view.get(IngressClass::RESOURCE, "", CLASS) {
         Some(class) if !enabled && class::is_own(IngressClass::new(&class.value())) => {
             begin_deletion(class, "", now)?
@@ -277,7 +277,7 @@ fn set_addresses(
     ingress: &Object,
     value: &Value,
     addresses: &[Value],
-) -> Result<Option<Write>, EncodeError> {
+) -> Result<Option<Write>, ObjectError> {
     if Ingress::new(value).status().load_balancer().ingress().as_slice() == addresses {
         return Ok(None);
     }

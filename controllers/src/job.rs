@@ -18,7 +18,7 @@ mod success_policy;
 
 use crate::framework::binds;
 use crate::framework::controller::Controller;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::{
     adoptable, controller_key, controller_reference, with_owner,
 };
@@ -82,7 +82,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(Job::RESOURCE, None).chain(pods).map(|object| object.key.clone()).collect()
 }
 
-fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let view = context.view;
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     if &*key.resource != Pod::RESOURCE {
@@ -115,7 +115,7 @@ fn may_be_adopted(view: &View, pod: &Object) -> bool {
 
 /// Gives an orphaned pod to the oldest Job that selects it. A finished pod is not adopted, because
 /// another Job may have counted it.
-fn adopt(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
+fn adopt(view: &View, pod: &Arc<Object>) -> Result<Decision, ObjectError> {
     if PodSummary::read(pod).finished() {
         return Ok(Decision::idle());
     }

@@ -100,8 +100,8 @@ pub const SERVICE_CIDR_GRACE_MILLIS: u64 = 10_000;
 pub const PROVISION_RETRY_MILLIS: u64 = 15_000;
 /// The longest delay before retrying a pod that admission rejected.
 pub const ADMISSION_RETRY_MILLIS: u64 = 30_000;
-/// The longest delay before retrying a decision with an object that cannot be encoded.
-pub const ENCODING_RETRY_MILLIS: u64 = 60_000;
+/// The longest delay before retrying a decision whose object is invalid or too large.
+pub const REFUSED_OBJECT_RETRY_MILLIS: u64 = 60_000;
 /// How long an answered and an unanswered CertificateSigningRequest are kept (Kubernetes'
 /// `csrcleaner`).
 pub const REQUEST_ANSWERED_MILLIS: u64 = 3_600_000;
@@ -124,3 +124,5 @@ pub(crate) const METRICS_REQUESTS_MAX: usize = 32;
 /// The pause of the load balancer after another writer has removed its addresses.
 pub const BALANCER_PAUSE_MIN: std::time::Duration = std::time::Duration::from_secs(30);
 pub const BALANCER_PAUSE_MAX: std::time::Duration = std::time::Duration::from_secs(600);
+/// The generated end of the name of a pod, and of its token volume, as with `generateName`.
+pub const SUFFIX_BYTES: usize = 5;

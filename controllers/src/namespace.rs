@@ -4,7 +4,7 @@
 //! The leader's API server deletes the objects of aggregated API servers, and reports that in the
 //! condition `AGGREGATED_CONTENT`.
 use crate::framework::controller::Controller;
-use crate::framework::objects::{EncodeError, or_warning};
+use crate::framework::objects::{ObjectError, or_warning};
 use crate::framework::writes::{batch, begin_deletion, remove, replace};
 use crate::limits::{MISSING_NAMESPACE_MILLIS, NAMED_FINALIZERS_MAX, SWEEP_COMMANDS};
 use api::kinds::apiregistration::api_service::{self, AGGREGATED_CONTENT};
@@ -83,7 +83,7 @@ fn all(view: &View) -> Vec<Key> {
     terminating(view).chain(deleted.map(|name| Key::new(Namespace::RESOURCE, "", name))).collect()
 }
 
-fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Context { view, now, .. } = context;
     let Some(object) = view.get_key(key) else { return Ok(delete_leftovers(view, &key.name, now)) };
     if object.facet.deleting.is_none() {
@@ -181,7 +181,7 @@ fn delete_leftovers(view: &View, name: &str, now: Millis) -> Decision {
 
 /// Removes the finalizer of an empty namespace, or the namespace itself if no other finalizer
 /// remains.
-fn finish(object: &Arc<Object>) -> Result<Decision, EncodeError> {
+fn finish(object: &Arc<Object>) -> Result<Decision, ObjectError> {
     let mut value = object.value();
     let mut left = Namespace::new(&value).spec().finalizers().as_slice().to_vec();
     left.retain(|name| name != FINALIZER);

@@ -6,7 +6,7 @@
 //! gets an Event, under the node's own key.
 use crate::framework::controller::Controller;
 use crate::framework::events;
-use crate::framework::objects::{EncodeError, or_warning};
+use crate::framework::objects::{ObjectError, or_warning};
 use crate::framework::writes::{create, remove, replace};
 use api::cluster_network::ClusterNetwork;
 use api::event_recorder::{KubernetesEvent, reference};
@@ -70,7 +70,7 @@ fn all(view: &View) -> Vec<Key> {
     [allocator()].into_iter().chain(waiting.map(|node| node.key.clone())).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     if *key == allocator() {
         return allocate(view, now);
     }
@@ -87,7 +87,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     Ok(Decision::one(event.into_iter().collect(), "no pod CIDR is free"))
 }
 
-fn allocate(view: &View, now: Millis) -> Result<Decision, EncodeError> {
+fn allocate(view: &View, now: Millis) -> Result<Decision, ObjectError> {
     let mut taken = Vec::new();
     let mut waiting = Vec::new();
     for node in view.list(Node::RESOURCE, None) {

@@ -3,7 +3,7 @@
 //! The Lease has a holder but no timestamps. Liveness comes from the node's session, which is not
 //! in the log, and a stale `renewTime` would make the node look dead.
 use crate::framework::controller::Controller;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::create;
 use api::typed::coordination_v1::Lease;
 use api::typed::core_v1::{Namespace, Node};
@@ -34,7 +34,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(Node::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let namespace = view
         .get(Namespace::RESOURCE, "", NAMESPACE)
         .filter(|namespace| namespace.facet.deleting.is_none());

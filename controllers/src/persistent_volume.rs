@@ -9,7 +9,7 @@ mod report;
 mod volume;
 
 use crate::framework::controller::Controller;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::{begin_deletion, create};
 use api::admission::default_storage_class::default_class;
 use api::kinds::core::persistent_volume::CLAIM_FIELD;
@@ -119,7 +119,7 @@ fn all(view: &View) -> Vec<Key> {
         .collect()
 }
 
-fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let enabled = is_enabled(context.view);
     Ok(match (&*key.resource, context.view.get_key(key).cloned()) {
         (CLASSES, class) => Decision::one(
@@ -145,7 +145,7 @@ fn reconcile_class(
     Context { view, now, .. }: Context<'_>,
     class: Option<&Object>,
     enabled: bool,
-) -> Result<Option<Write>, EncodeError> {
+) -> Result<Option<Write>, ObjectError> {
     let (label, manager) = MANAGED_BY;
     Ok(match class {
         Some(class) if !enabled && is_builtin(&class.value()) => begin_deletion(class, "", now)?,

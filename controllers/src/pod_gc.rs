@@ -4,7 +4,7 @@
 //! A terminating pod on an unreachable node may still be running. It is kept unless the node has
 //! the taint `out-of-service`.
 use crate::framework::controller::Controller;
-use crate::framework::objects::{EncodeError, or_warning};
+use crate::framework::objects::{ObjectError, or_warning};
 use crate::framework::pods::phase;
 use crate::framework::writes::{batch, begin_deletion, remove, replace};
 use crate::limits::{FINISHED_PODS_KEPT, MISSING_NODE_MILLIS, SWEEP_COMMANDS};
@@ -91,7 +91,7 @@ fn all(view: &View) -> Vec<Key> {
     stranded.chain([limit_key()]).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     if key.name.is_empty() {
         return Ok(delete_oldest_finished(view, now));
     }

@@ -3,7 +3,7 @@
 use crate::framework::admission::questions::{pods_max, reviews_pods};
 use crate::framework::controller::Controller;
 use crate::framework::namespaces;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::objects::without_zeros;
 use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
@@ -121,7 +121,7 @@ impl SetKind {
         view.list(self.resource, None).chain(orphans).map(|object| object.key.clone()).collect()
     }
 
-    fn decide(&'static self, context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    fn decide(&'static self, context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
         let Context { view, now, .. } = context;
         let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
         if &*key.resource == Pod::RESOURCE {
@@ -144,7 +144,7 @@ impl SetKind {
     }
 
     /// Gives an orphaned pod to the oldest set that selects it.
-    fn adopt_one(&self, view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
+    fn adopt_one(&self, view: &View, pod: &Arc<Object>) -> Result<Decision, ObjectError> {
         if !adoptable(pod) || PodSummary::read(pod).finished() {
             return Ok(Decision::idle());
         }
@@ -188,7 +188,7 @@ impl ReplicaSetSync<'_> {
         ReplicaSet::new(&self.value)
     }
 
-    fn decide(mut self) -> Result<Decision, EncodeError> {
+    fn decide(mut self) -> Result<Decision, ObjectError> {
         let mut pods = Vec::new();
         for pod in controlled(self.view, Pod::RESOURCE, self.object) {
             if self.selector.matches(&pod.facet) {
@@ -248,7 +248,7 @@ impl ReplicaSetSync<'_> {
     }
 
     /// Adopts all matching orphans for a new set. Later orphans are adopted under their own keys.
-    fn adopt(&mut self, pods: &mut Vec<PodSummary>) -> Result<(), EncodeError> {
+    fn adopt(&mut self, pods: &mut Vec<PodSummary>) -> Result<(), ObjectError> {
         for pod in orphans(self.view, Pod::RESOURCE, &self.object.key.namespace, &self.selector) {
             let seen = PodSummary::read(pod);
             if !seen.finished() {
@@ -361,7 +361,7 @@ impl ReplicaSetSync<'_> {
         &mut self,
         active: &[PodSummary],
         count: usize,
-    ) -> Result<BTreeSet<String>, EncodeError> {
+    ) -> Result<BTreeSet<String>, ObjectError> {
         let mut names = Vec::with_capacity(count);
         for pod in deletion_order(active, self.now).into_iter().take(count) {
             self.writes.put(begin_deletion(&pod.object, "", self.now)?);
@@ -391,7 +391,7 @@ impl ReplicaSetSync<'_> {
         &mut self,
         active: &[PodSummary],
         terminating: usize,
-    ) -> Result<Option<Millis>, EncodeError> {
+    ) -> Result<Option<Millis>, ObjectError> {
         let wait = self.set().spec().min_ready_seconds().unwrap_or(0);
         let labels = self.set().spec().template().metadata().labels();
         let template = selectors::of_labels(labels);

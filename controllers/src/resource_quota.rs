@@ -4,7 +4,7 @@
 //! objects and counts new or changed quotas. Like a charge, its write is conditional on the quota's
 //! revision.
 use crate::framework::controller::Controller;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::replace;
 use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
 use api::kinds::apiregistration::api_service;
@@ -59,7 +59,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|quota| quota.key.clone()).collect()
 }
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     let mut value = object.value();
     let list = |resource: &str| view.list(resource, Some(&key.namespace)).cloned().collect();

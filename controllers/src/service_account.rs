@@ -4,7 +4,7 @@
 //! Both are created with the namespace. This controller recreates them after a deletion, and copies
 //! the certificate from the ConfigMap `kube-system/cluster-ca`.
 use crate::framework::controller::Controller;
-use crate::framework::objects::{EncodeError, or_warning};
+use crate::framework::objects::{ObjectError, or_warning};
 use crate::framework::writes::{create, replace};
 use api::kinds::core::service_account::{AUTHORITY, DEFAULT, ROOT_CA, default_account, root_ca};
 use api::typed::core_v1::{ConfigMap, Namespace, ServiceAccount};
@@ -36,7 +36,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(Namespace::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let live = |object: &&Arc<Object>| object.facet.deleting.is_none();
     let Some(namespace) = view.get_key(key).filter(live).map(|object| &*object.key.name) else {
         return Ok(Decision::idle());

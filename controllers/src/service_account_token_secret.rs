@@ -1,7 +1,7 @@
 //! Deletes service account token Secrets whose ServiceAccount is missing or has another uid. The
 //! API server fills in the tokens, because it has the signing key.
 use crate::framework::controller::Controller;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::begin_deletion;
 use api::kinds::core::service_account::{ACCOUNT_NAME, ACCOUNT_UID, TOKEN_SECRET};
 use api::typed::core_v1::{Secret, ServiceAccount};
@@ -41,7 +41,7 @@ fn all(view: &View) -> Vec<Key> {
         .collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(secret) = view.get_key(key).filter(|secret| holds_token(secret)) else {
         return Ok(Decision::idle());
     };

@@ -1,7 +1,7 @@
 //! Sets the condition `Ready` of each ServiceCIDR, and delays its deletion while a Service has an
 //! address that no other ServiceCIDR covers (upstream: `servicecidrs`).
 use crate::framework::controller::Controller;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::{drop_finalizer, has_finalizer, replace};
 use crate::limits::SERVICE_CIDR_GRACE_MILLIS;
 use api::kinds::conditions::{self, StatusCondition};
@@ -46,7 +46,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(ServiceCIDR::RESOURCE, None).map(|cidr| cidr.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     let mut cidr = object.value();
     let condition = match object.facet.deleting {

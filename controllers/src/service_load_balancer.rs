@@ -7,15 +7,18 @@
 mod addresses;
 pub mod ports;
 
+use crate::cloud::load_balancer::names_no_other;
 use crate::framework::controller::Controller;
 use crate::framework::events;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::{remove, replace};
 use crate::limits::{BALANCER_PAUSE_MAX, BALANCER_PAUSE_MIN};
 use api::cloud;
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{self, StatusCondition};
 use api::kinds::core::service::allocation::PORTS;
+use api::kinds::core::service::guards;
+use api::kinds::networking::ingress::annotations::{GUARD_NOT_APPLIED, IGNORE_GUARDS};
 use api::parts::{self, Choice, Part};
 use api::typed::ServiceType;
 use api::typed::core_v1::{Endpoints, LoadBalancerIngress, Namespace, Node, Service};
@@ -100,13 +103,16 @@ fn all(view: &View) -> Vec<Key> {
     load_balancers(view).into_iter().chain(ports::holders(view)).collect()
 }
 
-fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let view = context.view;
     let release = || ports::claims(view, key).map(remove);
     let Some(object) = view.get_key(key) else {
         return Ok(Decision::one(release().collect(), "the Service was deleted"));
     };
     let mut service = object.value();
+    if let Some(guard) = unapplied_guard(view, object, Service::new(&service)) {
+        return close(context, object, service, guard);
+    }
     Ok(match reason_to_ignore(view, object, Service::new(&service)) {
         None => match back_off(context, object, &mut service)? {
             Some(pause) => pause,
@@ -122,6 +128,40 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
             reason,
         ),
     })
+}
+
+/// Returns the annotation that keeps Rutter from giving the Service a load balancer, whether its
+/// own or one from its cloud provider. Another implementation may understand the annotation.
+fn unapplied_guard(view: &View, object: &Object, service: Service<'_>) -> Option<&'static str> {
+    let is_from_cloud = cloud::has_load_balancers(view) && names_no_other(object);
+    if !is_from_cloud && reason_to_ignore(view, object, service).is_some() {
+        return None;
+    }
+    guards::unapplied(service)
+}
+
+/// Takes the addresses and ports from a Service with a guard that cannot be applied, and says so.
+fn close(
+    Context { view, now, .. }: Context<'_>,
+    object: &Object,
+    mut service: Value,
+    guard: &str,
+) -> Result<Decision, ObjectError> {
+    let message = &format!(
+        "The Service gets no load balancer, because the annotation {guard} restricts access in a \
+         way that Rutter cannot apply: use spec.loadBalancerSourceRanges instead, or set the \
+         annotation {IGNORE_GUARDS} to \"true\" to serve the Service without it"
+    );
+    let reason = GUARD_NOT_APPLIED;
+    remove_own_entries(&mut service);
+    let condition = StatusCondition { kind: CONDITION, status: "False", reason, message };
+    conditions::put(&mut service, condition, now, false);
+
+    let event = KubernetesEvent { component: "service-controller", warning: true, reason, message };
+    let mut writes = Vec::from_iter(replace(object, &service)?);
+    writes.extend(ports::claims(view, &object.key).map(remove));
+    writes.extend(events::write_once(view, &service, event, now));
+    Ok(Decision::one(writes, message))
 }
 
 fn reason_to_ignore(view: &View, object: &Object, service: Service<'_>) -> Option<&'static str> {
@@ -155,7 +195,7 @@ fn back_off(
     Context { view, now, .. }: Context<'_>,
     object: &Object,
     service: &mut Value,
-) -> Result<Option<Decision>, EncodeError> {
+) -> Result<Option<Decision>, ObjectError> {
     let Some(condition) = conditions::find(service, CONDITION).map(Condition::new) else {
         return Ok(None);
     };
@@ -197,7 +237,7 @@ fn serve(
     Context { view, now, .. }: Context<'_>,
     object: &Object,
     mut service: Value,
-) -> Result<Decision, EncodeError> {
+) -> Result<Decision, ObjectError> {
     let assignment = ports::assign(view, &object.key, Service::new(&service))?;
     let addresses = if assignment.status.is_empty() {
         Vec::new()
@@ -247,14 +287,18 @@ fn serve(
 }
 
 /// Removes this controller's addresses and its condition.
-fn clear_status(object: &Object, mut service: Value) -> Result<Option<Write>, EncodeError> {
+fn clear_status(object: &Object, mut service: Value) -> Result<Option<Write>, ObjectError> {
+    remove_own_entries(&mut service);
     let status = Service::new(&service).status();
-    let entries = status.load_balancer().ingress().iter().filter(|entry| !is_own_entry(*entry));
-    let entries = entries.map(|entry| entry.json().clone()).collect();
     let conditions = status.conditions().iter().filter(|condition| condition.r#type() != CONDITION);
     let conditions = conditions.map(|condition| condition.json().clone()).collect();
-
-    Service::FIELD.status().load_balancer().ingress().set_items(&mut service, entries);
     Service::FIELD.status().conditions().set_items(&mut service, conditions);
     replace(object, &service)
+}
+
+fn remove_own_entries(service: &mut Value) {
+    let field = Service::FIELD.status().load_balancer().ingress();
+    let others = field.get(service).iter().filter(|entry| !is_own_entry(*entry));
+    let others = others.map(|entry| entry.json().clone()).collect();
+    field.set_items(service, others);
 }

@@ -12,7 +12,7 @@ use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::controller_revisions::History;
 use crate::framework::namespaces;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::{
     adoptable, controlled, controller_key, orphans, with_owner, without_owners,
 };
@@ -23,7 +23,7 @@ use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_PODS, COMMAND_BYTES};
 use api::event_recorder::KubernetesEvent;
 use api::selector::LabelSelector;
 use api::typed::apps_v1::{ControllerRevision, StatefulSet};
-use api::typed::core_v1::{PersistentVolumeClaim, Pod, PodTemplateSpec};
+use api::typed::core_v1::{PersistentVolumeClaim, Pod};
 use api::typed::{PodManagementPolicy, PodPhase, UpdateStrategyType};
 use claims::ClaimTemplates;
 use identity::REVISION_OWNER;
@@ -89,7 +89,7 @@ fn set_by_pod_name(view: &View, pod: &Object) -> Option<Key> {
     view.get_key(&key).map(|_| key)
 }
 
-fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let view = context.view;
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     if &*key.resource == Pod::RESOURCE {
@@ -103,7 +103,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
 }
 
 /// Gives an orphaned pod to the StatefulSet that it is named after, if the selector matches.
-fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
+fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, ObjectError> {
     let set = set_by_pod_name(view, pod)
         .and_then(|key| view.get_key(&key))
         .filter(|set| set.facet.deleting.is_none());
@@ -200,7 +200,7 @@ impl<'a> StatefulSetSync<'a> {
         self.bytes >= COMMAND_BYTES || self.writes.len() >= 2 * pods_max(self.context, BURST_PODS)
     }
 
-    fn decide(mut self) -> Result<Decision, EncodeError> {
+    fn decide(mut self) -> Result<Decision, ObjectError> {
         self.claim_pods()?;
         if self.is_full() {
             return Ok(Decision::one(self.writes, "adopt or release a batch of pods"));
@@ -226,7 +226,7 @@ impl<'a> StatefulSetSync<'a> {
 
     /// Collects the set's pods and releases those that no longer match. A new set also adopts
     /// matching orphans.
-    fn claim_pods(&mut self) -> Result<(), EncodeError> {
+    fn claim_pods(&mut self) -> Result<(), ObjectError> {
         let uid = self.object.uid.to_string();
         for pod in controlled(self.view, Pod::RESOURCE, self.object) {
             match self.ordinal(pod).filter(|_| self.selector.matches(&pod.facet)) {
@@ -280,7 +280,7 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     /// Creates missing pods and replaces finished ones. Returns true if the next step may run.
-    fn create_missing(&mut self, history: &History) -> Result<bool, EncodeError> {
+    fn create_missing(&mut self, history: &History) -> Result<bool, ObjectError> {
         let mut ordinals = self.wanted_ordinals();
         while let Some(ordinal) = ordinals.next() {
             let Some(pod) = self.pods.get(&ordinal).cloned() else {
@@ -345,7 +345,7 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     /// Repairs the labels and claims of an existing pod.
-    fn repair(&mut self, ordinal: u64, pod: &PodSummary) -> Result<(), EncodeError> {
+    fn repair(&mut self, ordinal: u64, pod: &PodSummary) -> Result<(), ObjectError> {
         self.create_claims(ordinal, &pod.object.key.name);
         self.update_claim_owners(ordinal, pod)?;
         if let Some(repaired) = identity::repaired(&pod.object, ordinal) {
@@ -384,7 +384,7 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     /// Applies the retention policy to the existing claims of a pod.
-    fn update_claim_owners(&mut self, ordinal: u64, pod: &PodSummary) -> Result<(), EncodeError> {
+    fn update_claim_owners(&mut self, ordinal: u64, pod: &PodSummary) -> Result<(), ObjectError> {
         let condemned = !self.wanted_ordinals().contains(&ordinal);
         for name in self.claims.names(self.object, ordinal) {
             if self.is_full() {
@@ -429,25 +429,27 @@ impl<'a> StatefulSetSync<'a> {
             return;
         }
 
-        let template = history.template(revision);
-        let template = PodTemplateSpec::new(&template);
-        let mut pod =
-            match identity::pod(self.context, self.object, self.set(), template, ordinal, revision)
-            {
-                Ok(pod) => pod,
-                Err(error) => return self.retry_later(&name, &error),
-            };
-        self.claims.mount(&mut pod, self.object, ordinal);
-        failure_backoff::record(&mut pod, failed::count(self.set(), ordinal));
-        let write = match create(Pod::RESOURCE, &pod) {
+        let write = match self.pod_write(ordinal, history) {
             Ok(write) => write,
-            Err(error) => return self.retry_later(&name, &error.to_string()),
+            Err(error) => return self.retry_later(&name, &error),
         };
         if self.create_claims(ordinal, &name) && self.put(Some(write)) {
             failed::record(&mut self.value, ordinal, 0);
             self.record_event(false, "SuccessfulCreate", &format!("created pod {name}"));
             self.notes.push(format!("create {name}"));
         }
+    }
+
+    /// Returns the write that creates the pod of this ordinal, or the reason why it is refused.
+    fn pod_write(&self, ordinal: u64, history: &History) -> Result<Write, String> {
+        let revision = self.revision_for(ordinal, history);
+        // Admission must see the pod as it will be stored, so all changes go into the template.
+        let mut template = history.template(revision)?;
+        self.claims.mount(&mut template, self.object, ordinal);
+        failure_backoff::record(&mut template, failed::count(self.set(), ordinal));
+        let pod =
+            identity::pod(self.context, self.object, self.set(), template, ordinal, revision)?;
+        create(Pod::RESOURCE, &pod).map_err(|error| error.to_string())
     }
 
     /// Returns the revision for a new pod. Ordinals below the partition keep the current revision.
@@ -473,7 +475,7 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     /// Deletes surplus pods, highest ordinal first. Returns true if the next step may run.
-    fn scale_down(&mut self) -> Result<bool, EncodeError> {
+    fn scale_down(&mut self) -> Result<bool, ObjectError> {
         let wanted = self.wanted_ordinals();
         let condemned: Vec<(u64, PodSummary)> = self
             .pods
@@ -515,7 +517,7 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     /// Deletes the outdated pod with the highest ordinal, once all pods above it are healthy.
-    fn roll(&mut self, history: &History) -> Result<(), EncodeError> {
+    fn roll(&mut self, history: &History) -> Result<(), ObjectError> {
         if !self.rolls() {
             return Ok(());
         }
@@ -534,7 +536,7 @@ impl<'a> StatefulSetSync<'a> {
         Ok(())
     }
 
-    fn delete(&mut self, pod: &PodSummary) -> Result<(), EncodeError> {
+    fn delete(&mut self, pod: &PodSummary) -> Result<(), ObjectError> {
         let name = &pod.object.key.name;
         if self.put(begin_deletion(&pod.object, "", self.now)?) {
             self.record_event(false, "SuccessfulDelete", &format!("deleted pod {name}"));
@@ -566,7 +568,7 @@ impl<'a> StatefulSetSync<'a> {
         self.put(write);
     }
 
-    fn update_status(&mut self, history: &History) -> Result<(), EncodeError> {
+    fn update_status(&mut self, history: &History) -> Result<(), ObjectError> {
         let available = self
             .pods
             .values()

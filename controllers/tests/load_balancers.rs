@@ -283,3 +283,29 @@ fn a_writer_that_keeps_clearing_the_addresses_is_answered_with_growing_pauses() 
     let events = cluster.list("events", "default");
     assert!(events.iter().any(|event| text(event, "/message").contains("load-balancer to off")));
 }
+
+#[test]
+fn a_service_with_a_guard_of_another_cloud_is_served_only_on_request() {
+    for (name, value) in [
+        ("service.beta.kubernetes.io/aws-load-balancer-internal", "true"),
+        ("service.beta.kubernetes.io/aws-load-balancer-scheme", "internal"),
+        ("service.beta.kubernetes.io/aws-load-balancer-security-groups", "sg-1"),
+        ("service.beta.kubernetes.io/azure-load-balancer-internal", "true"),
+        ("networking.gke.io/load-balancer-type", "Internal"),
+    ] {
+        let mut cluster = cluster();
+        create(&mut cluster, "web", &[(8080, "TCP")]);
+        let mut annotate = |name: &str, value: &str| {
+            cluster.update("services", "default", "web", |web| {
+                web["metadata"]["annotations"][name] = value.into();
+            });
+            (addresses(&mut cluster, "web"), claims(&mut cluster).is_empty())
+        };
+        assert_eq!(annotate(name, value), (String::new(), true), "{name}");
+        assert_eq!(annotate("rutter.dev/ignore-guards", "true"), (BOTH.into(), false), "{name}");
+
+        let events = cluster.list("events", "default");
+        let event = events.iter().find(|event| event["reason"] == "GuardNotApplied");
+        assert!(event.is_some_and(|event| text(event, "/message").contains(name)), "{events:?}");
+    }
+}

@@ -20,6 +20,7 @@ mod facets;
 mod flow_schemas;
 mod ingress;
 mod ingress_hosts;
+mod invalid_objects;
 mod job_failure_policy;
 mod job_indexes;
 mod job_properties;

@@ -227,7 +227,10 @@ fn a_status_is_no_question_and_an_admitted_update_keeps_the_newest_one() {
     let change = |set: &mut Value| set["metadata"]["annotations"]["seen"] = "yes".into();
     sync.ask(&cluster, |question| changed(question, change));
     let name = jobs::name(&cluster.list(SETS, "")[0]);
-    cluster.update(SETS, "default", &name, |set| set["status"]["readyReplicas"] = 0.into());
+    cluster.update(SETS, "default", &name, |set| {
+        set["status"]["readyReplicas"] = 0.into();
+        set["status"]["availableReplicas"] = 0.into();
+    });
     sync.submit(&mut cluster);
 
     let set = &cluster.list(SETS, "")[0];

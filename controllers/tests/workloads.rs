@@ -337,7 +337,7 @@ fn a_large_replica_set_creates_its_pods_in_few_commands() {
 fn no_command_exceeds_the_size_of_a_log_entry() {
     let mut cluster = Cluster::new(1);
     let mut set = replica_set("large", 24);
-    set["spec"]["template"]["metadata"]["annotations"] = json!({"a": "x".repeat(400_000)});
+    set["spec"]["template"]["spec"]["containers"][0]["args"] = json!(["x".repeat(400_000)]);
     cluster.create("replicasets.apps", set);
     cluster.settle();
     assert_eq!(cluster.active("default").len(), 24);
@@ -446,7 +446,9 @@ fn a_rollout_does_not_count_surplus_pods_as_available() {
     // The new set was scaled down, but its status still has the old counts.
     cluster.update(SETS, "default", &new, |set| {
         set["spec"]["replicas"] = 0.into();
-        set["status"]["availableReplicas"] = 2.into();
+        for count in ["replicas", "readyReplicas", "availableReplicas"] {
+            set["status"][count] = 2.into();
+        }
     });
     let kept = decided(&cluster, "deployment", DEPLOYMENTS, "web", &old);
     assert_eq!(kept["spec"]["replicas"], 2, "both available pods are kept");

@@ -259,14 +259,3 @@ pub fn short_user(user: &str) -> String {
         user.into()
     }
 }
-
-/// Makes a text one word of a shell command.
-#[must_use]
-pub fn quote(word: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=".contains(letter);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        word.into()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
-}

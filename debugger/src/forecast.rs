@@ -22,6 +22,7 @@ use api::typed::admissionregistration_v1::{
     MutatingAdmissionPolicyBinding, ValidatingAdmissionPolicyBinding,
 };
 use api::typed::core_v1::{Node, Pod};
+use controllers::framework::previews::suppose_replaced;
 use controllers::framework::writes::replace;
 use drain::{ACTOR, Drain};
 use external::{External, Role};
@@ -216,7 +217,7 @@ fn next_failure(model: &Model, outlook: &mut Outlook<'_>) -> Option<Write> {
     let real = outlook.failure_of(model.view(), pod)?;
     let mut value = pod.value();
     Pod::FIELD.status().set(&mut value, Pod::FIELD.status().decode(&real));
-    replace(pod, &value).ok()?
+    suppose_replaced(pod, &value).ok()?
 }
 
 fn skipped(past: Past<'_>) -> Vec<External> {

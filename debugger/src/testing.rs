@@ -11,7 +11,7 @@ use crate::past::{Past, ReadAccess};
 use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
 use api::kinds::registry::KindRegistry;
 use api::typed::AnyObject;
-use controllers::framework::writes::replace;
+use controllers::framework::previews::suppose_replaced;
 use model::cluster::{Cluster, Format};
 use model::command::{Command, Entry, Outcome, Write};
 use model::object::Object;
@@ -133,7 +133,7 @@ impl TestCluster {
         let old = self.object(key);
         let mut object = old.value();
         change(&mut object);
-        let write = replace(&old, &object).expect("the object is not too large");
+        let write = suppose_replaced(&old, &object).expect("the object is not too large");
         self.write(user, agent, write.into_iter().collect())
     }
 

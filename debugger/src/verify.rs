@@ -224,13 +224,13 @@ mod tests {
     use super::*;
     use crate::testing::{TestCluster, objects};
     use controllers::framework::controller::Controller;
-    use controllers::framework::objects::EncodeError;
+    use controllers::framework::objects::ObjectError;
     use model::object::Body;
     use model::object::key::Key;
     use std::time::Duration;
 
     /// The Deployment controller of a version that gives each ReplicaSet one more pod.
-    fn generous(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    fn generous(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
         let real = controllers::all().iter().find(|one| one.name == "deployment");
         let mut decision = (real.expect("it exists").decide)(context, key)?;
         for write in decision.commands.iter_mut().flat_map(|command| &mut command.writes) {

@@ -39,6 +39,10 @@ pub trait PodNetwork: Send + Sync {
     fn uses_pod_cidr(&self) -> bool {
         false
     }
+    /// Whether pods get the limits of their bandwidth annotations. May block.
+    fn limits_bandwidth(&self) -> bool {
+        false
+    }
     /// Why no pod can be attached. The node is then not Ready. May block.
     fn problem(&self) -> Option<String> {
         None

@@ -39,6 +39,7 @@ mod node_capacity;
 mod node_heard;
 pub(crate) mod node_termination;
 mod node_view_monotonic;
+mod objects_valid;
 mod pod_bound_once;
 mod pod_group;
 mod pod_stays_ended;
@@ -153,6 +154,10 @@ pub const ALL: &[Invariant] = &[
         recovery,
         "after a recovery no revision goes back, watchers list again, no node follows an old \
          majority, and the former members stop"
+    ),
+    invariant!(
+        objects_valid,
+        "every object that is written passes the API's validation, from any author"
     ),
     invariant!(pod_bound_once, "a pod is bound to one node, once"),
     invariant!(

@@ -13,6 +13,7 @@ mod history;
 mod hogs;
 mod host_ports;
 mod hostile;
+mod hostile_templates;
 mod incidents;
 pub(crate) mod ingress;
 mod jobs;
@@ -39,6 +40,7 @@ pub(crate) mod webhooks;
 mod worker;
 
 pub(crate) use hostile::HOSTILE;
+pub(crate) use hostile_templates::FORGED_NAMESPACE;
 pub(crate) use verbs::{DRY, MANAGERS, VERBS_NAMESPACE};
 pub use worker::COUNTER;
 pub(crate) use worker::LEASE;
@@ -46,7 +48,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 34] = [
+pub const ALL: [&Workload; 35] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -81,19 +83,21 @@ pub const ALL: [&Workload; 34] = [
     &hostile::WORKLOAD,
     &incidents::WORKLOAD,
     &recording::WORKLOAD,
+    &hostile_templates::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.
 pub const ALWAYS: &str = "rollouts";
 
 /// The workloads that only a scenario file adds to a cluster with nodes.
-pub(crate) const NEVER_DRAWN: [&str; 6] = [
+pub(crate) const NEVER_DRAWN: [&str; 7] = [
     log::WORKLOAD.name,
     forecasts::WORKLOAD.name,
     bindings::WORKLOAD.name,
     hostile::WORKLOAD.name,
     incidents::WORKLOAD.name,
     recording::WORKLOAD.name,
+    hostile_templates::WORKLOAD.name,
 ];
 
 /// Looks up a workload by its current or its old name.
@@ -127,6 +131,7 @@ impl WorkloadClient {
             && quotas::clean_up(self).await
             && webhooks::clean_up(self).await
             && hostile::clean_up(self).await
+            && hostile_templates::clean_up(self).await
             && cloud::clean_up(self).await
     }
 }

@@ -31,6 +31,7 @@ SUITES = {
     "kube-rs": [str(WORK / "kube-rs/debug/compat-kube-rs")],
     "coredns": [sys.executable, str(HERE / "coredns/run.py")],
     "kube-apiserver": [PYTHON, str(HERE / "kube-apiserver/run.py")],
+    "access": [PYTHON, str(HERE / "kube-apiserver/access.py")],
     "behaviour": [PYTHON, str(HERE / "kube-apiserver/behaviour.py")],
     "aggregated": [PYTHON, str(HERE / "kube-apiserver/aggregated.py")],
     "record": [PYTHON, str(HERE / "kube-apiserver/recording.py")],

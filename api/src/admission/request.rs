@@ -65,6 +65,13 @@ impl AdmissionRequest<'_> {
         self.subresource.is_empty() && &*self.kind.resource == resource
     }
 
+    /// Returns an annotation of the request's namespace, or `None` if it is missing.
+    #[must_use]
+    pub fn namespace_annotation(&self, name: &str) -> Option<String> {
+        let namespace = self.cluster.get("namespaces", "", self.namespace)?;
+        namespace.value_at(&["metadata", "annotations", name]).as_str().map(str::to_owned)
+    }
+
     /// Builds the 403 of an admission plug-in. An object without a name is identified by its
     /// `generateName`.
     #[must_use]

@@ -87,7 +87,7 @@ fn merge_tolerations(own: &[Value], theirs: &[Value]) -> Value {
 }
 
 /// Whether `broad` tolerates every taint that `narrow` tolerates, for at least as long.
-fn covers(broad: &Value, narrow: &Value) -> bool {
+pub(super) fn covers(broad: &Value, narrow: &Value) -> bool {
     let operator =
         |one| if text(one, "operator").is_empty() { "Equal" } else { text(one, "operator") };
     let any = text(broad, "key").is_empty() && operator(broad) == "Exists";

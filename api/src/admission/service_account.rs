@@ -1,11 +1,20 @@
 //! ServiceAccount: gives each pod a service account and mounts its token at the standard path.
-use super::request::{AdmissionRequest, Operation, Plugin};
+//! It also keeps a pod from the Secrets that its account does not list, if the account asks for it.
+use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use crate::kinds::core::pod::references;
 use crate::kinds::core::service_account;
 use crate::status::Status;
-use serde_json::Value;
+use crate::unstructured::{items, text, unset};
+use model::object::Object;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
-pub const PLUGIN: Plugin = Plugin { name: "ServiceAccount", admit: Some(admit), validate: None };
+pub const PLUGIN: Plugin =
+    Plugin { name: "ServiceAccount", admit: Some(admit), validate: Some(validate) };
+
+/// With a true value, the pods of the account may use only the Secrets that it lists.
+const ENFORCE_MOUNTABLE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
 
 fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> {
     if !request.is(Operation::Create, "pods") || !pod["spec"].is_object() {
@@ -14,16 +23,72 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
     if references::is_mirror(pod) {
         return check_mirror_pod(request, pod);
     }
-    let name = service_account::of_pod(pod).to_owned();
-    let Some(account) = request.cluster.get("serviceaccounts", request.namespace, &name) else {
-        let namespace = request.namespace;
+    let account = account_of(request, pod)?;
+    let suffix = suffix(request, pod);
+    service_account::apply_to_pod(pod, &account.value(), &suffix);
+    Ok(())
+}
+
+/// Checks the pod as webhooks have left it, and each ephemeral container that is added later.
+fn validate(
+    request: &AdmissionRequest<'_>,
+    pod: &Value,
+    _: &mut AdmissionResponse,
+) -> Result<(), Status> {
+    if request.is(Operation::Create, "pods") {
+        if references::is_mirror(pod) {
+            return check_mirror_pod(request, pod);
+        }
+        return check_secrets(request, pod, &pod["spec"]);
+    }
+    if &*request.kind.resource == "pods" && request.subresource == "ephemeralcontainers" {
+        let added = json!({"ephemeralContainers": pod["spec"]["ephemeralContainers"]});
+        if !references::is_mirror(pod) {
+            return check_secrets(request, pod, &added);
+        }
+    }
+    Ok(())
+}
+
+fn account_of(request: &AdmissionRequest<'_>, pod: &Value) -> Result<Arc<Object>, Status> {
+    let name = service_account::of_pod(pod);
+    let namespace = request.namespace;
+    request.cluster.get("serviceaccounts", namespace, name).ok_or_else(|| {
         let detail = format!(
             "error looking up service account {namespace}/{name}: serviceaccount {name:?} not found"
         );
-        return Err(request.forbidden(pod, &detail));
-    };
-    let suffix = suffix(request, pod);
-    service_account::apply_to_pod(pod, &account.value(), &suffix);
+        request.forbidden(pod, &detail)
+    })
+}
+
+/// Rejects the pod if its account limits its Secrets, and `spec` names one that is not listed.
+///
+/// Kubernetes checks only some of the fields that can name a Secret. This checks all that give the
+/// pod's node access to one, such as projected volumes.
+fn check_secrets(request: &AdmissionRequest<'_>, pod: &Value, spec: &Value) -> Result<(), Status> {
+    let account = account_of(request, pod)?;
+    let annotation = account.value_at(&["metadata", "annotations", ENFORCE_MOUNTABLE_SECRETS]);
+    // These are the true values of Go's `strconv.ParseBool`.
+    if !matches!(annotation.as_str(), Some("1" | "t" | "T" | "true" | "True" | "TRUE")) {
+        return Ok(());
+    }
+
+    let account = account.value();
+    let mut mounting = json!({"spec": spec});
+    unset(&mut mounting, &["spec", "imagePullSecrets"]);
+    let pulling = json!({"spec": {"imagePullSecrets": spec["imagePullSecrets"]}});
+    for (part, list) in [(&mounting, "secrets"), (&pulling, "imagePullSecrets")] {
+        let listed: BTreeSet<&str> =
+            items(&account, list).iter().map(|secret| text(secret, "name")).collect();
+        if let Some(secret) = references::secrets(part).find(|secret| !listed.contains(secret)) {
+            let name = service_account::of_pod(pod);
+            let detail = format!(
+                "secret {secret:?} is not allowed because service account {name} does not \
+                 reference that secret: add it to the account's {list}"
+            );
+            return Err(request.forbidden(pod, &detail));
+        }
+    }
     Ok(())
 }
 

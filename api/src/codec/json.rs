@@ -1,16 +1,16 @@
-//! Parses JSON bodies, with a depth limit and detection of duplicate fields.
+//! Parses JSON bodies, with limits on depth and memory, and detection of duplicate fields.
 mod invalid_unicode;
 mod syntax_error;
 
 use crate::status::Status;
-use model::json::parse_nested;
 use model::json::parsed::Parsed;
+use model::json::{memory, parse_nested};
 use model::limits::STRICT_ERRORS_MAX;
 
 /// Parses a JSON body.
 ///
 /// # Errors
-/// 400 if `bytes` are not one JSON value, or nest too deeply.
+/// 400 if `bytes` are not one JSON value, nest too deeply, or have too many values.
 pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
     read(bytes).map_err(|why| {
         Status::bad_request(format!("couldn't get version/kind; json parse error: {why}"))
@@ -20,8 +20,10 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
 /// Like [`parse`]. Invalid Unicode becomes U+FFFD, as in Go.
 ///
 /// # Errors
-/// The message of Go's decoder.
+/// The message of Go's decoder, or the limit on memory that the values exceed.
 pub fn read(bytes: &[u8]) -> Result<Parsed, String> {
+    memory::check(bytes).map_err(|error| error.to_string())?;
+
     let refused = match parse_nested(bytes) {
         Ok(parsed) => return Ok(parsed),
         Err(why) => why,

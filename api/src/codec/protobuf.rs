@@ -10,7 +10,8 @@ use crate::format::base64;
 use crate::quantity;
 use crate::schema::structure::{Message, MessageField, Shape, Type, message};
 use crate::status::Status;
-use model::limits::{PROTOBUF_DEPTH_MAX, PROTOBUF_VALUES_MAX};
+use model::json::memory::{self, MAP_BYTES, VALUE_BYTES};
+use model::limits::{DECODED_DOCUMENT_BYTES_MAX, PROTOBUF_DEPTH_MAX, PROTOBUF_VALUES_MAX};
 use serde_json::{Map, Value};
 
 pub mod encode;
@@ -40,7 +41,7 @@ fn malformed(why: &str) -> Status {
 }
 
 fn decode_fields(message: &'static Message, raw: &[u8]) -> Result<Map<String, Value>, Status> {
-    let mut decoder = Decoder { values: 0 };
+    let mut decoder = Decoder { values: 0, decoded_bytes: 0 };
     decoder.message(message, raw, PROTOBUF_DEPTH_MAX).map_err(|error| malformed(error.text()))
 }
 
@@ -83,9 +84,35 @@ struct Decoder {
     /// The number of values decoded so far. It is limited, because a small body can expand to many
     /// values.
     values: usize,
+    /// The estimated memory of those values, including JSON that is embedded in a field.
+    decoded_bytes: usize,
 }
 
 impl Decoder {
+    /// Counts memory that the result needs.
+    fn count_memory(&mut self, bytes: usize) -> Result<(), DecodeError> {
+        self.decoded_bytes += bytes;
+        if self.decoded_bytes > DECODED_DOCUMENT_BYTES_MAX {
+            return Err(DecodeError::Memory);
+        }
+        Ok(())
+    }
+
+    /// Decodes {1 raw}, which holds JSON text.
+    fn any(&mut self, bytes: &[u8]) -> Result<Option<Value>, DecodeError> {
+        let mut raw = &[][..];
+        for item in items(bytes) {
+            if let WireField { number: 1, payload: Payload::Bytes(inner) } = item? {
+                raw = inner;
+            }
+        }
+        if raw.is_empty() {
+            return Ok(None);
+        }
+        self.count_memory(memory::estimate(raw))?;
+        serde_json::from_slice(raw).map(Some).map_err(|_| DecodeError::Json)
+    }
+
     fn message(
         &mut self,
         message: &'static Message,
@@ -108,6 +135,10 @@ impl Decoder {
                 Shape::List => self.list(field, payload, &mut fields, left)?,
                 Shape::Map => self.entry(field, payload, &mut fields, left)?,
             }
+            self.count_memory(VALUE_BYTES)?;
+        }
+        if !fields.is_empty() {
+            self.count_memory(MAP_BYTES - VALUE_BYTES)?;
         }
         Ok(fields)
     }
@@ -149,6 +180,7 @@ impl Decoder {
             (Type::Int32 | Type::Int64 | Type::Bool, Payload::Bytes(packed)) => {
                 for number in wire::varints(packed) {
                     self.values += 1;
+                    self.count_memory(VALUE_BYTES)?;
                     found.extend(self.value(field.kind, Payload::Number(number?), left)?);
                 }
                 if self.values > PROTOBUF_VALUES_MAX {
@@ -189,6 +221,9 @@ impl Decoder {
             Some(value) => value,
             None => self.value(field.kind, Payload::Bytes(&[]), left)?.unwrap_or_default(),
         };
+        if !fields.contains_key(field.name) {
+            self.count_memory(MAP_BYTES)?;
+        }
         let map = fields.entry(field.name).or_insert_with(|| Value::Object(Map::new()));
         if let Value::Object(map) = map {
             map.insert(key, value);
@@ -227,11 +262,12 @@ impl Decoder {
             (Type::IntOrString, Payload::Bytes(bytes)) => int_or_string(bytes)?,
             (Type::Time, Payload::Bytes(bytes)) => return time(bytes, false),
             (Type::MicroTime, Payload::Bytes(bytes)) => return time(bytes, true),
-            (Type::Any, Payload::Bytes(bytes)) => return any(bytes),
+            (Type::Any, Payload::Bytes(bytes)) => return self.any(bytes),
             (Type::Strings, Payload::Bytes(bytes)) => {
                 let mut list = Vec::new();
                 for item in items(bytes) {
                     if let WireField { number: 1, payload: Payload::Bytes(text) } = item? {
+                        self.count_memory(VALUE_BYTES)?;
                         list.push(Value::String(text_of(text)?));
                     }
                 }
@@ -349,20 +385,6 @@ fn time(bytes: &[u8], micro: bool) -> Result<Option<Value>, DecodeError> {
         );
     }
     Ok(Some(Value::String(text)))
-}
-
-/// Decodes {1 raw}, which holds JSON text.
-fn any(bytes: &[u8]) -> Result<Option<Value>, DecodeError> {
-    let mut raw = &[][..];
-    for item in items(bytes) {
-        if let WireField { number: 1, payload: Payload::Bytes(inner) } = item? {
-            raw = inner;
-        }
-    }
-    if raw.is_empty() {
-        return Ok(None);
-    }
-    serde_json::from_slice(raw).map(Some).map_err(|_| DecodeError::Json)
 }
 
 /// Decodes an envelope as the named message, so that tests can use messages that are not kinds.

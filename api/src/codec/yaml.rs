@@ -5,8 +5,8 @@ pub use lines::duplicate_lines;
 
 use crate::codec::json;
 use crate::status::Status;
-use model::json::depth;
 use model::json::parsed::Parsed;
+use model::json::{depth, memory};
 use model::limits::{
     REQUEST_BYTES_MAX, YAML_ALIAS_EVENTS_MAX, YAML_DEPTH_MAX, YAML_EXPANSION_MAX, YAML_NODES_MAX,
 };
@@ -17,16 +17,19 @@ use serde_json::Value;
 /// # Errors
 /// 400 if `bytes` are not one YAML document, or nest too deeply.
 pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
-    // Clients often send JSON as YAML, and the JSON parser is ten times faster. Errors still come
-    // from the YAML parser.
-    if bytes.trim_ascii_start().starts_with(b"{")
-        && let Ok(parsed) = json::read(bytes)
-        && parsed.duplicates.is_empty()
-    {
-        return Ok(parsed);
-    }
     let bad =
         |error: String| Status::bad_request(format!("error converting YAML to JSON: {error}"));
+    // Clients often send JSON as YAML, and the JSON parser is ten times faster. Syntax errors
+    // still come from the YAML parser.
+    if bytes.trim_ascii_start().starts_with(b"{") {
+        memory::check(bytes).map_err(|error| bad(error.to_string()))?;
+        if let Ok(parsed) = json::read(bytes)
+            && parsed.duplicates.is_empty()
+        {
+            return Ok(parsed);
+        }
+    }
+
     let text = std::str::from_utf8(bytes).map_err(|error| bad(error.to_string()))?;
     // A file may be larger than a request.
     let expanded_max = REQUEST_BYTES_MAX.clamp(bytes.len(), bytes.len() * YAML_EXPANSION_MAX);

@@ -9,6 +9,7 @@ use crate::quota::scope::Scope;
 use crate::status::{Cause, Status};
 use crate::table::column::Column;
 use crate::typed::AnyObject;
+use crate::validation::annotations::AnnotationRule;
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use model::object::facet::Facet;
@@ -63,6 +64,8 @@ pub struct Strategy {
     pub validate_name: fn(&Kind, &str) -> Vec<String>,
     /// Whether a finalizer's name may lack a domain.
     pub unqualified_finalizers: bool,
+    /// The rules for the annotations that restrict something. They apply to each new value.
+    pub annotations: &'static [AnnotationRule],
     /// Runs on create, and on an update that changes more than metadata and status.
     pub validate: Validate,
     /// Runs on create, after `validate`.
@@ -116,6 +119,7 @@ impl Strategy {
         update_unmanaged_fields: |_, _| {},
         validate_name: |_, name| names::subdomain(name),
         unqualified_finalizers: false,
+        annotations: &[],
         validate: |_, _, _| {},
         validate_create: |_, _, _| {},
         validate_update: |_, _, _, _| {},

@@ -2,8 +2,10 @@
 //! operations, size and depth.
 use crate::status::Status;
 use json_patch::PatchOperation;
-use model::json::depth;
-use model::limits::{OBJECT_BYTES_MAX, PATCH_OPERATIONS_MAX, PATCH_VALUES_MAX};
+use model::json::{depth, memory};
+use model::limits::{
+    DECODED_DOCUMENT_BYTES_MAX, OBJECT_BYTES_MAX, PATCH_OPERATIONS_MAX, PATCH_VALUES_MAX,
+};
 use serde_json::Value;
 
 /// Applies a JSON Patch (RFC 6902).
@@ -34,6 +36,7 @@ pub(crate) fn apply_with<E: From<Status>>(
     }
     let mut new = old.clone();
     let mut copied = 0;
+    let mut copied_memory = 0;
     let mut brought = 0;
     for operation in list {
         if !operation.is_object() {
@@ -47,9 +50,15 @@ pub(crate) fn apply_with<E: From<Status>>(
         }
         let operation: PatchOperation = serde_json::from_value(operation).map_err(|_| refused())?;
         if let PatchOperation::Copy(copy) = &operation {
-            copied += new.pointer(copy.from.as_str()).map_or(0, |value| value.to_string().len());
+            let text = new.pointer(copy.from.as_str()).map(Value::to_string).unwrap_or_default();
+            copied += text.len();
             if copied > OBJECT_BYTES_MAX {
                 return Err(over_limit("copy", OBJECT_BYTES_MAX, "bytes").into());
+            }
+            copied_memory += memory::estimate(text.as_bytes());
+            if copied_memory > DECODED_DOCUMENT_BYTES_MAX {
+                let unit = "bytes of decoded values";
+                return Err(over_limit("copy", DECODED_DOCUMENT_BYTES_MAX, unit).into());
             }
         }
         brought += check_depth(&new, &operation)?;

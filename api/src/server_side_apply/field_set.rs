@@ -1,4 +1,5 @@
 //! A set of field paths, stored as a tree and serialized as `FieldsV1` (upstream: `fieldpath.Set`).
+use model::json::memory;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
@@ -27,8 +28,8 @@ impl PathElement {
         match what {
             "f" => Some(Self::Field(rest.to_owned())),
             // Normalize the JSON, so that equal keys have equal text.
-            "k" => Some(Self::Key(serde_json::from_str::<Value>(rest).ok()?.to_string())),
-            "v" => Some(Self::Value(serde_json::from_str::<Value>(rest).ok()?.to_string())),
+            "k" => Some(Self::Key(memory::parse::<Value>(rest.as_bytes()).ok()?.to_string())),
+            "v" => Some(Self::Value(memory::parse::<Value>(rest.as_bytes()).ok()?.to_string())),
             _ => None,
         }
     }

@@ -6,9 +6,15 @@ use serde_json::Value;
 #[derive(Clone, Debug, Default)]
 pub struct FieldErrors {
     pub causes: Vec<Cause>,
+    /// Whether an endpoint may have a loopback address, which no client may write.
+    pub(crate) allows_loopback: bool,
 }
 
 impl FieldErrors {
+    pub(crate) fn allowing_loopback() -> Self {
+        Self { causes: Vec::new(), allows_loopback: true }
+    }
+
     pub fn required(&mut self, field: impl Into<String>, detail: &str) {
         self.add("FieldValueRequired", "Required value", field, detail);
     }

@@ -114,7 +114,7 @@ pub(crate) fn validate_not_special(text: &str, path: &str, errors: &mut FieldErr
     if address.is_unspecified() {
         errors.invalid_text(path, text, &format!("may not be unspecified ({text})"));
     }
-    if address.is_loopback() {
+    if address.is_loopback() && !errors.allows_loopback {
         errors.invalid_text(path, text, "may not be in the loopback range (127.0.0.0/8, ::1/128)");
     }
     if link {

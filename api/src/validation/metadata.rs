@@ -2,13 +2,15 @@
 use crate::kind::Kind;
 use crate::kinds::strategy::Strategy;
 use crate::unstructured::{items, text};
-use crate::validation::checks::{immutable, invalid_each, optional_name};
+use crate::validation::checks::{immutable, invalid_each, optional_name, texts};
 use crate::validation::errors::FieldErrors;
-use crate::validation::{labels, names};
+use crate::validation::{annotations, labels, names};
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// Finalizers that need no domain prefix.
 const STANDARD_FINALIZERS: [&str; 3] = ["orphan", "foregroundDeletion", "kubernetes"];
+const BOTH_POLICIES: &str = "finalizer orphan and foregroundDeletion cannot be both set";
 
 pub(crate) fn validate_create(
     kind: &Kind,
@@ -35,17 +37,33 @@ pub(crate) fn validate_create(
     }
     labels::validate(meta, "labels", "metadata.labels", errors);
     labels::validate_annotations(meta, "metadata.annotations", errors);
+    annotations::validate(strategy.annotations, &Value::Null, meta, "metadata", errors);
     validate_owner_references(meta, errors);
     validate_finalizers(strategy, meta, errors);
 }
 
-pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
+pub(crate) fn validate_update(
+    strategy: &Strategy,
+    old: &Value,
+    new: &Value,
+    errors: &mut FieldErrors,
+) {
     let old = &old["metadata"];
     let new = &new["metadata"];
     for field in ["name", "namespace", "uid", "creationTimestamp"] {
         immutable(&old[field], &new[field], &format!("metadata.{field}"), errors);
     }
-    // Unchanged values were validated when they were written.
+    validate_changes(strategy, old, new, errors);
+}
+
+/// Validates the fields in which the metadata `new` differs from the metadata `old`. The others
+/// were validated when they were written.
+pub(crate) fn validate_changes(
+    strategy: &Strategy,
+    old: &Value,
+    new: &Value,
+    errors: &mut FieldErrors,
+) {
     if old["generateName"] != new["generateName"] {
         optional_name(new, "generateName", "metadata", names::path_segment, errors);
     }
@@ -54,6 +72,10 @@ pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors
     }
     if old["annotations"] != new["annotations"] {
         labels::validate_annotations(new, "metadata.annotations", errors);
+        annotations::validate(strategy.annotations, old, new, "metadata", errors);
+    }
+    if old["finalizers"] != new["finalizers"] {
+        validate_added_finalizers(old, new, errors);
     }
     if old["ownerReferences"] != new["ownerReferences"] {
         validate_owner_references(new, errors);
@@ -155,8 +177,26 @@ fn validate_finalizers(strategy: &Strategy, meta: &Value, errors: &mut FieldErro
             errors.invalid_text(path, finalizer, detail);
         }
     }
-    if list.contains(&"orphan") && list.contains(&"foregroundDeletion") {
-        let detail = "finalizer orphan and foregroundDeletion cannot be both set";
-        errors.invalid(path, &meta["finalizers"], detail);
+    if has_both_policies(meta) {
+        errors.invalid(path, &meta["finalizers"], BOTH_POLICIES);
     }
+}
+
+/// As in Kubernetes, an update may add a finalizer without a domain.
+fn validate_added_finalizers(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    let path = "metadata.finalizers";
+    let known: BTreeSet<&str> = texts(old, "finalizers").into_iter().collect();
+    for finalizer in texts(new, "finalizers") {
+        if !known.contains(finalizer) {
+            invalid_each(path, finalizer, names::qualified(finalizer), errors);
+        }
+    }
+    if has_both_policies(new) && !has_both_policies(old) {
+        errors.invalid(path, &new["finalizers"], BOTH_POLICIES);
+    }
+}
+
+fn has_both_policies(meta: &Value) -> bool {
+    let finalizers = texts(meta, "finalizers");
+    finalizers.contains(&"orphan") && finalizers.contains(&"foregroundDeletion")
 }

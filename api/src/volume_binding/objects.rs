@@ -9,9 +9,8 @@ use crate::scheduling::term_matches;
 use crate::selector::LabelSelector;
 use crate::typed::apps_v1::Deployment;
 use crate::unstructured::{annotation, at, items, set, text, unset};
-use model::command::{Change, Condition, Write};
+use model::command::Write;
 use model::object::Object;
-use model::object::key::Key;
 use model::object::reader::ObjectReader;
 use model::revision::Millis;
 use serde_json::{Value, json};
@@ -332,11 +331,8 @@ impl Claim {
     }
 }
 
-/// Replaces `old` if it is unchanged, or creates the object.
+/// Replaces `old` if it is unchanged, or creates the object. Returns `None` if the object is too
+/// large or invalid, which the callers report about the claim or the pod.
 pub(super) fn put(resource: &str, old: Option<&Object>, value: &Value) -> Option<Write> {
-    Some(Write {
-        key: Key::new(resource, text(value, "/metadata/namespace"), text(value, "/metadata/name")),
-        condition: old.map_or(Condition::Absent, |old| Condition::Revision(old.revision)),
-        change: Change::Put(crate::kinds::body(resource, value).ok()?),
-    })
+    crate::writes::put(resource, old, value).ok()
 }

@@ -224,6 +224,7 @@ impl<'a> DynamicAdmission<'a> {
         CallContext {
             monitor: self.request.state.member().monitor(),
             client: &*state.config.extensions,
+            answers: &state.extension_answers,
             all_calls: &state.admission.all_calls,
             holder,
             record: &origin.admission,

@@ -182,8 +182,6 @@ fn finish(
             kinds::default(kind, &mut before);
             validation::update(kind, &before, object, "")?;
         }
-        // A template was valid when it was written, and its pods do not depend on today's rules.
-        None if question.is_unfinished && chain.request.origin.admission.changes().is_none() => {}
         None => validation::create(kind, object)?,
     }
     chain.validate_with_plugins(object).map(drop)

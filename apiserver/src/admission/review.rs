@@ -217,7 +217,7 @@ fn check_patch_type(
 
 fn decode_patch(patch: &[u8]) -> Result<Option<Value>, ReviewError> {
     let operations: Option<Vec<serde_json::Map<String, Value>>> =
-        serde_json::from_slice(patch).map_err(ReviewError::Patch)?;
+        model::json::memory::parse(patch).map_err(ReviewError::Patch)?;
     Ok(operations.filter(|list| !list.is_empty()).map(Value::from))
 }
 

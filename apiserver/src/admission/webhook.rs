@@ -1,7 +1,7 @@
 //! Calls one admission webhook, within its timeout and the limits of concurrent calls, and applies
 //! its failure policy.
 use super::review::{Answer, Phase, Review, ReviewError, shortened};
-use crate::extension::client::{CallError, ExtensionClient};
+use crate::extension::client::{Address, CallError, ExtensionClient};
 use crate::extension::webhook_client::WebhookClient;
 use crate::filters::holder::Holder;
 use crate::limits::{
@@ -14,6 +14,7 @@ use api::admission::webhook::Webhook;
 use api::status::Status;
 use api::typed::{FailurePolicy, SideEffectClass};
 use api::validation::names;
+use https::body::Budget;
 use rt::fair::Slots;
 use rt::monitor::Monitor;
 use serde_json::Value;
@@ -36,6 +37,8 @@ pub(super) struct WebhookCaller {
 /// What a call needs of the server and of the request.
 pub(super) struct CallContext<'a> {
     pub client: &'a dyn ExtensionClient,
+    /// The memory for the answers of all webhooks.
+    pub answers: &'a Budget<Address>,
     /// Limits the calls to all webhooks.
     pub all_calls: &'a Semaphore,
     pub holder: &'a Holder,
@@ -152,7 +155,13 @@ impl WebhookCaller {
 
         let question = review.encode(attributes);
         let remaining = deadline.since(rt::now());
-        let body = client.post(context.client, question, remaining, WEBHOOK_RESPONSE_BYTES_MAX);
+        let body = client.post(
+            context.client,
+            context.answers,
+            question,
+            remaining,
+            WEBHOOK_RESPONSE_BYTES_MAX,
+        );
         review.decode(&body.await?, name, self.phase)
     }
 }

@@ -21,6 +21,9 @@ use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
 
+/// The label that suspends the token in a Secret (KEP-2799).
+const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
+
 pub struct ServiceAccounts {
     member: Member,
     keys: SharedKeys,
@@ -155,6 +158,13 @@ fn check_objects_exist(
     };
     if let Some(secret) = &claims.secret {
         let found = bound("secrets", "secret", namespace, secret)?;
+        if claims.expires.is_none() && found.facet.label(INVALID_SINCE).is_some() {
+            return Err(Invalid(format!(
+                "the token in secret {namespace}/{} has been marked invalid: remove the label \
+                 {INVALID_SINCE} from the secret to use it again",
+                secret.name
+            )));
+        }
         let stored = || {
             keys.open(found)
                 .map(|open| open.value())

@@ -12,6 +12,8 @@ pub fn of<'a>(
 ) -> AuthorizationAttributes<'a> {
     let named = fields.iter().find(|(path, value)| path == "metadata.name" && is_valid_name(value));
     let name = match target.name.as_str() {
+        // Kubernetes does not look at the selector below `/watch/`.
+        "" if target.watch_prefix => "",
         "" if matches!(verb, "list" | "watch") => named.map_or("", |(_, name)| name),
         name => name,
     };
@@ -34,13 +36,14 @@ fn is_valid_name(name: &str) -> bool {
     !matches!(name, "" | "." | "..") && !name.contains(['/', '%'])
 }
 
-/// The equality terms of a field selector. Terms with escapes are ignored, which can only make
-/// authorization stricter.
+/// The equality terms of a field selector, with the values that the handler will compare. A
+/// selector with escapes gives none, which can only make authorization stricter.
 #[must_use]
 pub fn required_fields(selector: Option<&str>) -> Vec<(String, String)> {
-    let terms = selector.unwrap_or_default().split(',').filter(|term| !term.contains(['\\', '!']));
+    let selector = selector.filter(|text| !text.contains('\\')).unwrap_or_default();
+    let terms = selector.split(',').filter(|term| !term.contains('!'));
     let terms = terms.filter_map(|term| term.split_once("==").or_else(|| term.split_once('=')));
-    terms.map(|(path, value)| (path.trim().to_owned(), value.trim().to_owned())).collect()
+    terms.map(|(path, value)| (path.to_owned(), value.to_owned())).collect()
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Decodes request bodies from JSON, YAML or protobuf, and reports unknown and duplicate fields
 //! (`fieldValidation`).
 use crate::encoding::negotiation::{self, BodyFormat};
-use crate::http::request::Request;
+use crate::http::request::{Request, body_too_large};
 use crate::limits::{PLAIN_BYTES_MAX, YAML_INLINE_BYTES_MAX};
 use crate::request::metadata;
 use crate::request::options::FieldValidation;
@@ -129,10 +129,7 @@ pub fn untyped(request: &Request) -> Result<Option<Value>, Status> {
 /// 413.
 pub fn check_small(request: &Request) -> Result<(), Status> {
     if request.body.len() > PLAIN_BYTES_MAX {
-        let message = format!(
-            "Request entity too large: limit is {PLAIN_BYTES_MAX} for a body that is not stored"
-        );
-        return Err(Status::new(413, "RequestEntityTooLarge", message));
+        return Err(body_too_large(PLAIN_BYTES_MAX));
     }
     Ok(())
 }

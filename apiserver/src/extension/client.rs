@@ -5,6 +5,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use https::body::{Evicted, ReadError, Share};
 use hyper::{HeaderMap, Method, StatusCode};
 use std::error::Error;
 use std::fmt;
@@ -122,6 +123,11 @@ pub enum CallError {
     Timeout,
     #[error("the response is larger than {0} bytes")]
     TooLarge(usize),
+    #[error(transparent)]
+    Evicted(Evicted),
+    /// Decoding the response would need too much memory.
+    #[error(transparent)]
+    TooManyValues(serde_json::Error),
 }
 
 impl Address {
@@ -175,22 +181,19 @@ impl ExtensionResponse {
 }
 
 impl ResponseBody {
-    /// Reads the whole body.
+    /// Reads the whole body, which counts against `share`.
     ///
     /// # Errors
-    /// If it is larger than `bytes_max`, or the connection breaks or was upgraded.
-    pub async fn collect(self, bytes_max: usize) -> Result<Bytes, CallError> {
-        let Self::Chunks(mut chunks) = self else {
+    /// If it is larger than `bytes_max`, the share is evicted, or the connection breaks or was
+    /// upgraded.
+    pub async fn read(self, bytes_max: usize, share: &Share<Address>) -> Result<Bytes, CallError> {
+        let Self::Chunks(chunks) = self else {
             return Err(CallError::Connection("the server switched protocols".into()));
         };
-        let mut body = Vec::new();
-        while let Some(chunk) = chunks.next().await {
-            let chunk = chunk?;
-            if body.len() + chunk.len() > bytes_max {
-                return Err(CallError::TooLarge(bytes_max));
-            }
-            body.extend_from_slice(&chunk);
-        }
-        Ok(body.into())
+        share.read(chunks, bytes_max).await.map_err(|error| match error {
+            ReadError::TooLarge(_) => CallError::TooLarge(bytes_max),
+            ReadError::Evicted(error) => CallError::Evicted(error),
+            ReadError::Connection(error) => error,
+        })
     }
 }

@@ -306,7 +306,8 @@ impl Converter {
         let bytes_max = question.len() + WEBHOOK_RESPONSE_BYTES_MAX;
         let extensions = &*self.state.config.extensions;
         let remaining = deadline.since(rt::now());
-        client.post(extensions, question.into(), remaining, bytes_max).await
+        let answers = &self.state.extension_answers;
+        client.post(extensions, answers, question.into(), remaining, bytes_max).await
     }
 
     /// The address in a past definition may belong to somebody else now, so it is never called.

@@ -14,7 +14,8 @@ use bytes::Bytes;
 use consensus::Member;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::Full;
+use https::body::pieces;
 use https::{Protocol, Tls};
 use hyper::body::Incoming;
 use hyper::header::{HOST, HeaderValue};
@@ -178,14 +179,11 @@ async fn decode(
         return Ok(ExtensionResponse { code, headers, body });
     }
 
-    let reading = Some((response.into_body(), at_end));
+    let reading = Some((pieces(response.into_body()), at_end));
     let chunks = futures::stream::unfold(reading, |reading| async move {
         let (mut body, at_end) = reading?;
-        match body.frame().await {
-            Some(Ok(frame)) => {
-                let chunk = frame.into_data().unwrap_or_default();
-                Some((Ok(chunk), Some((body, at_end))))
-            }
+        match body.next().await {
+            Some(Ok(chunk)) => Some((Ok(chunk), Some((body, at_end)))),
             Some(Err(error)) => Some((Err(broken(error)), None)),
             None => {
                 at_end();

@@ -1,14 +1,18 @@
 //! An HTTPS client for token webhooks and OIDC issuers: JSON, limited in time and size. It reuses
 //! connections, follows no redirects and trusts only the given CAs.
-use crate::limits::{OUTBOUND_RESPONSE_BYTES_MAX, OUTBOUND_TIMEOUT};
-use http_body_util::{BodyExt, Limited};
+use crate::limits::{OUTBOUND_ANSWERS_BYTES_MAX, OUTBOUND_RESPONSE_BYTES_MAX, OUTBOUND_TIMEOUT};
+use https::body::{Budget, pieces};
 use https::{Identity, Tls, TlsError, Trust, root_cause};
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, Request, Uri};
 use serde_json::Value;
 use std::error::Error;
 
-pub struct HttpsClient(https::Client);
+pub struct HttpsClient {
+    client: https::Client,
+    /// Each client calls a single server, so its budget has a single holder.
+    answers: Budget<()>,
+}
 
 /// Why an issuer or a token webhook has given no usable answer.
 #[derive(Debug, thiserror::Error)]
@@ -30,7 +34,8 @@ impl HttpsClient {
     /// If a certificate or the key is invalid.
     pub fn new(authorities: &[u8], identity: Option<Identity<'_>>) -> Result<Self, TlsError> {
         let tls = Tls::new(Trust::Authorities(authorities), identity)?;
-        Ok(Self(https::Client::new(tls.with_protocol("http/1.1"))))
+        let client = https::Client::new(tls.with_protocol("http/1.1"));
+        Ok(Self { client, answers: Budget::new(OUTBOUND_ANSWERS_BYTES_MAX) })
     }
 
     /// Sends a POST with `body`, or a GET without one, and returns the JSON response.
@@ -47,7 +52,7 @@ impl HttpsClient {
         let bytes = response
             .unwrap_or_else(|| Err("request timed out".into()))
             .map_err(|error| FetchError::Request { url: url.into(), source: error })?;
-        serde_json::from_slice(&bytes)
+        model::json::memory::parse(&bytes)
             .map_err(|source| FetchError::Json { url: url.into(), source })
     }
 
@@ -71,13 +76,13 @@ impl HttpsClient {
         }
         let request = request.body(body.map(Value::to_string).unwrap_or_default().into())?;
 
-        let response = self.0.request(request).await?;
+        let response = self.client.request(request).await?;
         let code = response.status();
-        let body =
-            Limited::new(response.into_body(), OUTBOUND_RESPONSE_BYTES_MAX).collect().await?;
+        let share = self.answers.share(());
+        let body = share.read(pieces(response.into_body()), OUTBOUND_RESPONSE_BYTES_MAX).await?;
         if !code.is_success() {
             return Err(format!("the server returned {code}").into());
         }
-        Ok(body.to_bytes())
+        Ok(body)
     }
 }

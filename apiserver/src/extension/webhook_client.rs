@@ -8,8 +8,11 @@ use crate::limits::{WEBHOOK_ERROR_BYTES_MAX, WEBHOOK_REDIRECTS_MAX};
 use api::admission::webhook::{self, ClientConfig};
 use api::typed::admissionregistration_v1::WebhookClientConfig;
 use bytes::Bytes;
+use https::body::Budget;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue, LOCATION, USER_AGENT};
 use hyper::{HeaderMap, Method, StatusCode, Uri};
+use model::json::memory;
+use model::limits::DECODED_DOCUMENT_BYTES_MAX;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -70,11 +73,12 @@ impl WebhookClient {
     /// Posts the JSON `review`, and returns the body of the response.
     ///
     /// # Errors
-    /// If the call fails, takes longer than `timeout`, returns more than `bytes_max` or returns a
-    /// status code other than 2xx.
+    /// If the call fails, takes longer than `timeout`, returns more than `bytes_max` or too many
+    /// values, or returns a status code other than 2xx.
     pub async fn post(
         &self,
         client: &dyn ExtensionClient,
+        answers: &Budget<Address>,
         review: Bytes,
         timeout: Duration,
         bytes_max: usize,
@@ -102,7 +106,10 @@ impl WebhookClient {
                 request.path = path;
                 response = client.send(&self.server, request.clone()).await?;
             }
-            Ok((response.code, response.body.collect(bytes_max).await?))
+            let share = answers.share(self.server.address.clone());
+            let body = response.body.read(bytes_max, &share).await?;
+            check_values(&request.body, &body).map_err(CallError::TooManyValues)?;
+            Ok((response.code, body))
         };
 
         match rt::timeout(timeout, exchange).await.unwrap_or(Err(CallError::Timeout)) {
@@ -130,6 +137,15 @@ impl WebhookClient {
         });
         is_same_server.then(|| target.path_and_query().map(ToString::to_string))?
     }
+}
+
+/// An answer may repeat the objects of its review, which an earlier version may have stored without
+/// a limit on their values. So the limit applies to what the answer adds.
+fn check_values(review: &[u8], answer: &[u8]) -> Result<(), serde_json::Error> {
+    if memory::check(answer).is_ok() {
+        return Ok(());
+    }
+    memory::check_within(answer, memory::estimate(review) + DECODED_DOCUMENT_BYTES_MAX)
 }
 
 /// Resolves empty segments and dot segments, as Kubernetes' client does with Go's `path.Clean`.

@@ -11,7 +11,8 @@ use crate::write::submit::submit;
 use api::admission::pod_topology_labels;
 use api::kinds::core::pod::conditions::mark_scheduled;
 use api::status::Status;
-use model::command::{Change, Condition, Refusal, Write};
+use api::writes::WriteError;
+use model::command::Refusal;
 use serde_json::{Value, json};
 
 /// The success response to a Binding or an Eviction.
@@ -25,7 +26,8 @@ pub(crate) fn created(request: &ResourceRequest) -> Result<Response, Status> {
 /// Assigns the pod to its node. A pod can be bound only once.
 ///
 /// # Errors
-/// 404; 500 for an invalid target; 409 if the pod has a node already.
+/// 404; 500 for an invalid target; 409 if the pod has a node already; 422 if the pod would
+/// become invalid.
 pub async fn bind(request: &ResourceRequest) -> Result<Response, Status> {
     let options = write_options("CreateOptions", &request.query)?;
     let decoded = decode::message(&request.http, "api.core.v1.Binding", options.validation)?;
@@ -77,16 +79,14 @@ pub async fn bind(request: &ResourceRequest) -> Result<Response, Status> {
         if let Some(node) = view.get("nodes", "", &node) {
             pod_topology_labels::copy_from_node(&mut pod, node);
         }
+        // The node's name, the labels and the annotations are the client's.
+        let write = api::writes::update(&current, &pod).map_err(|error| match error {
+            WriteError::Encoding(error) => Status::bad_request(error.to_string()),
+            WriteError::Invalid(status) => status,
+        })?;
         if options.dry_run {
             return created(request).map(|answer| answer.warn(&warnings));
         }
-        let body = api::kinds::body("pods", &pod)
-            .map_err(|reason| Status::bad_request(reason.to_string()))?;
-        let write = Write {
-            key: key.clone(),
-            condition: Condition::Revision(current.revision),
-            change: Change::Put(body),
-        };
         match submit(request, view.revision(), vec![write]).await? {
             Ok(_) => return created(request).map(|answer| answer.warn(&warnings)),
             Err(refused) if refused.refusal == Refusal::NotFound => {

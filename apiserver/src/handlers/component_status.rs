@@ -3,7 +3,9 @@
 use crate::encoding::object;
 use crate::http::request::Response;
 use crate::read::list;
-use crate::request::resource::{ResourceRequest, not_allowed};
+use crate::read::selection::Selection;
+use crate::request::options::list_options;
+use crate::request::resource::ResourceRequest;
 use crate::state::consistency;
 use api::status::Status;
 use model::object::facet::Facet;
@@ -15,31 +17,27 @@ use std::sync::Arc;
 /// The names that clients expect from Kubernetes.
 const COMPONENTS: [&str; 3] = ["controller-manager", "etcd-0", "scheduler"];
 
-/// Gets or lists ComponentStatuses.
+/// Answers with one ComponentStatus.
 ///
 /// # Errors
 /// 404 for an unknown component, 503 without a quorum.
-pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, Status> {
+pub async fn get(request: &ResourceRequest) -> Result<Response, Status> {
+    consistency::newest(&request.state).await?;
+    let name = COMPONENTS.into_iter().find(|name| *name == request.target.name);
+    object::respond(request, 200, &component(request, name.ok_or_else(|| request.not_found())?))
+}
+
+/// Lists the ComponentStatuses. The selector applies, because a role may allow only one name.
+///
+/// # Errors
+/// 400 for an invalid selector, 503 without a quorum.
+pub async fn list(request: &ResourceRequest) -> Result<Response, Status> {
+    let selection = Selection::new(request, &list_options(&request.query, false)?)?;
     let view = consistency::newest(&request.state).await?;
-    match verb {
-        "get" => {
-            let name = COMPONENTS
-                .into_iter()
-                .find(|name| *name == request.target.name)
-                .ok_or_else(|| request.not_found())?;
-            object::respond(request, 200, &component(request, name))
-        }
-        "list" => {
-            let meta = json!({"resourceVersion": view.revision().to_string()});
-            list::respond(
-                request,
-                meta,
-                COMPONENTS.into_iter().map(|name| component(request, name)).collect(),
-            )
-            .await
-        }
-        _ => Err(not_allowed()),
-    }
+    let meta = json!({"resourceVersion": view.revision().to_string()});
+    let components = COMPONENTS.into_iter().map(|name| component(request, name));
+    list::respond(request, meta, components.filter(|found| selection.matches(found)).collect())
+        .await
 }
 
 /// Builds an object that is not in the store.

@@ -1,27 +1,28 @@
 //! Runs a request with large objects on a worker thread, and charges their memory to its client.
 use super::dispatch::dispatch;
+use crate::authorization::permit::Permit;
 use crate::http::request::Response;
 use crate::limits::{DECODED_BYTES_PER_QUEUE, INLINE_DECODED_BYTES_MAX};
+use crate::request::handler::{Handler, Verb};
 use crate::request::resource::ResourceRequest;
 use api::status::Status;
 use futures::FutureExt as _;
-use model::limits::OBJECT_BYTES_MAX;
+use model::json::memory;
+use model::limits::{DECODED_DOCUMENT_BYTES_MAX, OBJECT_BYTES_MAX};
 use tracing::Instrument as _;
 
-/// The memory of a decoded map, of another value, and of a byte that was not examined.
-const MAP_BYTES: usize = 640;
-const VALUE_BYTES: usize = 64;
+/// The usual memory for a byte that was not examined.
 const UNEXAMINED_BYTES: usize = 16;
 /// Even a body of nothing but maps is small up to this size.
 const SMALL_BODY_BYTES: usize = 4 * 1024;
 
 /// Estimates the memory of the request's decoded objects. `None` if they are small.
-pub(crate) fn decoded_bytes(request: &ResourceRequest, verb: &str) -> Option<usize> {
-    let stored = match (verb, &*request.target.name) {
-        ("get" | "list", _) => return None,
-        ("patch", _) if may_copy(&request.http.body) => return Some(DECODED_BYTES_PER_QUEUE),
+pub(crate) fn decoded_bytes(request: &ResourceRequest, handler: Handler) -> Option<usize> {
+    let stored = match (handler.verb(), &*request.target.name) {
+        _ if !handler.uses_body() => return None,
+        (Verb::Patch, _) if may_copy(&request.http.body) => return Some(DECODED_BYTES_PER_QUEUE),
         // These do not name their objects.
-        ("deletecollection", _) => OBJECT_BYTES_MAX,
+        (Verb::DeleteCollection, _) => OBJECT_BYTES_MAX,
         _ if &*request.kind.group == api::history::GROUP => OBJECT_BYTES_MAX,
         (_, "") => 0,
         (_, name) => {
@@ -33,10 +34,21 @@ pub(crate) fn decoded_bytes(request: &ResourceRequest, verb: &str) -> Option<usi
     let body = &request.http.body;
     let mut bytes = (stored + body.len()) * UNEXAMINED_BYTES;
     if body.len() > SMALL_BODY_BYTES {
-        let count = |wanted| body.iter().filter(|byte| **byte == wanted).count();
-        bytes = bytes.max(count(b'{') * MAP_BYTES + count(b',') * VALUE_BYTES);
+        // A body above the limit is refused before it is decoded.
+        bytes = bytes.max(estimate(body).min(DECODED_DOCUMENT_BYTES_MAX));
     }
     (bytes > INLINE_DECODED_BYTES_MAX).then_some(bytes)
+}
+
+/// The memory of a decoded body.
+fn estimate(body: &[u8]) -> usize {
+    if matches!(body.trim_ascii_start().first(), Some(b'{' | b'[')) {
+        return memory::estimate(body);
+    }
+    // Only their decoders know the structure of YAML and protobuf. So a body that needs a worker
+    // thread anyway counts as the worst case.
+    let usual = body.len() * UNEXAMINED_BYTES;
+    if usual > INLINE_DECODED_BYTES_MAX { body.len() * memory::EXPANSION_MAX } else { usual }
 }
 
 /// Whether `patch` may have the operation `copy` of JSON Patch, which can double the object.
@@ -51,7 +63,7 @@ fn may_copy(patch: &[u8]) -> bool {
 /// 429 if too many requests of this client wait, or the handler's error.
 pub(crate) async fn serve(
     request: ResourceRequest,
-    verb: &'static str,
+    permit: Permit,
     bytes: usize,
 ) -> Result<Response, Status> {
     let state = request.state.clone();
@@ -60,7 +72,7 @@ pub(crate) async fn serve(
     let memory = request.seat.receive(std::pin::pin!(acquiring)).await?;
     let serving = async move {
         let _memory = memory;
-        dispatch(request, verb).await
+        dispatch(request, permit).await
     };
     state.workers.drive(&holder, serving.in_current_span().boxed()).await?
 }

@@ -6,7 +6,7 @@ use crate::encoding::negotiation::aggregated;
 use crate::encoding::{decode, pretty};
 use crate::http::request::{Content, JSON, Request, Response, TEXT};
 use crate::metrics::page;
-use crate::request::info::Route;
+use crate::request::info::{self, Route};
 use crate::request::options::Parameters;
 use crate::state::ServerState;
 use crate::state::operator::{Operation, OperationOutput};
@@ -28,47 +28,84 @@ const BINARY: HeaderValue = HeaderValue::from_static("application/octet-stream")
 pub struct NonResourceRequest<'a> {
     pub http: &'a Request,
     pub user: &'a UserInfo,
-    pub path: &'a str,
     pub query: &'a Parameters,
     pub past: Option<Arc<View>>,
 }
 
-fn trim_path(path: &str) -> &str {
-    let trimmed = path.trim_end_matches('/');
-    if trimmed.is_empty() { "/" } else { trimmed }
+/// The code that answers a request for a non-resource URL. As for resources, it is chosen once, and
+/// decides the permissions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum UrlHandler<'a> {
+    /// Discovery, OpenAPI, version, health or metrics.
+    Document,
+    /// An operation of the operator that only reads, with its name.
+    Inspect(&'a str),
+    /// An operation of the operator that may change the cluster.
+    Change(&'a str),
+    NotFound,
+    NotAllowed,
 }
 
-/// Authorizes a non-resource request and returns the rule that allows it.
+impl<'a> UrlHandler<'a> {
+    fn of(method: &Method, path: &'a str) -> Self {
+        let trimmed = info::trim_path(path);
+        // Kubernetes accepts a trailing slash for the other documents, but not for these.
+        let is_exact = authorization::is_health_check(path)
+            || trimmed == "/metrics"
+            || path.starts_with("/openapi/");
+        match (method.as_str(), trimmed.strip_prefix("/rutter/v1/")) {
+            _ if is_exact && trimmed != path => Self::NotFound,
+            ("GET", None) => Self::Document,
+            ("GET", Some(operation)) => Self::Inspect(operation),
+            ("POST", Some(operation)) => Self::Change(operation),
+            _ => Self::NotAllowed,
+        }
+    }
+
+    /// The verb that the user needs on all resources, if a rule for the URL is not enough.
+    fn verb_on_all_resources(self) -> Option<&'static str> {
+        match self {
+            Self::Inspect("backup/base" | "backup/entries" | "log" | "token") => Some("list"),
+            Self::Inspect(name) | Self::Change(name) if name.starts_with("backup/") => Some("*"),
+            _ => None,
+        }
+    }
+}
+
+/// A handler that the request's user may run. Only `authorize` makes one.
+pub struct UrlPermit<'a> {
+    handler: UrlHandler<'a>,
+    /// The rule that allows the request.
+    pub rule: Arc<str>,
+}
+
+impl UrlPermit<'_> {
+    /// Whether the handler uses the request's body.
+    #[must_use]
+    pub fn uses_body(&self) -> bool {
+        matches!(self.handler, UrlHandler::Change(_))
+    }
+}
+
+/// Chooses the handler of a non-resource request, and checks the permissions that it needs.
 ///
 /// # Errors
 /// 403.
-pub async fn authorize(
+pub async fn authorize<'a>(
     state: &ServerState,
     user: &UserInfo,
     method: &Method,
-    path: &str,
-) -> Result<Arc<str>, Status> {
-    if let Some(part) = trim_path(path).strip_prefix("/rutter/v1/backup/") {
-        let verb = if matches!(part, "base" | "entries") { "list" } else { "*" };
-        return authorize_all(state, user, verb).await;
+    path: &'a str,
+) -> Result<UrlPermit<'a>, Status> {
+    let handler = UrlHandler::of(method, path);
+    if let Some(verb) = handler.verb_on_all_resources() {
+        return Ok(UrlPermit { handler, rule: authorize_all(state, user, verb).await? });
     }
-    if trim_path(path) == "/rutter/v1/log"
-        || trim_path(path) == "/rutter/v1/token" && method != Method::POST
-    {
-        return authorize_all(state, user, "list").await;
-    }
-    let method = method.as_str().to_ascii_lowercase();
-    let verb = if matches!(&*method, "get" | "head") { "get" } else { &method };
-    authorization::authorize(
-        state,
-        user,
-        &AuthorizationAttributes {
-            verb,
-            path: trim_path(path),
-            ..AuthorizationAttributes::default()
-        },
-    )
-    .await
+
+    let verb = info::non_resource_verb(method);
+    let path = info::trim_path(path);
+    let attributes = AuthorizationAttributes { verb, path, ..Default::default() };
+    Ok(UrlPermit { handler, rule: authorization::authorize(state, user, &attributes).await? })
 }
 
 /// The log reveals every object with its past, and the keys give every right. Many roles for
@@ -90,17 +127,25 @@ async fn authorize_all(
 /// 404, 405, or the error of an administrative operation.
 pub async fn serve(
     state: &Arc<ServerState>,
+    permit: UrlPermit<'_>,
     route: Route,
     request: NonResourceRequest<'_>,
 ) -> Result<Response, Status> {
-    let read = matches!(request.http.method, Method::GET | Method::HEAD);
-    let path = trim_path(request.path);
-    if let Some(verb) = path.strip_prefix("/rutter/v1/") {
-        return serve_operation(state, &request, verb).await;
+    match permit.handler {
+        UrlHandler::Document => serve_document(state, route, request).await,
+        UrlHandler::Inspect(name) | UrlHandler::Change(name) => {
+            serve_operation(state, &request, permit.handler, name).await
+        }
+        UrlHandler::NotFound => Ok(Response::page_not_found()),
+        UrlHandler::NotAllowed => Err(crate::request::resource::not_allowed()),
     }
-    if !read {
-        return Err(crate::request::resource::not_allowed());
-    }
+}
+
+async fn serve_document(
+    state: &Arc<ServerState>,
+    route: Route,
+    request: NonResourceRequest<'_>,
+) -> Result<Response, Status> {
     let catalog = match &request.past {
         Some(past) => Arc::new(Catalog::local(state.served(past))),
         None => state.catalog(),
@@ -249,19 +294,17 @@ async fn health(state: &ServerState, path: &str, query: &Parameters) -> Response
 async fn serve_operation(
     state: &ServerState,
     request: &NonResourceRequest<'_>,
+    handler: UrlHandler<'_>,
     verb: &str,
 ) -> Result<Response, Status> {
     let Some(operator) = &state.config.operator else { return Ok(Response::page_not_found()) };
-    if !matches!(request.http.method, Method::GET | Method::HEAD | Method::POST) {
-        return Err(Status::new(405, "MethodNotAllowed", "an operation takes only GET or POST"));
-    }
     let query =
         request.query.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let operation = Operation {
         actor: request.user.name.clone(),
         agent: request.http.agent().into(),
         verb: verb.to_owned(),
-        change: !matches!(request.http.method, Method::GET | Method::HEAD),
+        change: matches!(handler, UrlHandler::Change(_)),
         query,
         body: decode::untyped(request.http)?.unwrap_or_default(),
     };

@@ -1,4 +1,5 @@
 //! The rules of a server whose log is the recording of another cluster.
+use crate::request::handler::{Handler, Verb};
 use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
 use api::status::Status;
@@ -8,7 +9,7 @@ use api::typed::core_v1::{Node, Pod};
 ///
 /// # Errors
 /// 405 for a write or a stream, and 400 for a forecast without nodes or pods.
-pub(super) fn check(request: &ResourceRequest, verb: &str) -> Result<Vec<String>, Status> {
+pub(super) fn check(request: &ResourceRequest, handler: Handler) -> Result<Vec<String>, Status> {
     let view = request.state.member().view();
     let recording = view.recording().unwrap_or_default();
     let refusal = |message: &str| Err(Status::new(405, "MethodNotAllowed", message));
@@ -34,10 +35,10 @@ pub(super) fn check(request: &ResourceRequest, verb: &str) -> Result<Vec<String>
         }
         (api::history::GROUP, _) => Ok(recording.warnings(None)),
         _ if !kind.stored() && kind.kind.ends_with("Review") => Ok(Vec::new()),
-        _ if crate::streams::is_stream(&request.target) => {
+        _ if matches!(handler, Handler::Stream(..)) => {
             refusal("a recording has no containers; ask the recorded cluster")
         }
-        _ if matches!(verb, "get" | "list" | "watch") => {
+        _ if matches!(handler.verb(), Verb::Get | Verb::List | Verb::Watch) => {
             Ok(recording.warnings(Some(&kind.resource)))
         }
         _ => refusal("a recording cannot be changed; try the change in a fork"),

@@ -7,7 +7,7 @@ use crate::http::request::Response;
 use crate::read::list;
 use crate::read::selection::Selection;
 use crate::request::options::list_options;
-use crate::request::resource::{ResourceRequest, no_resource, not_allowed};
+use crate::request::resource::{ResourceRequest, no_resource};
 use crate::state::consistency;
 use api::kind::Kind;
 use api::status::Status;
@@ -17,6 +17,7 @@ use model::object::facet::Facet;
 use model::usage::{TimedSample, UsageSubject};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use store::view::View;
 
 /// Whether this handler serves `kind`. A CustomResourceDefinition in the same group has all verbs,
 /// and is stored as usual.
@@ -25,34 +26,39 @@ pub fn serves(kind: &Kind) -> bool {
     &*kind.group == GROUP && !kind.has("create")
 }
 
-/// Gets or lists the usage of nodes or pods.
+/// Answers with the usage of one node or pod.
 ///
 /// # Errors
-/// 404 for an object without a recent sample, 400 for a read of the past, 405 for other verbs than
-/// get and list, 503 without a leader.
-pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, Status> {
-    if !request.kind.has(verb) {
-        return Err(not_allowed());
-    }
+/// 404 for an object without a recent sample, 400 for a read of the past, 503 without a leader.
+pub async fn get(request: &ResourceRequest) -> Result<Response, Status> {
+    let view = present_view(request).await?;
+    let found = view.get(&request.kind.plural, &request.target.namespace, &request.target.name);
+    let metrics =
+        measure(request, found.as_slice()).await?.pop().ok_or_else(|| request.not_found())?;
+    object::respond(request, 200, &metrics)
+}
+
+/// Lists the usage of nodes or pods.
+///
+/// # Errors
+/// 400 for an invalid selector or a read of the past, 503 without a leader.
+pub async fn list(request: &ResourceRequest) -> Result<Response, Status> {
+    let view = present_view(request).await?;
+    let selection = Selection::new(request, &list_options(&request.query, false)?)?;
+    let selected: Vec<_> = view
+        .list(&request.kind.plural, selection.namespace())
+        .filter(|object| selection.matches(object))
+        .collect();
+    list::respond(request, json!({}), measure(request, &selected).await?).await
+}
+
+async fn present_view(request: &ResourceRequest) -> Result<Arc<View>, Status> {
     if request.past.is_some() {
         return Err(Status::bad_request(
             "past usage is not recorded; read metrics.k8s.io without /asof/",
         ));
     }
-    let view = consistency::newest(&request.state).await?;
-    let resource = &*request.kind.plural;
-    if verb == "get" {
-        let found = view.get(resource, &request.target.namespace, &request.target.name);
-        let metrics =
-            measure(request, found.as_slice()).await?.pop().ok_or_else(|| request.not_found())?;
-        return object::respond(request, 200, &metrics);
-    }
-    let selection = Selection::new(request, &list_options(&request.query, false)?)?;
-    let selected: Vec<_> = view
-        .list(resource, selection.namespace())
-        .filter(|object| selection.matches(object))
-        .collect();
-    list::respond(request, json!({}), measure(request, &selected).await?).await
+    consistency::newest(&request.state).await
 }
 
 /// Returns the metrics of those `objects` that have a sample.

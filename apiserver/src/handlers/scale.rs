@@ -9,32 +9,38 @@ use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
 use crate::state::consistency;
 use crate::write::commit::Written;
-use crate::write::patch::Reads;
-use crate::write::{self, Warnings, patch};
+use crate::write::patch::{self, Reads};
+use crate::write::{self, Warnings};
 use api::status::Status;
 use api::table::cells;
-use hyper::Method;
 use model::object::Object;
 use serde_json::{Value, json};
 
 const MESSAGE: &str = "api.autoscaling.v1.Scale";
 
-/// Reads or changes the subresource `scale`.
+/// Replaces the Scale.
 ///
 /// # Errors
-/// As get, update and patch of the object itself.
-pub async fn scale(request: &ResourceRequest) -> Result<Response, Status> {
-    let (written, warnings) = match request.http.method {
-        Method::GET | Method::HEAD => return get_scale(request).await,
-        Method::PUT => update_scale(request).await?,
-        Method::PATCH => patch_scale(request).await?,
-        _ => return Err(crate::request::resource::not_allowed()),
-    };
-    Ok(respond(request.format, 200, &to_scale(request, &written.into_value(request)))?
-        .warn(&warnings))
+/// As an update of the object itself.
+pub async fn update(request: &ResourceRequest) -> Result<Response, Status> {
+    let (written, warnings) = update_scale(request).await?;
+    respond_written(request, written, &warnings)
 }
 
-async fn get_scale(request: &ResourceRequest) -> Result<Response, Status> {
+/// Patches the Scale.
+///
+/// # Errors
+/// As a patch of the object itself.
+pub async fn patch(request: &ResourceRequest) -> Result<Response, Status> {
+    let (written, warnings) = patch_scale(request).await?;
+    respond_written(request, written, &warnings)
+}
+
+/// Answers with the Scale.
+///
+/// # Errors
+/// As a get of the object itself.
+pub async fn get(request: &ResourceRequest) -> Result<Response, Status> {
     let view = match &request.past {
         Some(past) => past.clone(),
         None => consistency::newest(&request.state).await?,
@@ -49,6 +55,15 @@ async fn get_scale(request: &ResourceRequest) -> Result<Response, Status> {
         return Err(Status::internal(format!("the spec replicas field {path:?} does not exist")));
     }
     respond(request.format, 200, &to_scale(request, &object))
+}
+
+fn respond_written(
+    request: &ResourceRequest,
+    written: Written,
+    warnings: &[String],
+) -> Result<Response, Status> {
+    let scale = to_scale(request, &written.into_value(request));
+    Ok(respond(request.format, 200, &scale)?.warn(warnings))
 }
 
 async fn update_scale(request: &ResourceRequest) -> Result<(Written, Warnings), Status> {

@@ -1,6 +1,6 @@
 //! Request and response types that do not depend on sockets. The HTTPS listener, the simulator and
 //! tests all use them.
-use crate::limits::{AGENT_BYTES_MAX, WARNING_BYTES, WARNINGS_BYTES_MAX};
+use crate::limits::{AGENT_BYTES_MAX, PLAIN_BYTES_MAX, WARNING_BYTES, WARNINGS_BYTES_MAX};
 use api::status::Status;
 use api::user::UserInfo;
 use bytes::Bytes;
@@ -59,8 +59,37 @@ pub(crate) fn agent(header: Option<&HeaderValue>) -> &str {
     agent.get(..agent.floor_char_boundary(AGENT_BYTES_MAX)).unwrap_or_default()
 }
 
-/// A request body that is not read until this future is polled.
-pub(crate) type PendingBody<'a> = BoxFuture<'a, Result<Bytes, Status>>;
+/// A request body that has not been read, because its limit depends on the handler.
+pub(crate) struct PendingBody<'a>(Box<dyn FnOnce(usize) -> BodyFuture<'a> + Send + 'a>);
+
+/// Reads a request body when it is polled.
+pub(crate) type BodyFuture<'a> = BoxFuture<'a, Result<Bytes, Status>>;
+
+impl<'a> PendingBody<'a> {
+    /// `read` gets the limit in bytes, and must stop as soon as the body exceeds it.
+    pub(crate) fn new<F>(read: impl FnOnce(usize) -> F + Send + 'a) -> Self
+    where
+        F: Future<Output = Result<Bytes, Status>> + Send + 'a,
+    {
+        Self(Box::new(|bytes_max| Box::pin(read(bytes_max))))
+    }
+
+    /// A body from the same process. It is in memory anyway, so only its handler limits it.
+    pub(crate) fn in_process(body: BodyFuture<'a>) -> Self {
+        Self(Box::new(|_| body))
+    }
+
+    pub(crate) fn read(self, bytes_max: usize) -> BodyFuture<'a> {
+        (self.0)(bytes_max)
+    }
+}
+
+/// The refusal of a body that is longer than `bytes_max`.
+pub(crate) fn body_too_large(bytes_max: usize) -> Status {
+    let reason = if bytes_max == PLAIN_BYTES_MAX { " for a body that is not stored" } else { "" };
+    let message = format!("Request entity too large: limit is {bytes_max}{reason}");
+    Status::new(413, "RequestEntityTooLarge", message)
+}
 
 /// A streaming body: watch events, log lines, or the chunks of a long list.
 pub type Chunks = Pin<Box<dyn Stream<Item = Bytes> + Send>>;

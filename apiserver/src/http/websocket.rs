@@ -98,11 +98,20 @@ pub fn send_only(messages: BoxStream<'static, Message>) -> Upgrade {
     })
 }
 
-async fn send(client: Box<dyn Duplex>, mut messages: BoxStream<'static, Message>) {
+/// Starts the protocol on an upgraded connection. The library's own limit for a message is 64 MiB,
+/// so each caller chooses a smaller one.
+pub(crate) async fn open_socket(
+    client: Box<dyn Duplex>,
+    message_bytes_max: usize,
+) -> WebSocketStream<Box<dyn Duplex>> {
     let config = WebSocketConfig::default()
-        .max_message_size(Some(CLIENT_MESSAGE_BYTES_MAX))
-        .max_frame_size(Some(CLIENT_MESSAGE_BYTES_MAX));
-    let socket = WebSocketStream::from_raw_socket(client, Role::Server, Some(config)).await;
+        .max_message_size(Some(message_bytes_max))
+        .max_frame_size(Some(message_bytes_max));
+    WebSocketStream::from_raw_socket(client, Role::Server, Some(config)).await
+}
+
+async fn send(client: Box<dyn Duplex>, mut messages: BoxStream<'static, Message>) {
+    let socket = open_socket(client, CLIENT_MESSAGE_BYTES_MAX).await;
     let (mut sink, mut stream) = socket.split();
     let sending = async {
         while let Some(message) = messages.next().await {

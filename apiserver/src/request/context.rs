@@ -5,7 +5,8 @@ use crate::filters::holder::Holder;
 use crate::http::request::Request;
 use crate::limits::AUDIT_ID_BYTES_MAX;
 use crate::request::admission_record::AdmissionRecord;
-use crate::request::info::RequestInfo;
+use crate::request::handler::Handler;
+use crate::request::info::{self, RequestInfo};
 use api::audit::AuditAttributes;
 use api::authorization::AuthorizationAttributes;
 use api::user::{MASTERS, UserInfo};
@@ -64,6 +65,8 @@ pub struct RequestContext {
     pub user: Option<UserInfo>,
     pub impersonated: Option<UserInfo>,
     pub verb: &'static str,
+    /// `None` for a non-resource URL, and until the path is parsed.
+    pub handler: Option<Handler>,
     pub target: Option<Arc<RequestInfo>>,
     /// The target's kind is served, so its names may be used as metric labels.
     pub kind_served: bool,
@@ -95,7 +98,8 @@ impl RequestContext {
             began: rt::now(),
             user: None,
             impersonated: None,
-            verb: if request.method == hyper::Method::GET { "get" } else { "post" },
+            verb: info::non_resource_verb(&request.method),
+            handler: None,
             target: None,
             kind_served: false,
             delegated: false,
@@ -111,6 +115,14 @@ impl RequestContext {
                 verb = Empty,
             ),
         }
+    }
+
+    /// Records the handler that will answer, with its verb and its target.
+    pub(crate) fn choose(&mut self, handler: Handler, target: Arc<RequestInfo>) {
+        self.handler = Some(handler);
+        self.verb = handler.verb().as_str();
+        self.span.record("verb", self.verb);
+        self.target = Some(target);
     }
 
     /// The client whose share of the connections and watches the request uses.
@@ -175,7 +187,7 @@ impl RequestContext {
             Some(target) => attributes::of(target, self.verb, &[]),
             None => AuthorizationAttributes {
                 verb: self.verb,
-                path: self.uri.path(),
+                path: info::served_path(self.uri.path()),
                 ..AuthorizationAttributes::default()
             },
         };
@@ -185,17 +197,11 @@ impl RequestContext {
     /// Whether this is a watch or a stream. These have no timeout.
     #[must_use]
     pub fn long_running(&self) -> bool {
-        let stream = |target: &Arc<RequestInfo>| {
-            matches!(
-                target.subresource.as_str(),
-                "log" | "exec" | "attach" | "portforward" | "proxy"
-            )
-        };
-        self.verb == "watch" || self.target.as_ref().is_some_and(stream)
+        self.handler.is_some_and(Handler::is_long_running)
     }
 
     #[must_use]
     pub fn mutating(&self) -> bool {
-        !matches!(self.verb, "get" | "list" | "watch")
+        !matches!(self.verb, "get" | "head" | "list" | "watch")
     }
 }

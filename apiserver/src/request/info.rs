@@ -44,7 +44,7 @@ pub struct RequestInfo {
     pub watch_prefix: bool,
 }
 
-/// Returns `None` for a malformed path (invalid escapes, too many segments).
+/// Returns `None` for a malformed path (invalid escapes, empty or too many segments).
 #[must_use]
 pub fn parse(path: &str) -> Option<Route> {
     let trimmed = path.trim_end_matches('/');
@@ -65,6 +65,8 @@ pub fn parse(path: &str) -> Option<Route> {
         },
         Some("apis") => match parts.len() {
             1 => return Some(Route::Groups { core: false }),
+            // An empty segment must not stand for the core group.
+            _ if parts[1].is_empty() => return None,
             2 => return Some(Route::Group { group: parts.swap_remove(1) }),
             3 => {
                 return Some(Route::Version {
@@ -74,13 +76,7 @@ pub fn parse(path: &str) -> Option<Route> {
             }
             _ => (parts[1].clone(), parts[2].clone(), parts.split_off(3)),
         },
-        _ => {
-            return Some(Route::Other(if trimmed.is_empty() {
-                "/".into()
-            } else {
-                trimmed.into()
-            }));
-        }
+        _ => return Some(Route::Other(trim_path(path).into())),
     };
     target(group, version, rest).map(Route::Resource)
 }
@@ -96,7 +92,8 @@ fn target(group: String, version: String, mut parts: Vec<String>) -> Option<Requ
     let own = parts.len() <= 2
         || (parts.len() == 3 && matches!(parts[2].as_str(), "status" | "finalize"));
     if parts[0] == "namespaces" && !own {
-        target.namespace = parts.remove(1);
+        // An empty segment must not stand for all namespaces.
+        target.namespace = Some(parts.remove(1)).filter(|name| !name.is_empty())?;
         parts.remove(0);
     }
     let mut parts = parts.into_iter();
@@ -107,10 +104,6 @@ fn target(group: String, version: String, mut parts: Vec<String>) -> Option<Requ
         target.rest.push('/');
         target.rest.push_str(&part);
     }
-    if target.resource == "namespaces" && target.group.is_empty() {
-        // Namespaces are cluster-scoped.
-        target.namespace.clear();
-    }
     let empty =
         target.resource.is_empty() || (target.name.is_empty() && !target.subresource.is_empty());
     (!empty && (target.is_local_path() || !is_builtin_group(&target.group))).then_some(target)
@@ -120,6 +113,16 @@ impl RequestInfo {
     /// Whether Rutter itself can have this path. Those of aggregated API servers may be longer.
     pub(crate) fn is_local_path(&self) -> bool {
         self.rest.is_empty() || self.subresource == "proxy"
+    }
+
+    /// Whether the target is a streaming subresource.
+    pub(crate) fn is_stream(&self) -> bool {
+        self.group.is_empty()
+            && matches!(
+                (self.resource.as_str(), self.subresource.as_str()),
+                ("pods", "log" | "exec" | "attach" | "portforward" | "proxy")
+                    | ("services" | "nodes", "proxy")
+            )
     }
 }
 
@@ -149,6 +152,22 @@ pub fn split_as_of(path: &str) -> Result<(Option<AsOf>, &str), Status> {
     Ok((Some(AsOf::parse(&text).ok_or_else(|| invalid_moment(&text))?), path))
 }
 
+/// The path by which a non-resource URL is authorized and served: without `/asof/<moment>`, and
+/// without trailing slashes.
+#[must_use]
+pub(crate) fn served_path(path: &str) -> &str {
+    // A request with an invalid moment is refused, so its path only appears in the audit log.
+    let path = split_as_of(path).map_or(path, |(_, path)| path);
+    trim_path(path)
+}
+
+/// Removes trailing slashes, except that of the root.
+#[must_use]
+pub(crate) fn trim_path(path: &str) -> &str {
+    let trimmed = path.trim_end_matches('/');
+    if trimmed.is_empty() { "/" } else { trimmed }
+}
+
 fn invalid_moment(text: &str) -> Status {
     let example = "/asof/1200, /asof/2026-11-22T09:00:00Z or /asof/-15m";
     Status::bad_request(format!(
@@ -172,25 +191,12 @@ pub(crate) fn unescape(text: &str, query: bool) -> Option<String> {
     Some(percent_encoding::percent_decode_str(&text).decode_utf8().ok()?.into_owned())
 }
 
-/// The Kubernetes verb of a request; empty for an unknown method. `?watch=1` also works on a single
-/// object.
+/// The verb of a request for a non-resource URL, which is its method in lower case. It is empty for
+/// a method that HTTP does not define.
 #[must_use]
-pub(crate) fn verb(method: &Method, target: &RequestInfo, watch: bool) -> &'static str {
-    match *method {
-        Method::GET | Method::HEAD
-            if target.watch_prefix || (watch && target.subresource.is_empty()) =>
-        {
-            "watch"
-        }
-        Method::GET | Method::HEAD if target.name.is_empty() => "list",
-        Method::GET | Method::HEAD => "get",
-        Method::POST => "create",
-        Method::PUT => "update",
-        Method::PATCH => "patch",
-        Method::DELETE if target.name.is_empty() => "deletecollection",
-        Method::DELETE => "delete",
-        _ => "",
-    }
+pub(crate) fn non_resource_verb(method: &Method) -> &'static str {
+    let verbs = ["get", "post", "put", "patch", "delete", "head", "options", "trace", "connect"];
+    verbs.into_iter().find(|verb| verb.eq_ignore_ascii_case(method.as_str())).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -246,6 +252,8 @@ mod tests {
             "/api/v1/namespaces/a/pods/p/log/x",
             "/api/v1/pods/%zz",
             "/api/v1//x",
+            "/api/v1/namespaces//pods",
+            "/apis//v1/pods",
             "/api/v1/pods/%ff",
         ] {
             assert_eq!(parse(bad), None, "{bad}");
@@ -273,6 +281,7 @@ mod tests {
         assert_eq!(split_as_of("/asof/-1h30m/api/v1"), Ok((Some(AsOf::Ago(5_400_000)), "/api/v1")));
         assert_eq!(split_as_of("/asof/1970-01-01T00:00:01Z"), Ok((Some(AsOf::At(1_000)), "/")));
         assert_eq!(split_as_of("/api"), Ok((None, "/api")));
+        assert_eq!(served_path("/asof/12/metrics/"), "/metrics");
         for bad in
             ["/asof//api", "/asof/-/api", "/asof/yesterday/api", "/asof/-99999999999999999d/x"]
         {

@@ -8,7 +8,6 @@ use crate::request::options::Parameters;
 use crate::request::resource::{no_resource, not_allowed};
 use crate::state::ServerState;
 use crate::state::consistency;
-use crate::streams;
 use api::kind::Kind;
 use api::status::Status;
 use hyper::header::ACCEPT;
@@ -57,7 +56,7 @@ pub fn response_format(
     target: &RequestInfo,
     verb: &str,
 ) -> Result<ResponseFormat, Status> {
-    if streams::is_stream(target) {
+    if target.is_stream() {
         return Ok(ResponseFormat::Json);
     }
     // A browser cannot set the headers of a WebSocket.
@@ -85,8 +84,9 @@ pub fn response_format(
 /// 404 or 405 if the path does not match the kind's scope, 400 for a name that no object can have.
 pub fn check_path(kind: &Kind, target: &RequestInfo, verb: &str) -> Result<(), Status> {
     let name = target.name.as_str();
-    // Only list and watch work across all namespaces.
-    if kind.namespaced && target.namespace.is_empty() && !matches!(verb, "list" | "watch") {
+    // Only list and watch of a collection work across all namespaces.
+    let may_span_namespaces = name.is_empty() && matches!(verb, "list" | "watch");
+    if kind.namespaced && target.namespace.is_empty() && !may_span_namespaces {
         return Err(if name.is_empty() { not_allowed() } else { no_resource() });
     }
     if !kind.namespaced && !target.namespace.is_empty() {

@@ -1,6 +1,7 @@
 //! Parses and validates exec and attach requests. `exec_websocket` and `exec_spdy` carry the
 //! streams.
 use super::pod_target::{container, pod};
+use crate::request::handler::Stream;
 use crate::request::resource::ResourceRequest;
 use api::status::Status;
 use messages::StreamKind;
@@ -23,7 +24,10 @@ pub(super) struct ExecRequest {
 ///
 /// # Errors
 /// 404 if the pod does not exist, 400 for invalid options or a completed pod.
-pub(super) async fn parse(request: &ResourceRequest) -> Result<ExecRequest, Status> {
+pub(super) async fn parse(
+    request: &ResourceRequest,
+    stream: Stream,
+) -> Result<ExecRequest, Status> {
     let (object, pod) = pod(request).await?;
     let query = &request.query;
     if matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) {
@@ -41,7 +45,7 @@ pub(super) async fn parse(request: &ResourceRequest) -> Result<ExecRequest, Stat
         return Err(Status::bad_request("you must specify at least 1 of stdin, stdout, stderr"));
     }
     let container = container(request, &pod)?;
-    let what = if request.target.subresource == "exec" {
+    let what = if stream == Stream::Exec {
         let command: Vec<String> = query.all("command").map(str::to_owned).collect();
         if command.is_empty() {
             return Err(Status::bad_request(

@@ -16,7 +16,7 @@ use futures::future::{BoxFuture, Either, select};
 use futures::stream::BoxStream;
 use https::spdy::{self, Frame, FrameReader, VERSION};
 use hyper::header::{CONNECTION, HeaderName, UPGRADE};
-use serde_json::Value;
+use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 
@@ -189,7 +189,7 @@ impl Streams {
 fn take_resize_messages(waiting: &mut Vec<u8>, bytes: &[u8]) -> Vec<Vec<u8>> {
     waiting.extend_from_slice(bytes);
     let mut whole = Vec::new();
-    let mut values = serde_json::Deserializer::from_slice(waiting).into_iter::<Value>();
+    let mut values = serde_json::Deserializer::from_slice(waiting).into_iter::<IgnoredAny>();
     let mut read = 0;
     while let Some(Ok(_)) = values.next() {
         let end = values.byte_offset();
@@ -344,6 +344,7 @@ async fn send_output(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::Value;
 
     #[test]
     fn terminal_sizes_are_read_for_any_chunking() {

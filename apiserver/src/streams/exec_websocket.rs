@@ -8,7 +8,7 @@ use super::node_frames::{
 use super::pod_target::open;
 use super::websocket_message::ChannelEncoding;
 use crate::http::request::{Duplex, Response};
-use crate::http::websocket::Handshake;
+use crate::http::websocket::{Handshake, open_socket};
 use crate::limits::CLIENT_GO_STREAMS_DELAY;
 use crate::request::resource::ResourceRequest;
 use api::status::Status;
@@ -18,8 +18,8 @@ use futures::{SinkExt as _, StreamExt as _};
 use serde_json::Value;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
-use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 
 /// Lets the client close stdin. Always chosen if offered.
 const NEWEST: &str = "v5.channel.k8s.io";
@@ -115,10 +115,7 @@ async fn serve(
     node: Result<Box<dyn Duplex>, Status>,
     options: &ChannelOptions,
 ) {
-    let config = WebSocketConfig::default()
-        .max_message_size(Some(MESSAGE_BYTES_MAX))
-        .max_frame_size(Some(MESSAGE_BYTES_MAX));
-    let socket = WebSocketStream::from_raw_socket(client, Role::Server, Some(config)).await;
+    let socket = open_socket(client, MESSAGE_BYTES_MAX).await;
     if options.can_close_stdin {
         rt::sleep(CLIENT_GO_STREAMS_DELAY).await;
     }

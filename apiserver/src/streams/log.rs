@@ -92,7 +92,8 @@ pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
                 Either::Left((Ok(0) | Err(_), _)) | Either::Right(_) => return None,
                 Either::Left((Ok(_), _)) => {}
             }
-            Some((Bytes::from(buffer), stream))
+            // The piece may wait for a slow client, and must not keep the whole buffer alive.
+            Some((Bytes::copy_from_slice(&buffer), stream))
         }
     });
     let (Some(handshake), Some(protocol)) = (handshake, protocol) else {

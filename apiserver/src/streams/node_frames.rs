@@ -88,7 +88,7 @@ fn connection_lost(reason: &str) -> NodeFrame {
 /// Converts the node's exit message to the Status that kubectl expects, with the exit code as a
 /// cause.
 fn exit_status(text: &[u8]) -> Value {
-    let exit: Value = serde_json::from_slice(text).unwrap_or_default();
+    let exit: Value = model::json::memory::parse(text).unwrap_or_default();
     let code = exit["code"].as_i64().unwrap_or(-1);
     let error = exit["error"].as_str().unwrap_or_default();
     if !error.is_empty() {

@@ -42,9 +42,6 @@ pub(super) async fn serve(
         return Err(unreachable(&format!("node {name:?} has stopped reporting its status")));
     }
     let rest = request.target.rest.clone();
-    if !matches!(request.http.method.as_str(), "GET" | "HEAD") {
-        return Err(crate::request::resource::not_allowed());
-    }
     match rest.trim_matches('/').split('/').collect::<Vec<_>>()[..] {
         ["healthz", ..] => Ok(Response::text(200, "ok")),
         [top @ ("metrics" | "stats"), ..] => {

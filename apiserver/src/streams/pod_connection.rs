@@ -1,10 +1,21 @@
 //! Relays one port-forward connection between a pod and a multiplexed client stream.
 use crate::http::request::Duplex;
-use crate::limits::CHUNK_BYTES;
+use crate::limits::{CHUNK_BYTES, FORWARD_PIECE_BYTES};
 use bytes::Bytes;
 use futures::future::{Either, select};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;
+
+/// Waits until all of `data` is in the queue of a connection. The queue limits only the number of
+/// its pieces, so each is a copy of bounded size that does not keep a larger message alive.
+pub(super) async fn enqueue(queue: &mpsc::Sender<Bytes>, data: &[u8]) {
+    for piece in data.chunks(FORWARD_PIECE_BYTES) {
+        if queue.send(Bytes::copy_from_slice(piece)).await.is_err() {
+            // Data for a closed connection is dropped.
+            return;
+        }
+    }
+}
 
 /// Copies client data to the node, and the node's data through `frame` to `outgoing`, until the pod
 /// closes. If the client closes first, the pod can still finish sending.

@@ -1,7 +1,7 @@
 //! Port-forward: SPDY/3.1 inside WebSocket messages (`SPDY/3.1+portforward.k8s.io`, KEP-4006) or
 //! after a raw upgrade. Each connection is a pair of streams, error and data; each becomes one
 //! stream to the pod's node.
-use super::pod_connection::relay;
+use super::pod_connection::{enqueue, relay};
 use super::pod_target::{open, pod};
 use super::spdy_transport::{Outgoing, WAITING_MAX, over_connection, over_websocket};
 use crate::http::request::{Content, Duplex, Response, TEXT};
@@ -25,6 +25,8 @@ const PROTOCOL: &str = "portforward.k8s.io";
 const TUNNELED: &str = "SPDY/3.1+portforward.k8s.io";
 /// Concurrent connections in one port-forward session.
 const CONNECTIONS_MAX: usize = 1_024;
+/// The id that pairs an error stream with its data stream. Clients send a counter.
+const REQUEST_ID_BYTES_MAX: usize = 64;
 
 /// Serves a port-forward over SPDY.
 ///
@@ -105,6 +107,14 @@ async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, o
                     let request_id = headers.get("requestid").cloned().unwrap_or_default();
                     let port = headers.get("port").and_then(|port| port.parse().ok()).unwrap_or(0);
                     if headers.get("streamtype").is_some_and(|kind| kind == "error") {
+                        if errors.len() >= CONNECTIONS_MAX
+                            || request_id.len() > REQUEST_ID_BYTES_MAX
+                        {
+                            return tracing::info!(
+                                "too many error streams, or a long request id; closing the \
+                                 port-forward session"
+                            );
+                        }
                         errors.insert(request_id, stream);
                         continue;
                     }
@@ -128,11 +138,8 @@ async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, o
                     ));
                 }
                 Frame::Data { stream, bytes, end } => {
-                    if let Some(chunks) = connections.get(&stream)
-                        && !bytes.is_empty()
-                    {
-                        // Data for a closed connection is dropped.
-                        let _ = chunks.send(bytes).await;
+                    if let Some(chunks) = connections.get(&stream) {
+                        enqueue(chunks, &bytes).await;
                     }
                     if end {
                         connections.remove(&stream);

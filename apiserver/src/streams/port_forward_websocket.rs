@@ -1,11 +1,11 @@
 //! Port-forward over WebSocket channels, as used by the Python, JavaScript and Rust clients. For
 //! the i-th port, channel 2i carries data in both directions and channel 2i+1 carries errors.
-use super::pod_connection::relay;
+use super::pod_connection::{enqueue, relay};
 use super::pod_target::{open, pod};
 use super::websocket_message::ChannelEncoding;
 use crate::http::request::{Duplex, Response};
-use crate::http::websocket::Handshake;
-use crate::limits::FORWARD_PORTS_MAX;
+use crate::http::websocket::{Handshake, open_socket};
+use crate::limits::{FORWARD_MESSAGE_BYTES_MAX, FORWARD_PORTS_MAX};
 use crate::request::resource::ResourceRequest;
 use api::status::Status;
 use bytes::Bytes;
@@ -14,8 +14,6 @@ use futures::{SinkExt as _, StreamExt as _};
 use messages::StreamKind;
 use std::sync::Arc;
 use tokio::sync::mpsc;
-use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::protocol::Role;
 
 const PROTOCOLS: [&str; 3] = ["v4.channel.k8s.io", "v4.base64.channel.k8s.io", ""];
 /// Queue length towards the client, and towards each port.
@@ -82,7 +80,7 @@ type PortStream = (u16, Result<Box<dyn Duplex>, Status>);
 
 /// Relays data until the client or all ports have closed.
 async fn serve(client: Box<dyn Duplex>, connections: Vec<PortStream>, encoding: ChannelEncoding) {
-    let socket = WebSocketStream::from_raw_socket(client, Role::Server, None).await;
+    let socket = open_socket(client, FORWARD_MESSAGE_BYTES_MAX).await;
     let (mut sink, mut stream) = socket.split();
     let (send, mut receive) = mpsc::channel::<Bytes>(WAITING_MAX);
     let mut inward = Vec::new();
@@ -113,11 +111,8 @@ async fn serve(client: Box<dyn Duplex>, connections: Vec<PortStream>, encoding: 
             let Some((channel, bytes)) = encoding.read(message) else { continue };
             // Ignore client data on error channels and unknown channels.
             let connection = inward.get(usize::from(channel / 2)).filter(|_| channel % 2 == 0);
-            if let Some(connection) = connection
-                && !bytes.is_empty()
-            {
-                // Data for a closed port is dropped.
-                let _ = connection.send(bytes).await;
+            if let Some(connection) = connection {
+                enqueue(connection, &bytes).await;
             }
         }
     };

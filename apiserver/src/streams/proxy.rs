@@ -15,7 +15,7 @@ use crate::state::consistency;
 use api::status::Status;
 use bytes::Bytes;
 use futures::StreamExt as _;
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::Full;
 use https::Protocol;
 use hyper::HeaderMap;
 use hyper::header::{self, HeaderName, HeaderValue};
@@ -181,7 +181,7 @@ async fn send(
     if let Some(location) = location.and_then(|location| HeaderValue::from_str(&location).ok()) {
         headers.insert(header::LOCATION, location);
     }
-    let data = body.into_data_stream().take_while(|chunk| std::future::ready(chunk.is_ok()));
+    let data = https::body::pieces(body).take_while(|chunk| std::future::ready(chunk.is_ok()));
     let chunks = data.filter_map(|chunk| std::future::ready(chunk.ok()));
     let whole = code != hyper::StatusCode::PARTIAL_CONTENT;
     let chunks: Chunks = match compressed_page(&headers).filter(|_| whole) {

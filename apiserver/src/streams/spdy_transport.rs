@@ -1,14 +1,13 @@
 //! Carries SPDY frames over a raw connection or inside WebSocket messages.
 use crate::http::request::Duplex;
-use crate::limits::CHUNK_BYTES;
+use crate::http::websocket::open_socket;
+use crate::limits::{CHUNK_BYTES, FORWARD_MESSAGE_BYTES_MAX};
 use bytes::{Bytes, BytesMut};
 use futures::stream::BoxStream;
 use futures::{SinkExt as _, StreamExt as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;
-use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
-use tokio_tungstenite::tungstenite::protocol::Role;
 
 /// Queue length towards the client, and towards each forwarded connection.
 pub(super) const WAITING_MAX: usize = 64;
@@ -18,7 +17,7 @@ pub(super) type Outgoing = mpsc::Sender<Bytes>;
 pub(super) async fn over_websocket(
     client: Box<dyn Duplex>,
 ) -> (BoxStream<'static, Bytes>, Outgoing) {
-    let socket = WebSocketStream::from_raw_socket(client, Role::Server, None).await;
+    let socket = open_socket(client, FORWARD_MESSAGE_BYTES_MAX).await;
     let (mut sink, stream) = socket.split();
     let (send, mut receive) = mpsc::channel::<Bytes>(WAITING_MAX);
     drop(rt::spawn("stream writer", async move {

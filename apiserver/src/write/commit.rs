@@ -262,9 +262,7 @@ fn body_error(error: BodyError) -> Status {
 
 /// The write that creates an object which a strategy built.
 fn put_new(key: Key, value: &Value) -> Result<Write, Status> {
-    let body =
-        kinds::body(&key.resource, value).map_err(|error| Status::internal(error.to_string()))?;
-    Ok(Write { key, condition: Condition::Absent, change: Change::Put(body) })
+    Ok(api::writes::create(&key.resource, value)?)
 }
 
 /// Fills in the addresses and ports of a valid object.

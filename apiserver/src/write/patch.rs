@@ -69,7 +69,7 @@ impl PatchRequest {
         metadata::set_namespace(request, &mut new)?;
         metadata::check_name(request, &new)?;
         metadata::check_uid_unchanged(request, current, &new)?;
-        let unknown = schema::read_fields(&request.kind, &mut new)
+        let unknown = schema::read_patched_fields(&request.kind, old, &mut new)
             .map_err(|error| self.invalid_result(request, current, &error))?;
         let mut field_errors = self.duplicates.clone();
         field_errors.extend(unknown.into_iter().map(|path| format!("unknown field \"{path}\"")));

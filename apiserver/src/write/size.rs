@@ -5,6 +5,7 @@ use crate::request::resource::ResourceRequest;
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
 use model::command::Write;
+use model::json::memory;
 use model::limits::{OBJECT_BYTES_MAX, OBJECT_RESERVE_BYTES, OWN_NODE_BYTES_MAX};
 use model::object::key::Key;
 use store::view::View;
@@ -35,8 +36,21 @@ pub(super) fn check(request: &ResourceRequest, writes: &[Write]) -> Result<(), S
             let message = format!("an object may have at most {limit} bytes, but has {bytes}");
             return Err(Status::new(413, "RequestEntityTooLarge", message));
         }
+        if growth > 0 && body.facet.deleting.is_none() && !is_privileged {
+            check_values(&view, key, &body.text)?;
+        }
     }
     Ok(())
+}
+
+/// Keeps a series of small patches from building an object that no single request may have.
+fn check_values(view: &View, key: &Key, text: &[u8]) -> Result<(), Status> {
+    let Err(error) = memory::check(text) else { return Ok(()) };
+    // An earlier version may have stored the object, and it must remain usable.
+    if view.get_key(key).is_some_and(|old| memory::check(&old.body().text).is_err()) {
+        return Ok(());
+    }
+    Err(Status::new(413, "RequestEntityTooLarge", error.to_string()))
 }
 
 /// Whether the user may delete all objects of this resource.

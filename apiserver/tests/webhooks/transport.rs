@@ -1,4 +1,5 @@
 //! The real `ExtensionClient`: Services, URLs, certificates and kept connections.
+#![expect(clippy::disallowed_methods, reason = "the test reads its own bodies")]
 use super::*;
 use api::status::Status;
 use apiserver::extension::https_client::HttpsExtensionClient;

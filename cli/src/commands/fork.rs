@@ -10,6 +10,7 @@ use crate::flags::scope::ScopedConnection;
 use crate::flags::when::When;
 use crate::log_directory::LogDirectory;
 use crate::{output, replay};
+use api::format::shell::Command;
 use control::encryption::key_store::KEY_FILE;
 use control::recovery::directory::RecoverError;
 use control::recovery::fork::{ForkReport, MEMBER};
@@ -95,6 +96,6 @@ fn describe(report: &ForkReport, dir: &Path) -> String {
              backup's keys need --passphrase-file."
         ));
     }
-    lines.push(format!("Start it with `rutter up --dir {}`.", up::quoted(dir)));
+    lines.push(format!("Start it with `{}`.", Command::new("rutter up --dir").path(dir)));
     lines.join("\n") + "\n"
 }

@@ -2,6 +2,7 @@
 use crate::failure::{Failure, Output};
 use crate::flags::cluster::{self, ClusterFlags};
 use crate::{kubeconfig, output};
+use api::format::shell;
 use client::KubeconfigFiles;
 use rt::durable::{self, Readers};
 use serde_json::{Value, json};
@@ -43,8 +44,9 @@ pub(crate) fn run(flags: &Export, output: Output) -> Result<(), Failure> {
         let context = result["context"].as_str().unwrap_or_default();
         let previous =
             result["previous"].as_str().filter(|previous| !["", context].contains(previous));
-        let back = previous
-            .map(|previous| format!(" `kubectl config use-context {previous}` switches back."));
+        let back =
+            previous.map(|name| shell::Command::new("kubectl config use-context").word(name));
+        let back = back.map(|command| format!(" `{command}` switches back."));
         format!(
             "The current context of {} is now {context}.{}\nIts certificate is valid for at most \
              30 days: merge again then.\n",

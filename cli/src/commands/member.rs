@@ -4,6 +4,7 @@ use crate::failure::{Failure, Output};
 use crate::flags::cluster::ClusterFlags;
 use crate::operator;
 use crate::output::{self, field};
+use api::format::shell;
 use control::operator::request::OperatorRequest;
 use pki::token::Role;
 use serde_json::{Value, json};
@@ -167,8 +168,9 @@ async fn replace(
 fn join_text(response: &Value, name: &str) -> String {
     let members: Vec<&str> =
         response["members"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    let members = members.join(",");
-    let token = field(response, "token");
+    let members = shell::quote(&members.join(","));
+    let token = shell::quote(&field(response, "token"));
+    let name = shell::word(name);
     // `echo` is a shell built-in, so the token does not appear in the process list.
     format!(
         "  (umask 077; echo {token} >token)\n  \

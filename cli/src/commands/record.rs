@@ -1,9 +1,9 @@
 //! `rutter record`: copies the changes of any cluster into a log, and serves that to the debugger.
-use crate::commands::up::quoted;
 use crate::failure::{Failure, Output};
 use crate::flags::retention::{Limit, parse_age, parse_bytes};
 use crate::flags::scope::valid_name;
 use crate::{child, kubeconfig, local_time, output, program, replay};
+use api::format::shell::Command;
 use client::reflector::{self, ApiReply, ClusterApi};
 use client::{ApiError, ApiServer, Kubeconfig, KubeconfigFiles};
 use control::config::RetentionPolicy;
@@ -104,8 +104,8 @@ async fn record(
     }
     if ran.is_err() {
         eprintln!(
-            "The command failed. See what happened: rutter console --dir {}",
-            quoted(&flags.to)
+            "The command failed. See what happened: {}",
+            Command::new("rutter console --dir").path(&flags.to)
         );
     }
     ran
@@ -127,7 +127,7 @@ fn announce(flags: &RecordFlags, member: &Member, output: Output) -> Vec<String>
     if flags.namespace.is_some() && recording.source.namespace.is_none() {
         lines.push("That namespace did not exist at the first start, or cannot be read.".into());
     }
-    lines.push(format!("Read it with `rutter log --dir {}`.", quoted(&flags.to)));
+    lines.push(format!("Read it with `{}`.", Command::new("rutter log --dir").path(&flags.to)));
     match output {
         // Standard output belongs to the command.
         Output::Text => eprintln!("{}", crate::escape::escape_except(&lines.join("\n"), &['\n'])),

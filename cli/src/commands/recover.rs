@@ -9,6 +9,7 @@ use crate::flags::passphrase::PassphraseFlag;
 use crate::flags::when::When;
 use crate::output;
 use api::as_of::AsOf;
+use api::format::shell;
 use control::recovery::directory::{Prepared, RecoverError, check_target};
 use control::recovery::{Extent, LeftOut, Moment, Report};
 use local_cluster::LocalCluster;
@@ -97,11 +98,13 @@ pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> 
     let plan = prepared.write(&target.dir, &target.name).await?;
 
     let start = match &target.local {
-        Some(local) => format!("Run `rutter up --dir {}` as before", local.dir.display()),
+        Some(local) => {
+            format!("Run `{}` as before", shell::Command::new("rutter up --dir").path(&local.dir))
+        }
         None => format!(
             "Start {} with --dir {}, then add members with `rutter member add`",
             target.name,
-            target.dir.display()
+            shell::path(&target.dir)
         ),
     };
     let mut result = json!(report);

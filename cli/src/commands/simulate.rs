@@ -3,6 +3,7 @@
 use crate::failure::{Failure, Output};
 use crate::output;
 use crate::replay;
+use api::format::shell;
 use simulation::{Backup, Progress, Scenario, ScenarioFile, Size};
 use std::path::{Path, PathBuf};
 
@@ -91,17 +92,6 @@ fn list_scenarios(output: Output) {
     }
 }
 
-/// Quotes a path for the shell, if necessary.
-fn shell_quote(word: &Path) -> String {
-    let text = word.display().to_string();
-    let plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-,=:+@".contains(letter);
-    if !text.is_empty() && text.chars().all(plain) {
-        text
-    } else {
-        format!("'{}'", text.replace('\'', "'\\''"))
-    }
-}
-
 /// Parses a duration of at least one second into milliseconds.
 fn parse_fault_phase(text: &str) -> Result<u64, String> {
     let millis = simulation::scenario::units::millis(text)?;
@@ -156,8 +146,8 @@ impl Simulate {
     /// The command that runs `scenario` from the same backup, without `--runs` and `--seed`.
     fn command_for_scenario(&self, scenario: &Path) -> String {
         let mut arguments =
-            vec!["rutter simulate".to_owned(), format!("--scenario {}", shell_quote(scenario))];
-        arguments.extend(self.from.as_deref().map(|dir| format!("--from {}", shell_quote(dir))));
+            vec!["rutter simulate".to_owned(), format!("--scenario {}", shell::path(scenario))];
+        arguments.extend(self.from.as_deref().map(|dir| format!("--from {}", shell::path(dir))));
         arguments.join(" ")
     }
 
@@ -165,15 +155,14 @@ impl Simulate {
     fn command(&self) -> String {
         let mut arguments = vec!["rutter simulate".to_owned()];
         arguments.extend(
-            self.scenario.as_deref().map(|path| format!("--scenario {}", shell_quote(path))),
+            self.scenario.as_deref().map(|path| format!("--scenario {}", shell::path(path))),
         );
-        arguments.extend(self.from.as_deref().map(|dir| format!("--from {}", shell_quote(dir))));
+        arguments.extend(self.from.as_deref().map(|dir| format!("--from {}", shell::path(dir))));
         arguments.extend(self.members.map(|count| format!("--members {count}")));
         arguments.extend(self.nodes.map(|count| format!("--nodes {count}")));
         arguments.extend(self.fault_phase_millis.map(|millis| format!("--for {millis}ms")));
-        arguments.extend(
-            self.faults.as_ref().map(|names| format!("--faults {}", shell_quote(Path::new(names)))),
-        );
+        arguments
+            .extend(self.faults.as_ref().map(|names| format!("--faults {}", shell::quote(names))));
         arguments.extend(self.twice.then(|| "--twice".to_owned()));
         arguments.join(" ")
     }
@@ -323,7 +312,7 @@ fn save_artifacts(flags: &Simulate, artifacts: &simulation::Artifacts) -> Result
 fn print_artifact_paths(flags: &Simulate, artifacts: &simulation::Artifacts) {
     let seed = artifacts.seed;
     if let Some(directory) = &flags.log {
-        let directory = shell_quote(directory);
+        let directory = shell::path(directory);
         eprintln!(
             "the members' logs of seed {seed} are in {directory}: open them with `rutter console \
              --dir {directory}`, or read one with `rutter log --dir {directory}/m1`"

@@ -11,9 +11,9 @@ mod search;
 pub(crate) mod supervisor;
 mod trial;
 
-use crate::commands::up::quoted;
 use crate::failure::{Failure, Output};
 use crate::{child, output};
+use api::format::shell;
 use cluster::RunningCluster;
 use flags::RunFlags;
 use serde_json::json;
@@ -62,7 +62,8 @@ async fn run_once(flags: &RunFlags, output: Output) -> Result<(), Failure> {
     if code != 0 {
         let kept = cluster::keep_log(&running.cluster, &flags.keep).await;
         let dir = log.insert(kept.map_err(|failure| failure.with_code(code))?);
-        eprintln!("The command failed. See what happened: rutter console --dir {}", quoted(dir));
+        let console = shell::Command::new("rutter console --dir").path(dir);
+        eprintln!("The command failed. See what happened: {console}");
     }
     output::print(output, &json!({"exitCode": code, "log": log}), |_| String::new());
     result

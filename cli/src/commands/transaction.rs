@@ -220,6 +220,9 @@ impl<'a> Session<'a> {
         if !prints {
             flags.consent.check(output)?;
         }
+        if prints {
+            output::begin_script();
+        }
         let connection = flags.scope.connect().await?;
         if writes && flags.scope.cluster.stopped_dir().is_some() {
             let what = "nothing was written, because no cluster runs in this directory";

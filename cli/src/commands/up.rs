@@ -28,6 +28,7 @@ use crate::flags::resources::ResourceFlags;
 use crate::flags::retention::RetentionFlags;
 use crate::operator;
 use ::cloud::local::state::CloudDir;
+use api::format::shell;
 use layout::{Layout, POLL, is_fork};
 use lock::lock;
 use members::READY_WAIT;
@@ -218,9 +219,9 @@ fn check_flags(up: &Up) -> Result<(), Failure> {
 /// Writes the shell script `env` next to the kubeconfig. It sets KUBECONFIG and adds this binary to
 /// PATH.
 fn write_environment(kubeconfig: &Path) -> Result<PathBuf, Failure> {
-    let mut text = format!("export KUBECONFIG={}\n", quoted(kubeconfig));
+    let mut text = format!("export KUBECONFIG={}\n", shell::path(kubeconfig));
     if let Some(folder) = std::env::current_exe().ok().as_deref().and_then(Path::parent) {
-        text += &format!("export PATH={}:\"$PATH\"\n", quoted(folder));
+        text += &format!("export PATH={}:\"$PATH\"\n", shell::path(folder));
     }
     let path = kubeconfig.with_file_name("env");
     durable::write(&path, text.as_bytes(), Readers::All).map_err(|error| {
@@ -229,18 +230,13 @@ fn write_environment(kubeconfig: &Path) -> Result<PathBuf, Failure> {
     Ok(path)
 }
 
-/// Quotes a path for a POSIX shell.
-pub(crate) fn quoted(path: &Path) -> String {
-    debugger::describe::quote(&path.display().to_string())
-}
-
 fn next_steps(environment: &Path, up: &Up, nodes: u16, ready: &[NodeState]) -> String {
     if is_fork(&up.dir) {
         return format!(
             "The cluster is up. It is a fork: its nodes are hollow, and run no programs. In \
              another terminal:\n\n  . {}\n  kubectl get pods -A\n  rutter console\n\n\
              Ctrl-C stops it; the same command resumes it.",
-            quoted(environment)
+            shell::path(environment)
         );
     }
     let notice = nodes::process_notice(&up.dir, ready);
@@ -266,8 +262,8 @@ fn next_steps(environment: &Path, up: &Up, nodes: u16, ready: &[NodeState]) -> S
          `rutter purge --dir {}` removes the pods with their networks and mounts.",
         counted(up.members, "member"),
         counted(nodes, "node"),
-        quoted(environment),
-        quoted(&up.dir)
+        shell::path(environment),
+        shell::path(&up.dir)
     )
 }
 
@@ -334,8 +330,8 @@ mod tests {
 
     #[test]
     fn paths_are_quoted_for_the_shell() {
-        assert_eq!(quoted(Path::new("/a/.rutter")), "/a/.rutter");
-        assert_eq!(quoted(Path::new("/it's $a")), r"'/it'\''s $a'");
+        assert_eq!(shell::path(Path::new("/a/.rutter")), "/a/.rutter");
+        assert_eq!(shell::path(Path::new("/it's $a")), r"'/it'\''s $a'");
     }
 
     #[test]

@@ -6,6 +6,7 @@ use crate::flags::when::When;
 use crate::log_directory::LogDirectory;
 use crate::replay;
 use crate::{local_time, output};
+use api::format::shell::Command;
 use api::kinds::registry::KindRegistry;
 use api::status::Status;
 use debugger::past::FullAccess;
@@ -40,14 +41,13 @@ pub(crate) async fn run(flags: &Verify, output: Output) -> Result<(), Failure> {
 
     output::print(output, &json!(result), |_| text(&result));
     let Some(first) = result.differences.first() else { return Ok(()) };
-    let dir = flags.cluster.dir.as_ref().map(|dir| format!(" --dir {}", dir.display()));
+    let mut why = Command::new("rutter why").word(first.revision);
+    if let Some(dir) = &flags.cluster.dir {
+        why = why.flags(&["--dir"]).path(dir);
+    }
     Err(Failure::new(
         "this version decides differently",
-        format!(
-            "`rutter why {}{}` shows what led to the first",
-            first.revision,
-            dir.unwrap_or_default()
-        ),
+        format!("`{why}` shows what led to the first"),
     ))
 }
 

@@ -7,9 +7,10 @@ use crate::flags::object::ObjectArgument;
 use crate::flags::scope::{ScopeFlags, ScopedConnection};
 use crate::flags::when::When;
 use crate::{local_time, output};
+use api::format::shell::{self, Command};
 use api::history::API_VERSION;
 use debugger::why::answer::{
-    Cause, Certainty, ChangeSummary, Container, Explanation, Question, Suspect, Verdict,
+    Cause, Certainty, ChangeSummary, Container, Explanation, Finding, Question, Suspect, Verdict,
 };
 use hyper::Method;
 use model::revision::{Millis, Revision};
@@ -72,7 +73,7 @@ pub(crate) async fn run(why: &Why, format: Output) -> Result<(), Failure> {
 
     if let Some(dir) = why.scope.cluster.recording_dir() {
         for command in answer.commands_mut().filter(|command| command.starts_with("rutter ")) {
-            *command += &format!(" --dir {}", super::up::quoted(dir));
+            *command += &format!(" --dir {}", shell::path(dir));
         }
     }
     let mut value = json!(answer);
@@ -168,15 +169,18 @@ fn text(answer: &Explanation, container_output: Option<&str>) -> String {
         sections.push(format!("{}{end}\n{commands}", escape(&repair.text)));
     }
     if !answer.others.is_empty() {
-        let rows = answer.others.iter().map(|other| {
-            let namespace = other.namespace.as_ref().map(|name| format!("-n {name} "));
-            let command = format!("  rutter why {}{}", namespace.unwrap_or_default(), other.object);
-            vec![command, other.text.clone()]
-        });
-        sections.push(format!("Also unhealthy:\n{}", output::columns(&rows.collect::<Vec<_>>())));
+        let others: String = answer.others.iter().map(other_finding).collect();
+        sections.push(format!("Also unhealthy:\n{others}"));
     }
     sections.retain(|section| !section.is_empty());
     sections.join("\n")
+}
+
+/// The command has a line of its own, because a copy of that line must have no foreign text.
+fn other_finding(finding: &Finding) -> String {
+    let namespace = finding.namespace.as_deref().unwrap_or_default();
+    let why = Command::new("rutter why").namespace(namespace).word(&finding.object);
+    line("  ", &finding.text) + &line("    ", &why.to_string())
 }
 
 fn cause((position, cause): (usize, &Cause)) -> String {

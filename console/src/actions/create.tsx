@@ -6,7 +6,7 @@ import { findKind, kindName, resourcePath, useKinds } from "../api/kinds";
 import { isKind, type KubeObject } from "../api/objects";
 import { Editor } from "../editor/editor";
 import { fromYaml } from "../editor/yaml";
-import { commandLine } from "../model/format";
+import { commandLine, flag } from "../model/shell";
 import type { Create } from "./action";
 import { Confirmation } from "./confirmation";
 import { FIELD_MANAGER } from "./object-dialogs";
@@ -34,7 +34,7 @@ export default function CreateDialog(action: Create) {
   return (
     <Confirmation
       title="Create an object"
-      command={commandLine("kubectl create", action.namespace, "-f", "-")}
+      command={commandLine("kubectl create", action.namespace, flag("-f"), flag("-"))}
       verb="Create"
       write={text === example ? undefined : write}
       options={<span className="text-muted">Change the example, or paste a manifest.</span>}

@@ -4,7 +4,7 @@ import { request } from "../api/client";
 import { LAST_APPLIED, type KubeObject } from "../api/objects";
 import { Editor } from "../editor/editor";
 import { fromYaml, toYaml } from "../editor/yaml";
-import { commandLine } from "../model/format";
+import { commandLine } from "../model/shell";
 import type { ObjectAction } from "./action";
 import { Confirmation } from "./confirmation";
 import { FIELD_MANAGER, targetOf } from "./object-dialogs";

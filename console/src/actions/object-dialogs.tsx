@@ -7,7 +7,8 @@ import { useMay } from "../api/access";
 import { request } from "../api/client";
 import { ask } from "../api/history";
 import { kindName, resourcePath } from "../api/kinds";
-import { commandLine, count } from "../model/format";
+import { count } from "../model/format";
+import { commandLine, flag } from "../model/shell";
 import { useMayTravel } from "../model/travel";
 import { Button } from "../ui/controls";
 import { HealthIcon } from "../ui/health";
@@ -46,7 +47,7 @@ export function ScaleDialog(action: ObjectAction) {
   return (
     <Confirmation
       title={`Scale ${name}`}
-      command={commandLine("kubectl scale", namespace, name, `--replicas=${replicas || 0}`)}
+      command={commandLine("kubectl scale", namespace, name, flag(`--replicas=${replicas || 0}`))}
       verb="Scale"
       write={isChanged ? write : undefined}
     >

@@ -4,7 +4,8 @@ import { useState } from "react";
 import { hasCode } from "../api/client";
 import { ask, type Field } from "../api/history";
 import { objectName } from "../api/objects";
-import { commandLine, count, localizeTimes } from "../model/format";
+import { count, localizeTimes } from "../model/format";
+import { commandLine, flag } from "../model/shell";
 import { useScope, useSetParameters } from "../model/scope";
 import { Fields } from "../ui/fields";
 import { HealthIcon } from "../ui/health";
@@ -50,8 +51,8 @@ export function UndoDialog({ namespace, revision, operation }: Undo) {
         "rutter undo",
         namespace,
         revision,
-        operation && "--operation",
-        force && "--force",
+        operation && flag("--operation"),
+        force && flag("--force"),
       )}
       verb="Undo"
       write={write}
@@ -83,7 +84,7 @@ export function RestoreDialog({ object, at }: Restore) {
   return (
     <Confirmation
       title={`Restore ${name}`}
-      command={commandLine("rutter restore", namespace, name, at && "--at", at)}
+      command={commandLine("rutter restore", namespace, name, at && flag("--at"), at)}
       verb="Restore"
       write={write && (() => write().then(showPresent))}
       {...forRecording(plan)}

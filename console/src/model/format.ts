@@ -68,27 +68,6 @@ export function valueText(value: unknown): string {
   return typeof value === "string" && value !== "" ? value : JSON.stringify(value);
 }
 
-type Word = string | number | false | undefined;
-
-/** Returns a line for a POSIX shell. A name may have any character, so words are quoted. */
-export function commandLine(program: string, namespace: string | undefined, ...words: Word[]) {
-  const quote = (word: string) =>
-    /^[\w./:=,@-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
-  const all = [...(namespace ? ["-n", namespace] : []), ...words];
-  const present = all.filter((word) => word !== false && word !== undefined);
-  return [program, ...present.map((word) => quote(String(word)))].join(" ");
-}
-
-/** Returns a command that reads a namespace, or all of them. */
-export function scopedCommand(program: string, namespace: string | undefined, ...words: Word[]) {
-  return commandLine(program, namespace, !namespace && "-A", ...words);
-}
-
-/** Returns the command that runs `line` at a revision. */
-export function asOf(at: string | undefined, line: string): string {
-  return at ? `rutter asof ${at} -- ${line}` : line;
-}
-
 /** Replaces the RFC 3339 times in one of the debugger's sentences with local ones. */
 export function localizeTimes(sentence: string): string {
   return sentence.replace(

@@ -5,7 +5,8 @@ import { readHistory, readMoment, useHistory, type Change } from "../api/history
 import { parseReference } from "../api/objects";
 import { PRESENT } from "../api/queries";
 import { useSession } from "../api/session";
-import { MINUTE, clock, count, date, rfc3339, scopedCommand } from "../model/format";
+import { MINUTE, clock, count, date, rfc3339 } from "../model/format";
+import { scopedCommand } from "../model/shell";
 import { groupOperations, type Operation } from "../model/operations";
 import { useParameters, useScope, useSetParameters } from "../model/scope";
 import { Fold } from "../ui/fold";

@@ -8,7 +8,8 @@ import { hasCode } from "../api/client";
 import { readMoment, useHistory, useMoment, type Difference } from "../api/history";
 import { parseReference } from "../api/objects";
 import { useSession } from "../api/session";
-import { clock, date, rfc3339, scopedCommand } from "../model/format";
+import { clock, date, rfc3339 } from "../model/format";
+import { flag, scopedCommand } from "../model/shell";
 import { onDemand } from "../model/on-demand";
 import { useParameters, useScope, useSetParameters } from "../model/scope";
 import { usePeriod, useTravel } from "../model/travel";
@@ -66,7 +67,7 @@ const Comparison = memo(function Comparison({ since, until }: Ends) {
   const setParameters = useSetParameters();
   const travel = useTravel();
   const pages = useHistory("differences", { namespace, since, until, all, limit: 200 });
-  const command = scopedCommand("rutter diff", namespace, since, until, all && "--all");
+  const command = scopedCommand("rutter diff", namespace, since, until, all && flag("--all"));
 
   return (
     <Page

@@ -4,7 +4,8 @@ import { RestoreButton } from "../actions/buttons";
 import { useHistory, type Change } from "../api/history";
 import { parseReference } from "../api/objects";
 import { iconOf } from "../frame/navigation";
-import { count, scopedCommand } from "../model/format";
+import { count } from "../model/format";
+import { flag, scopedCommand } from "../model/shell";
 import { useScope } from "../model/scope";
 import { Fold } from "../ui/fold";
 import { Ago, Page, Tag } from "../ui/layout";
@@ -12,7 +13,7 @@ import { ObjectLink } from "../ui/links";
 import { MoreButton, Notice, Pending } from "../ui/notices";
 
 export function Deleted() {
-  const command = scopedCommand("rutter log", useScope().namespace, "--deleted");
+  const command = scopedCommand("rutter log", useScope().namespace, flag("--deleted"));
   return (
     <Page
       title="Deleted"

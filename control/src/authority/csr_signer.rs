@@ -12,7 +12,7 @@ use apiserver::server::ApiServer;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consensus::{Leader, Member};
-use model::command::{Change, Command, CommandId, Condition, Write};
+use model::command::{Command, CommandId};
 use model::object::Object;
 use model::revision::Millis;
 use pki::csr_signers::{CertificateRequest, Signer};
@@ -53,9 +53,16 @@ impl CsrSigner {
         for request in view.list(REQUESTS, None) {
             let Some((next, note)) = self.advance(view, request, now) else { continue };
             settled = false;
-            let Ok(body) = api::kinds::body(REQUESTS, &next) else { continue };
-            let key = request.key.clone();
-            let condition = Condition::Revision(request.revision);
+            let write = match api::writes::update(request, &next) {
+                Ok(write) => write,
+                Err(error) => {
+                    tracing::warn!(
+                        request = %request.key, %error,
+                        "cannot update a CertificateSigningRequest, will retry"
+                    );
+                    continue;
+                }
+            };
             let command = Command {
                 id: CommandId(rt::unique()),
                 actor: ACTOR.into(),
@@ -64,7 +71,7 @@ impl CsrSigner {
                 read: view.revision(),
                 read_index: view.index(),
                 note: note.into(),
-                writes: vec![Write { key, condition, change: Change::Put(body) }],
+                writes: vec![write],
             };
             if let Err(error) = leader.submit(command).await {
                 tracing::debug!(%error, "cannot update a CertificateSigningRequest, will retry");
@@ -191,6 +198,7 @@ fn add_condition(request: &mut Value, (kind, reason, message): (&str, &str, &str
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::command::{Change, Condition, Write};
 
     /// A request for `CN=system:node:n9, O=system:nodes` over a P-256 key.
     const NODE: &str = include_str!("../../tests/node.csr");

@@ -5,7 +5,7 @@ use api::parts::{self, Choice, Part};
 use api::typed::core_v1::ConfigMap;
 use consensus::Member;
 use model::backoff::doubling;
-use model::command::{Change, Condition, Outcome, Write};
+use model::command::Outcome;
 use reconciler::MEMBER_ACTOR;
 use store::view::View;
 
@@ -34,9 +34,9 @@ pub(crate) async fn ensure(member: &Member, view: &View, disabled: &[Part]) -> b
     for part in disabled {
         ConfigMap::FIELD.data().insert(&mut config_map, part.name(), Choice::Off.to_string());
     }
-    let Ok(body) = api::kinds::body(&key.resource, &config_map) else { return false };
-    let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
-    let writes = vec![Write { key, condition, change: Change::Put(body) }];
+    let write = api::writes::put(&key.resource, old.map(AsRef::as_ref), &config_map);
+    let Ok(write) = write else { return false };
+    let writes = vec![write];
     let note = if disabled.is_empty() {
         "the default parts"
     } else {

@@ -8,7 +8,7 @@ use api::typed::AnyObject;
 use api::typed::core_v1::Event;
 use consensus::{Leader, NOTICE_ACTOR};
 use controllers::framework::events;
-use model::command::{Change, Command, CommandId, Condition, Write};
+use model::command::{Command, CommandId, Write};
 use model::object::key::Key;
 use store::view::View;
 
@@ -63,15 +63,15 @@ fn write(view: &View, about: &Key, message: &str) -> Option<Write> {
     let key = free?;
     let mut value = report.value(&about, None, view.time());
     Event::FIELD.metadata().name().set(&mut value, &*key.name);
-    // `events::write` has encoded the same Event under another name.
-    let body = api::kinds::body(Event::RESOURCE, &value).ok()?;
-    Some(Write { key, condition: Condition::Absent, change: Change::Put(body) })
+    // `events::write` has accepted the same Event under another name.
+    api::writes::create(Event::RESOURCE, &value).ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use consensus::Member;
+    use model::command::{Change, Condition};
     use serde_json::json;
 
     async fn create(member: &Member, key: &Key, kind: &str) {

@@ -87,8 +87,7 @@ fn heartbeat(view: &View, name: &str) -> Option<Heartbeat> {
 mod tests {
     use super::*;
     use api::kinds::core::node::LINK_ANNOTATION;
-    use feed::report::put;
-    use model::command::Condition;
+    use model::command::{Change, Condition, Write};
     use model::object::key::Key;
     use model::revision::Millis;
     use serde_json::{Value, json};
@@ -105,7 +104,8 @@ mod tests {
         object["metadata"]["name"] = (*key.name).into();
         let exists = builder.view().get_key(&key).is_some();
         let condition = if exists { Condition::Exists } else { Condition::Absent };
-        builder.apply(Millis(1), vec![put(key, condition, &object).expect("a body")]);
+        let change = Change::Put(api::kinds::body(&key.resource, &object).expect("a body"));
+        builder.apply(Millis(1), vec![Write { key, condition, change }]);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use apiserver::encryption::key::EncryptionKey;
 use apiserver::encryption::state::{EncryptionState, KeyRecord};
 use apiserver::encryption::{self, Keys};
 use consensus::{MemberInfo, Recovery, RecoveryError};
-use controllers::framework::writes::{remove, replace};
+use controllers::framework::writes::remove;
 use debugger::forecast::external::{self, External};
 use link::error::LinkError;
 use model::cluster::{self, Format};
@@ -186,7 +186,12 @@ fn reseal_secrets(view: &View, keys: &Keys, key: &EncryptionKey) -> (Vec<Write>,
         } else {
             let mut value = secret.value();
             encryption::key::erase(&secret.key, &mut value);
-            writes.extend(replace(secret, &value).unwrap_or_else(|_| Some(remove(secret))));
+            // This write is not validated: an empty value is invalid in some types of Secrets, but
+            // a pod whose Secret is missing would not start at all.
+            writes.push(match api::kinds::replacement(secret, &value) {
+                Ok(body) => Write { change: Change::Put(body), ..remove(secret) },
+                Err(_) => remove(secret),
+            });
             emptied += 1;
         }
     }

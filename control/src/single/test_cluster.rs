@@ -43,8 +43,14 @@ const NAME: &str = "rutter-test";
 /// kube-apiserver does the work of these controllers itself, so they always run.
 const SERVER_CONTROLLERS: [&str; 4] = ["bootstrap", "definition", "api_service", "flow_schema"];
 /// The plug-ins that kube-apiserver lacks, or does not run by default.
-pub const STRICTER_PLUGINS: [&str; 4] =
-    ["DenyServiceExternalIPs", "NodeRestriction", "RutterIngress", "CloudNode"];
+pub const STRICTER_PLUGINS: [&str; 6] = [
+    "DenyServiceExternalIPs",
+    "NodeRestriction",
+    "PodNodeSelector",
+    "PodTolerationRestriction",
+    "RutterIngress",
+    "CloudNode",
+];
 
 pub struct TestConfig {
     pub address: SocketAddr,

@@ -3,7 +3,7 @@
 //! The leader starts a drain, evicts the pods through the API, and deletes the machine.
 use crate::framework::controller::Controller;
 use crate::framework::events;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::replace;
 use crate::limits::{DRAIN_MILLIS_MAX, DRAIN_MILLIS_MIN, LOST_POD_MILLIS};
 use api::cloud::{self, DRAINED_ANNOTATION, DRAINING_TAINT, GROUP_LABEL};
@@ -198,7 +198,7 @@ fn all(view: &View) -> Vec<Key> {
     nodes.map(|node| node.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(object) = view.get_key(key).filter(|node| is_draining(node)) else {
         return Ok(Decision::idle());
     };

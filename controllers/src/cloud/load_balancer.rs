@@ -2,9 +2,10 @@
 //! Service stays until that is deleted again (upstream: the cloud's `service` controller).
 use crate::cloud::node::changes_provider;
 use crate::framework::controller::Controller;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::{drop_finalizer, has_finalizer, replace, without_finalizer};
 use api::cloud::{self, FINALIZER};
+use api::kinds::core::service::guards;
 use api::typed::ServiceType;
 use api::typed::core_v1::{LoadBalancerIngress, Service};
 use model::command::Write;
@@ -20,9 +21,15 @@ use store::view::View;
 pub(crate) const CONTROLLER: Controller =
     Controller { name: "cloud_load_balancer", keys, all, decide };
 
-/// Whether the Service asks for a load balancer, and names no other implementation.
+/// Whether the Service should get a load balancer from the cloud provider. One with a guard that
+/// the provider would never see gets none.
 #[must_use]
 pub fn asks_for_one(service: &Object) -> bool {
+    names_no_other(service) && guards::unapplied(Service::new(&service.value())).is_none()
+}
+
+/// Whether the Service asks for a load balancer, and names no other implementation.
+pub(crate) fn names_no_other(service: &Object) -> bool {
     let has_class = || Service::FIELD.spec().load_balancer_class().decode(service).is_string();
     service.facet.field("spec.type") == Some(ServiceType::LoadBalancer.as_str())
         && service.facet.deleting.is_none()
@@ -76,7 +83,7 @@ fn needs_decision(view: &View, service: &Object) -> bool {
     }
 }
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(service) = view.get_key(key).filter(|service| needs_decision(view, service)) else {
         return Ok(Decision::idle());
     };

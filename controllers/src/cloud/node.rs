@@ -2,7 +2,7 @@
 //! off, and deletes it when the machine is gone (upstream: `cloud-node`, `cloud-node-lifecycle`).
 use crate::framework::controller::Controller;
 use crate::framework::events;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::{begin_deletion, replace};
 use crate::limits::UNINITIALIZED_WARNING_MILLIS;
 use api::cloud::{
@@ -49,7 +49,7 @@ fn all(view: &View) -> Vec<Key> {
     nodes.map(|node| node.key.clone()).collect()
 }
 
-fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let (Some(settings), Some(object)) = (cloud::settings(context.view), context.view.get_key(key))
     else {
         return Ok(Decision::idle());
@@ -98,7 +98,7 @@ fn delete(
     object: &Object,
     node: &Value,
     reason: &str,
-) -> Result<Decision, EncodeError> {
+) -> Result<Decision, ObjectError> {
     let Some(deletion) = begin_deletion(object, "", now)? else { return Ok(Decision::idle()) };
     let message = &format!("Deleting node {} because {reason}", object.key.name);
     let event =

@@ -1,9 +1,9 @@
 //! The interface of a controller: a name and three pure functions.
 use crate::framework::admission::Admission;
 use crate::framework::admission::questions::{Author, OpenQuestion};
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::{allocations, quota, writes};
-use crate::limits::ENCODING_RETRY_MILLIS;
+use crate::limits::REFUSED_OBJECT_RETRY_MILLIS;
 use model::answers::Answers;
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
@@ -25,7 +25,7 @@ pub struct Controller {
     /// Returns all keys that may need a decision. A new leader starts with them.
     pub all: fn(&View) -> Vec<Key>,
     /// Returns the writes that reconcile a key. Equal arguments give equal decisions.
-    pub decide: fn(Context<'_>, &Key) -> Result<Decision, EncodeError>,
+    pub decide: fn(Context<'_>, &Key) -> Result<Decision, ObjectError>,
 }
 
 impl Controller {
@@ -77,12 +77,12 @@ impl Controller {
         (quota::add_charges(context, key, decision), questions)
     }
 
-    /// If an object cannot be encoded, the decision only records a Warning Event, once, and is
-    /// retried later.
+    /// If an object is invalid or too large, the decision only records a Warning Event, once, and
+    /// is retried later.
     fn limited(&self, context: Context<'_>, key: &Key) -> Decision {
         let Context { view, now, .. } = context;
         let decision = (self.decide)(context, key).unwrap_or_else(|error| Decision {
-            wake_at: Some(Millis(now.0.saturating_add(ENCODING_RETRY_MILLIS))),
+            wake_at: Some(Millis(now.0.saturating_add(REFUSED_OBJECT_RETRY_MILLIS))),
             ..Decision::one(error.warning(view, now).into_iter().collect(), error.to_string())
         });
         writes::limit_commands(decision, now)

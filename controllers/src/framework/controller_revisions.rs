@@ -4,14 +4,14 @@
 //! Both kinds are read through the view `StatefulSet`. A DaemonSet has the same template and
 //! collision count, and no revisions in its status.
 use crate::framework::fields;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::{controlled, controller_reference, orphans, with_owner};
-use crate::framework::pods::{hash_suffix, without_null_timestamp};
+use crate::framework::pods::{hash_suffix, hashed_name, without_null_timestamp};
 use crate::framework::writes::{begin_deletion, create, replace};
 use crate::limits::REVISION_HISTORY;
 use api::selector::LabelSelector;
 use api::typed::apps_v1::{ControllerRevision, StatefulSet, StatefulSetStatus};
-use api::unstructured;
+use api::{schema, unstructured};
 use model::command::Write;
 use model::object::Object;
 use model::revision::Millis;
@@ -165,13 +165,21 @@ impl History {
         self.entries.iter().find(|entry| entry.name() == name)
     }
 
-    /// The pod template of the revision of this name.
-    pub(crate) fn template(&self, name: &str) -> Value {
+    /// Decodes the pod template of the revision of this name, as the API server decodes a client's.
+    /// A client can write any JSON into a revision, because the API server does not read its data.
+    ///
+    /// # Errors
+    /// If a field of the template has the wrong type.
+    pub(crate) fn template(&self, name: &str) -> Result<Value, String> {
         let patch = self.find(name).map(|entry| StatefulSet::new(entry.revision().data()));
         let mut template =
             patch.map(|set| set.spec().template().json().clone()).unwrap_or_default();
-        unstructured::unset(&mut template, &[PATCH]);
-        template
+        let message = schema::structure::message("api.core.v1.PodTemplateSpec");
+        // This also removes the patch directive, which is an unknown field.
+        match schema::fields::check(message.expect("the table has templates"), &mut template) {
+            Ok(_) => Ok(template),
+            Err(error) => Err(format!("the revision {name} has no valid template: {error}")),
+        }
     }
 
     /// Writes new and changed revisions, and deletes the oldest unused ones beyond `limit`.
@@ -180,7 +188,7 @@ impl History {
         live: &BTreeSet<String>,
         limit: Option<i64>,
         now: Millis,
-    ) -> Result<Vec<Write>, EncodeError> {
+    ) -> Result<Vec<Write>, ObjectError> {
         let mut writes = Vec::new();
         let mut old = Vec::new();
         let mut counted = 0;
@@ -233,7 +241,7 @@ fn new_revision(
     let mut collisions = StatefulSet::new(value).status().collision_count().unwrap_or(0);
     let (name, hash) = loop {
         let hash = hash_suffix(&[data.to_string().as_bytes(), &collisions.to_le_bytes()], 10);
-        let name = format!("{}-{hash}", owner.key.name);
+        let name = hashed_name(&owner.key.name, &hash);
         if view.get(ControllerRevision::RESOURCE, &owner.key.namespace, &name).is_none() {
             break (name, hash);
         }

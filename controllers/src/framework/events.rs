@@ -2,8 +2,8 @@
 
 use crate::limits::POD_EVENTS_MAX;
 use api::event_recorder::KubernetesEvent;
-use api::typed::core_v1::{Event, Namespace};
-use model::command::{Change, Condition, Write};
+use api::typed::core_v1::Namespace;
+use model::command::{Condition, Write};
 use model::revision::Millis;
 use serde_json::Value;
 use store::view::View;
@@ -20,12 +20,7 @@ pub fn write(
     let key = report.key(about);
     view.get(Namespace::RESOURCE, "", &key.namespace)
         .filter(|namespace| namespace.facet.deleting.is_none())?;
-    let old = view.get_key(&key);
-    let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
-    let value = report.value(about, old.map(AsRef::as_ref), now);
-    // An Event that cannot be encoded is left out, because only another Event could report that.
-    let body = api::kinds::body(Event::RESOURCE, &value).ok()?;
-    Some(Write { key, condition, change: Change::Put(body) })
+    report.write(about, view.get_key(&key).map(AsRef::as_ref), now)
 }
 
 /// Like [`write()`], for a state that lasts: it returns `None` if the Event exists.

@@ -1,32 +1,36 @@
-//! Encoding and admission of the objects that controllers write.
+//! Admission of the objects that controllers create, and the Events about refused objects.
 use crate::framework::admission::questions::reviews_pods;
 use crate::framework::events;
+use crate::limits::{REFUSAL_BYTES_MAX, SUFFIX_BYTES};
 use api::event_recorder::{KubernetesEvent, reference};
 use api::typed::AnyObject;
 use api::typed::core_v1::Pod;
+use api::writes::WriteError;
 use model::answers::Action;
 use model::command::Write;
+use model::object::Object;
 use model::object::key::Key;
-use model::object::{BodyError, Object};
 use model::revision::Millis;
 use serde_json::{Value, json};
 use store::context::Context;
 use store::view::View;
 
-/// A controller built an object that cannot be stored, usually because it is too large.
+/// A controller built an object that may not be stored, because it is invalid or too large.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot {action}: {source}")]
-pub struct EncodeError {
-    /// It has no generated name, so that each retry reports the same Event.
+#[error("cannot {action}: {problem}")]
+pub struct ObjectError {
     action: String,
+    /// It has no generated name, so that each retry reports the same Event.
+    problem: String,
+    /// The reason of the Event.
+    reason: &'static str,
     /// The object that the Event is about.
-    about: Value,
-    source: BodyError,
+    about: Box<Value>,
 }
 
-impl EncodeError {
+impl ObjectError {
     /// An error about a new object. Its controller, if it has one, gets the Event.
-    pub(super) fn of_create(new: AnyObject<'_>, source: BodyError) -> Self {
+    pub(super) fn of_create(new: AnyObject<'_>, error: WriteError) -> Self {
         let metadata = new.metadata();
         let mut owners = metadata.owner_references().iter();
         let (api_version, kind, name, uid) =
@@ -38,33 +42,70 @@ impl EncodeError {
             "apiVersion": api_version, "kind": kind,
             "metadata": {"name": name, "namespace": metadata.namespace(), "uid": uid},
         });
-        Self { action: format!("create the {}", new.kind()), about, source }
+        Self {
+            action: format!("create the {}", new.kind()),
+            problem: shortened(without_generated_name(new, &error.to_string())),
+            reason: event_reason(&error, "FailedCreate"),
+            about: Box::new(about),
+        }
     }
 
     /// An error about the next value of `object`.
-    pub(super) fn of_update(object: &Object, new: AnyObject<'_>, source: BodyError) -> Self {
-        let about = reference(new.api_version(), new.kind(), object);
-        Self { action: format!("update the {}", new.kind()), about, source }
+    pub(super) fn of_update(object: &Object, new: AnyObject<'_>, error: WriteError) -> Self {
+        Self {
+            action: format!("update the {}", new.kind()),
+            problem: shortened(error.to_string()),
+            reason: event_reason(&error, "FailedUpdate"),
+            about: Box::new(reference(new.api_version(), new.kind(), object)),
+        }
     }
 
     /// Returns the write of the Warning Event, unless the Event exists.
-    pub(crate) fn warning(&self, view: &View, now: Millis) -> Option<Write> {
+    #[must_use]
+    pub fn warning(&self, view: &View, now: Millis) -> Option<Write> {
         let event = KubernetesEvent {
             component: "controllermanager",
             warning: true,
-            reason: "FailedEncode",
+            reason: self.reason,
             message: &self.to_string(),
         };
         events::write_once(view, &self.about, event, now)
     }
 }
 
+fn event_reason(error: &WriteError, if_invalid: &'static str) -> &'static str {
+    match error {
+        WriteError::Encoding(_) => "FailedEncode",
+        WriteError::Invalid(_) => if_invalid,
+    }
+}
+
+/// Replaces the generated name of a new object by its prefix. Each retry generates another name,
+/// and a message that changes would be written again and again.
+pub(super) fn without_generated_name(new: AnyObject<'_>, message: &str) -> String {
+    let name = new.metadata().name();
+    let prefix = new.metadata().generate_name();
+    // The name of a StatefulSet's pod ends with its ordinal, and stays the same.
+    let has_ordinal = name.strip_prefix(prefix).is_some_and(|end| end.len() < SUFFIX_BYTES);
+    if prefix.is_empty() || has_ordinal {
+        message.to_owned()
+    } else {
+        message.replace(name, prefix)
+    }
+}
+
+/// Cuts a message, which may quote a tenant's values, to the size of a refusal.
+pub(super) fn shortened(mut message: String) -> String {
+    message.truncate(message.floor_char_boundary(REFUSAL_BYTES_MAX));
+    message
+}
+
 /// Returns the write, or the Warning Event in its place. A decision about unrelated objects uses
-/// this instead of `?`, so that one oversized object does not block the others.
+/// this instead of `?`, so that one refused object does not block the others.
 pub(crate) fn or_warning(
     view: &View,
     now: Millis,
-    write: Result<impl Into<Option<Write>>, EncodeError>,
+    write: Result<impl Into<Option<Write>>, ObjectError>,
 ) -> Option<Write> {
     write.map_or_else(|error| error.warning(view, now), Into::into)
 }

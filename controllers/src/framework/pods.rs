@@ -1,7 +1,8 @@
 //! Reads the pod fields that controllers need, generates names, and builds pods from templates.
 use crate::framework::fields;
-use crate::framework::objects::{EncodeError, admit};
+use crate::framework::objects::{ObjectError, admit};
 use crate::framework::writes::create;
+use crate::limits::SUFFIX_BYTES;
 use api::kinds::core::pod::summary::ready_since;
 use api::typed::PodPhase;
 use api::typed::core_v1::{ContainerStatus, Pod, PodTemplateSpec};
@@ -99,8 +100,6 @@ impl PodSummary {
 
 /// The alphabet of apimachinery's `rand.String`. It has no vowels, to avoid offensive words.
 const LETTERS: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
-/// The generated end of the name of a pod, and of its token volume.
-pub(super) const SUFFIX_BYTES: usize = 5;
 
 /// Hashes `parts` to `length` characters. The result must stay the same in all versions.
 pub(crate) fn hash_suffix(parts: &[&[u8]], length: usize) -> String {
@@ -113,6 +112,15 @@ pub(crate) fn hash_suffix(parts: &[&[u8]], length: usize) -> String {
     let mut bytes = vec![0; length];
     reader.fill(&mut bytes);
     bytes.iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()])).collect()
+}
+
+/// Returns `<owner>-<hash>`, the name of a ReplicaSet or a ControllerRevision. The owner's name is
+/// cut if the result would be too long for a name.
+pub(crate) fn hashed_name(owner: &str, hash: &str) -> String {
+    const NAME_BYTES_MAX: usize = 253;
+    let kept = owner.floor_char_boundary(NAME_BYTES_MAX - "-".len() - hash.len());
+    // A dash may not follow a dot.
+    format!("{}-{hash}", owner[..kept].trim_end_matches('.'))
 }
 
 /// Generates an unused name: `prefix` plus five characters. They depend on the owner, `count` and
@@ -190,7 +198,7 @@ pub(crate) struct Prototype {
 
 impl Prototype {
     /// `pod` was built from `template`, with a name from `generate_name`.
-    pub(crate) fn new(template: PodTemplateSpec<'_>, pod: Pod<'_>) -> Result<Self, EncodeError> {
+    pub(crate) fn new(template: PodTemplateSpec<'_>, pod: Pod<'_>) -> Result<Self, ObjectError> {
         let write = create(Pod::RESOURCE, pod.json())?;
         let Change::Put(body) = &write.change else { unreachable!("a create has a body") };
         let json = str::from_utf8(&body.text).expect("JSON is UTF-8");

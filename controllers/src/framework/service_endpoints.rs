@@ -1,12 +1,16 @@
 //! The parts of a pod's endpoint that EndpointSlices and Endpoints have in common.
 use crate::framework::fields;
 use crate::framework::pods::phase;
+use api::kinds::core::endpoints::is_special_address;
 use api::kinds::core::pod::summary::{PodNames, ReadyCondition};
-use api::typed::core_v1::{Service, ServicePort};
+use api::typed::core_v1::{Node, Service, ServicePort};
 use api::typed::discovery_v1::EndpointSlice;
+use api::validation::names;
+use core::net::Ipv4Addr;
 use model::object::{Object, raw};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use store::view::View;
 
 /// The name and the protocol of a container port.
 pub(crate) type PortName<'a> = (&'a str, &'a str);
@@ -84,7 +88,7 @@ pub(crate) fn protocol_or_tcp(protocol: &str) -> &str {
     if protocol.is_empty() { "TCP" } else { protocol }
 }
 
-/// A pod that has an IP address and has not finished. All parts come from its facet, and are
+/// A pod that has a usable IP address and has not finished. All parts come from its facet, and are
 /// written as canonical JSON: a tree for each pod of a Service would take most of a decision.
 pub(crate) struct PodEndpoint<'a> {
     pub(crate) pod: &'a Object,
@@ -95,17 +99,13 @@ pub(crate) struct PodEndpoint<'a> {
 }
 
 impl<'a> PodEndpoint<'a> {
-    pub(crate) fn of(pod: &'a Object) -> Option<Self> {
-        if phase(pod).is_terminal() {
+    pub(crate) fn of(view: &View, pod: &'a Object) -> Option<Self> {
+        let ip = pod.facet.field("status.podIP")?;
+        let node = pod.facet.field("spec.nodeName").unwrap_or_default();
+        if phase(pod).is_terminal() || !can_be_endpoint(view, ip, node) {
             return None;
         }
-        Some(Self {
-            pod,
-            ip: pod.facet.field("status.podIP")?,
-            node: pod.facet.field("spec.nodeName").unwrap_or_default(),
-            ready: ReadyCondition::of(pod),
-            names: PodNames::of(pod),
-        })
+        Some(Self { pod, ip, node, ready: ReadyCondition::of(pod), names: PodNames::of(pod) })
     }
 
     pub(crate) fn is_terminating(&self) -> bool {
@@ -114,7 +114,9 @@ impl<'a> PodEndpoint<'a> {
 
     /// Appends the field `hostname` and a comma, if the Service is the pod's subdomain.
     pub(crate) fn push_hostname(&self, service: &str, out: &mut Vec<u8>) {
-        if let Some(hostname) = self.names.hostname_in(service) {
+        if let Some(hostname) = self.names.hostname_in(service)
+            && names::label(hostname).is_empty()
+        {
             push_json(out, r#""hostname":"#, hostname);
             out.push(b',');
         }
@@ -122,12 +124,35 @@ impl<'a> PodEndpoint<'a> {
 
     /// Appends the fields `nodeName` and `targetRef`.
     pub(crate) fn push_target(&self, out: &mut Vec<u8>) {
-        push_json(out, r#""nodeName":"#, self.node);
-        push_json(out, r#","targetRef":{"kind":"Pod","name":"#, &*self.pod.key.name);
+        if !self.node.is_empty() {
+            push_json(out, r#""nodeName":"#, self.node);
+            out.push(b',');
+        }
+        push_json(out, r#""targetRef":{"kind":"Pod","name":"#, &*self.pod.key.name);
         push_json(out, r#","namespace":"#, &*self.pod.key.namespace);
         push_json(out, r#","uid":"#, format_args!("{}", self.pod.uid));
         out.push(b'}');
     }
+}
+
+/// Whether a pod with this address and node passes the validation of an endpoint.
+///
+/// The writer of a pod's status can name any address. One that no client could put into an
+/// endpoint, such as that of a cloud's metadata service, would make the whole object invalid. Only
+/// that pod is left out, so that the Service keeps its other endpoints. The list of endpoints is
+/// not validated again, because decoding it would cost more than the whole decision.
+fn can_be_endpoint(view: &View, ip: &str, node: &str) -> bool {
+    let Ok(address) = ip.parse::<Ipv4Addr>() else { return false };
+    if !node.is_empty() && !names::subdomain(node).is_empty() {
+        return false;
+    }
+    if !address.is_loopback() {
+        return !is_special_address(ip);
+    }
+    // On a machine without a network, the node and its processes share a loopback address.
+    let addresses = Node::FIELD.status().addresses();
+    view.get(Node::RESOURCE, "", node)
+        .is_some_and(|node| node.mentions(&addresses, &format!("\"{ip}\"")))
 }
 
 /// Appends `prefix` and the JSON of `value`.

@@ -1,6 +1,6 @@
 //! Builds the writes of controllers. Each is conditional on the revision that was read. Deletions
 //! respect grace periods and finalizers, as in the API server.
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::limits::{
     BURST_PODS, COMMAND_BYTES, COMMAND_BYTES_MAX, COMMAND_WRITES_MAX, POD_EVENTS_MAX, SWEEP_WRITES,
 };
@@ -8,70 +8,62 @@ use api::kinds::deletion::mark_deleted;
 use api::kinds::strategy::GraceSeconds;
 use api::typed::core_v1::Event;
 use api::typed::{AnyObject, FromJson, List};
+use api::writes::WriteError;
 use model::command::{Change, Condition, Write};
 use model::decision::{Decision, ProposedCommand};
+use model::injected_bugs::{Bug, injected};
 use model::object::edit::{self, Edit};
-use model::object::key::Key;
 use model::object::{Body, Object};
 use model::record::write_size;
 use model::revision::Millis;
 use serde_json::Value;
 
-/// Creates an object under the namespace and name in `value`.
+/// Creates an object under the namespace and name in `value`, which must be in its final form.
 ///
 /// # Errors
-/// If the object is too large.
-pub fn create(resource: &str, value: &Value) -> Result<Write, EncodeError> {
+/// If the object is invalid or too large.
+pub fn create(resource: &str, value: &Value) -> Result<Write, ObjectError> {
     let new = AnyObject::new(value);
-    let body =
-        api::kinds::body(resource, value).map_err(|error| EncodeError::of_create(new, error))?;
-    let key = Key::new(resource, new.metadata().namespace(), new.metadata().name());
-    Ok(Write { key, condition: Condition::Absent, change: Change::Put(body) })
+    if injected(Bug::ControllerSkipsValidation)
+        && let Ok(write) = super::previews::suppose_created(resource, value)
+    {
+        return Ok(write);
+    }
+    api::writes::create(resource, value).map_err(|error| ObjectError::of_create(new, error))
 }
 
 /// Replaces `object` with `value`. Returns `None` if nothing changes.
 ///
 /// # Errors
-/// If the object is too large.
-pub fn replace(object: &Object, value: &Value) -> Result<Option<Write>, EncodeError> {
-    let body = api::kinds::replacement(object, value)
-        .map_err(|error| EncodeError::of_update(object, AnyObject::new(value), error))?;
-    if object.has_text(&body.text) {
-        return Ok(None);
-    }
-    let condition = Condition::Revision(object.revision);
-    Ok(Some(Write { key: object.key.clone(), condition, change: Change::Put(body) }))
+/// If the change makes the object invalid or too large.
+pub fn replace(object: &Object, value: &Value) -> Result<Option<Write>, ObjectError> {
+    api::writes::update_if_changed(object, value)
+        .map_err(|error| ObjectError::of_update(object, AnyObject::new(value), error))
 }
 
 /// Creates an object or replaces `old`, like `create` and `replace`. The object is `value` with one
-/// more top-level field, which is already canonical JSON and has no part in the facet.
+/// more top-level field, which is already canonical JSON and has no part in the facet. That field
+/// lists endpoints, and `PodEndpoint` has validated each of them.
 pub(crate) fn put_with_field(
     resource: &str,
     old: Option<&Object>,
     value: &Value,
     (name, json): (&str, &[u8]),
-) -> Result<Option<Write>, EncodeError> {
+) -> Result<Option<Write>, ObjectError> {
     let new = AnyObject::new(value);
-    let failed = |error| match old {
-        Some(old) => EncodeError::of_update(old, new, error),
-        None => EncodeError::of_create(new, error),
+    let failed = |error: WriteError| match old {
+        Some(old) => ObjectError::of_update(old, new, error),
+        None => ObjectError::of_create(new, error),
     };
-    let mut body = Body::new(value, api::kinds::facet(resource, value)).map_err(failed)?;
+    let body = Body::new(value, api::kinds::facet(resource, value));
+    let mut body = body.map_err(|error| failed(error.into()))?;
     let append = |_: &[u8], out: &mut Vec<u8>| out.extend_from_slice(json);
     let text = edit::apply(&body.text, &[(name, Edit::With(&append))]);
     body.text = text.expect("a body is canonical JSON").into();
-    let body = match old {
-        Some(old) => api::kinds::check_replacement(old, body),
-        None => api::kinds::check_size(body),
-    };
-    let body = body.map_err(failed)?;
     if old.is_some_and(|old| old.has_text(&body.text)) {
         return Ok(None);
     }
-
-    let key = Key::new(resource, new.metadata().namespace(), new.metadata().name());
-    let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
-    Ok(Some(Write { key, condition, change: Change::Put(body) }))
+    api::writes::put_built(resource, old, value, body).map(Some).map_err(failed)
 }
 
 /// Takes as many writes as one command of a sweep may hold.
@@ -150,7 +142,7 @@ pub(crate) fn begin_deletion(
     object: &Object,
     finalizer: &str,
     now: Millis,
-) -> Result<Option<Write>, EncodeError> {
+) -> Result<Option<Write>, ObjectError> {
     let strategy = &api::kinds::strategy_of(&object.key.resource).delete;
     let waits = strategy.grace_seconds.is_some() || strategy.finalizer.is_some();
     if !waits && !object.facet.finalizers && finalizer.is_empty() {
@@ -164,7 +156,7 @@ pub(crate) fn begin_deletion_without(
     object: &Object,
     finalizer: &str,
     now: Millis,
-) -> Result<Option<Write>, EncodeError> {
+) -> Result<Option<Write>, ObjectError> {
     begin(object, without_finalizer(object.value(), finalizer), "", now)
 }
 
@@ -173,7 +165,7 @@ pub(crate) fn begin_deletion_as(
     object: &Object,
     value: Value,
     now: Millis,
-) -> Result<Option<Write>, EncodeError> {
+) -> Result<Option<Write>, ObjectError> {
     begin(object, value, "", now)
 }
 
@@ -186,11 +178,13 @@ fn begin(
     mut value: Value,
     finalizer: &str,
     now: Millis,
-) -> Result<Option<Write>, EncodeError> {
+) -> Result<Option<Write>, ObjectError> {
     if object.facet.deleting.is_some() {
         return Ok(None);
     }
     if !finalizer.is_empty() {
+        // An object can have only one propagation policy.
+        value = without_finalizer(without_finalizer(value, "orphan"), finalizer);
         AnyObject::FIELD.metadata().finalizers().push(&mut value, finalizer);
     }
     if mark_deleted(object, &mut value, now) {
@@ -212,7 +206,7 @@ pub(crate) fn drop_finalizer(object: &Object, finalizer: &str) -> Option<Write> 
     {
         return Some(remove(object));
     }
-    // The stored object was encoded, so one with a finalizer less can be encoded too.
+    // With a finalizer less, the object is neither larger nor less valid than the stored one.
     replace(object, &value).ok().flatten()
 }
 

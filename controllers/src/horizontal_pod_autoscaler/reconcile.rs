@@ -5,7 +5,7 @@ use super::measurement::Measurement;
 use super::metric::{Metric, describe};
 use super::target::Target;
 use crate::framework::events;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::replace;
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{self, StatusCondition};
@@ -47,7 +47,7 @@ pub(super) fn decide(
     object: &Object,
     old: Value,
     now: Millis,
-) -> Result<Decision, EncodeError> {
+) -> Result<Decision, ObjectError> {
     let autoscaler = HorizontalPodAutoscaler::new(&old);
     let bound = |bound: Option<i64>| bound.and_then(|bound| u32::try_from(bound).ok()).unwrap_or(1);
     let min = bound(autoscaler.spec().min_replicas());

@@ -5,6 +5,7 @@ use crate::framework::fields;
 use crate::framework::objects::{admit, or_warning};
 use crate::framework::writes::{begin_deletion, create, replace};
 use api::admission::request::{AdmissionRequest, Operation};
+use api::format::shell::Command;
 use api::kinds::core::service;
 use api::kinds::networking::ingress::route_table::{
     HTTP_PORT, HTTPS_PORT, PROXY_NAME, PROXY_NAMESPACE, STATE_DIR, TABLE_VERSION,
@@ -172,10 +173,11 @@ fn closed_port(view: &View) -> Option<String> {
 fn failing_pod(view: &View) -> Option<String> {
     let mut pods = view.list(Pod::RESOURCE, Some(PROXY_NAMESPACE));
     let pod = pods.find(|pod| is_pod(pod) && pod.facet.deleting.is_none() && cannot_start(pod))?;
+    let describe = Command::new("kubectl").namespace(PROXY_NAMESPACE).flags(&["describe", "pod"]);
     Some(format!(
-        "A pod of the proxy cannot start: `kubectl -n {PROXY_NAMESPACE} describe pod {}` says why. \
-         The key ingress-image of the ConfigMap kube-system/parts selects its image",
-        pod.key.name
+        "A pod of the proxy cannot start: `{}` says why. The key ingress-image of the ConfigMap \
+         kube-system/parts selects its image",
+        describe.word(&pod.key.name)
     ))
 }
 

@@ -2,6 +2,7 @@
 use super::backends::BackendResolver;
 use crate::limits::{INGRESS_EVENTS_MAX, INGRESS_PATH_BYTES};
 use api::event_recorder::reference;
+use api::format::shell::Command;
 use api::kinds::networking::ingress::annotations::{Closure, Guards, Redirect, SHARE_HOSTS};
 use api::kinds::networking::ingress::path::normalize;
 use api::kinds::networking::ingress::route_table::{
@@ -256,7 +257,8 @@ impl Translator<'_, '_, '_> {
             if stored.is_none() {
                 let message = format!(
                     "Secret {name} does not exist, so its last valid certificate or the default \
-                     one is served: create it with `kubectl create secret tls {name}`"
+                     one is served: create it with `{}`",
+                    Command::new("kubectl create secret tls").word(name)
                 );
                 self.ingress.warn("SecretNotFound", message);
             }

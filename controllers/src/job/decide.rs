@@ -4,7 +4,7 @@ use super::failure_policy::{FailureAction, action_for};
 use super::reconcile::JobSync;
 use super::spec::{managed_elsewhere, with_generated_selector};
 use super::{failure_policy, finish, running, success_policy};
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::selectors;
 use crate::framework::writes::replace;
 use api::typed::batch_v1::Job;
@@ -22,7 +22,7 @@ pub(super) fn would_adopt(job: &Object, pod: &Object) -> bool {
     }
 }
 
-pub(super) fn decide(context: Context<'_>, object: &Arc<Object>) -> Result<Decision, EncodeError> {
+pub(super) fn decide(context: Context<'_>, object: &Arc<Object>) -> Result<Decision, ObjectError> {
     let mut sync = JobSync::new(context, object);
     let deleting = object.facet.deleting.is_some();
     if let Some(completed) = with_generated_selector(object)

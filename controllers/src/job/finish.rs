@@ -5,7 +5,7 @@
 //! that.
 use super::pods::{JobPod, TRACKING};
 use super::reconcile::JobSync;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::{begin_deletion, drop_finalizer};
 use api::kinds::conditions::{StatusCondition, find, put};
 use api::typed::batch_v1::{Job, JobCondition};
@@ -52,7 +52,7 @@ pub(super) fn set_failure_target(sync: &mut JobSync<'_>, reason: &str, message: 
 }
 
 /// Deletes the active pods and counts them as failed. Sets `Failed` when all have terminated.
-pub(super) fn fail(sync: &mut JobSync<'_>, reason: &str, message: &str) -> Result<(), EncodeError> {
+pub(super) fn fail(sync: &mut JobSync<'_>, reason: &str, message: &str) -> Result<(), ObjectError> {
     set_condition(sync, TARGET, reason, message);
     if delete_active_pods(sync, true)? {
         set_condition(sync, "Failed", reason, message);
@@ -66,7 +66,7 @@ pub(super) fn succeed(
     sync: &mut JobSync<'_>,
     reason: &str,
     message: &str,
-) -> Result<(), EncodeError> {
+) -> Result<(), ObjectError> {
     set_condition(sync, MET, reason, message);
     if delete_active_pods(sync, false)? {
         set_condition(sync, "Complete", reason, message);
@@ -82,7 +82,7 @@ fn set_condition(sync: &mut JobSync<'_>, kind: &str, reason: &str, message: &str
 }
 
 /// Deletes the active pods. Returns true if no pod can still be running.
-fn delete_active_pods(sync: &mut JobSync<'_>, failed: bool) -> Result<bool, EncodeError> {
+fn delete_active_pods(sync: &mut JobSync<'_>, failed: bool) -> Result<bool, ObjectError> {
     sync.count_waiting();
     let mut names = Vec::new();
     while !sync.is_full() {
@@ -95,7 +95,7 @@ fn delete_active_pods(sync: &mut JobSync<'_>, failed: bool) -> Result<bool, Enco
 }
 
 /// Removes the tracking finalizers from the pods of a finished Job, then applies its TTL.
-pub(super) fn clean_up(mut sync: JobSync<'_>, pods: &[JobPod]) -> Result<Decision, EncodeError> {
+pub(super) fn clean_up(mut sync: JobSync<'_>, pods: &[JobPod]) -> Result<Decision, ObjectError> {
     for job_pod in pods.iter().filter(|job_pod| job_pod.tracked) {
         sync.put(drop_finalizer(&job_pod.pod.object, TRACKING));
         if sync.is_full() {
@@ -109,7 +109,7 @@ pub(super) fn clean_up(mut sync: JobSync<'_>, pods: &[JobPod]) -> Result<Decisio
 }
 
 /// Deletes a finished Job after its TTL, even if another controller manages it.
-pub(super) fn expire(sync: &JobSync<'_>) -> Result<Decision, EncodeError> {
+pub(super) fn expire(sync: &JobSync<'_>) -> Result<Decision, ObjectError> {
     let object = sync.object;
     let kept = sync.spec.ttl_seconds;
     if object.facet.deleting.is_some() {

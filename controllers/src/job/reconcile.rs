@@ -7,7 +7,7 @@ use super::pods::{JobPod, TRACKING, tracked};
 use super::spec::JobSpec;
 use crate::framework::events;
 use crate::framework::fields::set_nonzero;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::{controlled, without_owners};
 use crate::framework::writes::{
     Writes, begin_deletion_without, drop_finalizer, replace, without_finalizer,
@@ -120,7 +120,7 @@ impl<'a> JobSync<'a> {
     pub(super) fn claim_pods(
         &mut self,
         selector: &LabelSelector,
-    ) -> Result<Vec<JobPod>, EncodeError> {
+    ) -> Result<Vec<JobPod>, ObjectError> {
         let mut pods = Vec::new();
         for pod in controlled(self.view, Pod::RESOURCE, self.object) {
             if selector.matches(&pod.facet) {
@@ -214,7 +214,7 @@ impl<'a> JobSync<'a> {
 
     /// Deletes an active pod and removes its finalizer. It counts as failed if `failed`, and
     /// otherwise not at all, regardless of how its containers exit.
-    pub(super) fn delete_pod(&mut self, job_pod: &JobPod, failed: bool) -> Result<(), EncodeError> {
+    pub(super) fn delete_pod(&mut self, job_pod: &JobPod, failed: bool) -> Result<(), ObjectError> {
         let write = begin_deletion_without(&job_pod.pod.object, TRACKING, self.now)?;
         if write.as_ref().is_some_and(|write| write.change != Change::Delete) {
             self.terminating.push(job_pod.index);
@@ -251,7 +251,7 @@ impl<'a> JobSync<'a> {
     }
 
     /// Writes the counts into the status and returns the decision.
-    pub(super) fn finish(mut self, note: impl Into<String>) -> Result<Decision, EncodeError> {
+    pub(super) fn finish(mut self, note: impl Into<String>) -> Result<Decision, ObjectError> {
         let ready = self.active.iter().filter(|job_pod| job_pod.pod.ready.is_some()).count();
         let completed = (self.spec.indexed && !self.done.is_empty()).then(|| self.done.to_string());
         let failed = self.spec.per_index.map(|_| self.failed_indexes.to_string());

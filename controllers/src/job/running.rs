@@ -7,7 +7,7 @@ use super::pods::JobPod;
 use super::reconcile::JobSync;
 use crate::framework::admission::questions::pods_max;
 use crate::framework::namespaces;
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::{Writes, replace};
 use crate::limits::BURST_PODS;
 use api::kinds::conditions::{StatusCondition, is_true, put};
@@ -47,7 +47,7 @@ pub(super) fn deadline(sync: &JobSync<'_>) -> Option<Millis> {
 }
 
 /// Creates or deletes pods to reach the desired number of active pods. Returns the command's note.
-pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> Result<String, EncodeError> {
+pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> Result<String, ObjectError> {
     record_failure_times(sync)?;
     if sync.spec.suspended {
         let wanted = StatusCondition {
@@ -89,7 +89,7 @@ pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> Result<String, EncodeError>
 }
 
 /// Records the failure time on newly failed pods, which starts the backoff of their indexes.
-fn record_failure_times(sync: &mut JobSync<'_>) -> Result<(), EncodeError> {
+fn record_failure_times(sync: &mut JobSync<'_>) -> Result<(), ObjectError> {
     let mut writes = Writes::default();
     for job_pod in sync.waiting.values() {
         if writes.list.len() == BURST_PODS || writes.is_full() {
@@ -106,7 +106,7 @@ fn record_failure_times(sync: &mut JobSync<'_>) -> Result<(), EncodeError> {
 }
 
 /// Deletes the pods beyond `wanted`, and pods with a duplicate, finished or invalid index.
-fn delete_surplus(sync: &mut JobSync<'_>, wanted: usize) -> Result<String, EncodeError> {
+fn delete_surplus(sync: &mut JobSync<'_>, wanted: usize) -> Result<String, ObjectError> {
     let mut pods = std::mem::take(&mut sync.active);
     pods.sort_by_cached_key(|job_pod| std::cmp::Reverse(job_pod.deletion_rank()));
     let mut taken = BTreeSet::new();

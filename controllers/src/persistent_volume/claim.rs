@@ -1,7 +1,7 @@
 //! Reconciles one claim: finds or provisions its volume, notices a lost volume, and expands the
 //! volume.
 use super::report::{normal, report, warning};
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::replace;
 use crate::limits::PROVISION_RETRY_MILLIS;
 use api::admission::default_storage_class::default_class;
@@ -31,7 +31,7 @@ const TOO_LARGE: &str = "the claim or the volume would be too large to store";
 const PROVISIONER: [&str; 2] =
     ["volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner"];
 
-pub(super) fn decide(context: Context<'_>, claim: &Claim) -> Result<Decision, EncodeError> {
+pub(super) fn decide(context: Context<'_>, claim: &Claim) -> Result<Decision, ObjectError> {
     let name = claim.volume_name();
     let was_bound = !annotation(&claim.value, BIND_COMPLETED).is_empty();
     let refuse =
@@ -70,7 +70,7 @@ pub(super) fn decide(context: Context<'_>, claim: &Claim) -> Result<Decision, En
     })
 }
 
-fn bind(context: Context<'_>, claim: &Claim, volume: &Volume) -> Result<Decision, EncodeError> {
+fn bind(context: Context<'_>, claim: &Claim, volume: &Volume) -> Result<Decision, ObjectError> {
     Ok(match claim.bind(Some(&volume.object), volume.value.clone(), context.now) {
         Some(writes) if writes.is_empty() => expand(context, claim, volume)?,
         Some(writes) => Decision::one(writes, format!("bound to {}", volume.object.key.name)),
@@ -80,7 +80,7 @@ fn bind(context: Context<'_>, claim: &Claim, volume: &Volume) -> Result<Decision
 
 /// A directory has no size of its own, so its expansion is one command. Other volumes have external
 /// resizers.
-fn expand(context: Context<'_>, claim: &Claim, volume: &Volume) -> Result<Decision, EncodeError> {
+fn expand(context: Context<'_>, claim: &Claim, volume: &Volume) -> Result<Decision, ObjectError> {
     let mut new_claim = claim.value.clone();
     let mut new_volume = volume.value.clone();
     if claim.request().exceeds(&volume.capacity()) {
@@ -113,7 +113,7 @@ fn storage<'a>(amounts: Map<'a, Amount<'a>>) -> &'a str {
     amounts.get("storage").and_then(Amount::as_str).unwrap_or("")
 }
 
-fn find_volume(context: Context<'_>, claim: &Claim) -> Result<Decision, EncodeError> {
+fn find_volume(context: Context<'_>, claim: &Claim) -> Result<Decision, ObjectError> {
     let view = context.view;
     let mut value = claim.value.clone();
     let update = |value: &Value, note| {
@@ -174,7 +174,7 @@ fn provision(
     claim: &Claim,
     class: &Class,
     node: Option<&Object>,
-) -> Result<Decision, EncodeError> {
+) -> Result<Decision, ObjectError> {
     let mut value = claim.value.clone();
     let provisioner = class.provisioner();
     let fail = |error: &str| {

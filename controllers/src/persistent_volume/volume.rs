@@ -4,7 +4,7 @@
 //! that it has removed the data, and this controller deletes the volume or makes it available
 //! again.
 use super::report::{normal, report, warning};
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::writes::{begin_deletion_as, drop_finalizer, replace, without_finalizer};
 use api::admission::storage_object_in_use_protection::VOLUME;
 use api::kinds::core::persistent_volume::{RECLAIM_NODE, RECLAIMED, bound_claim, source_name};
@@ -22,7 +22,7 @@ use serde_json::Value;
 use store::context::Context;
 use store::view::View;
 
-pub(super) fn decide(context: Context<'_>, volume: &Volume) -> Result<Decision, EncodeError> {
+pub(super) fn decide(context: Context<'_>, volume: &Volume) -> Result<Decision, ObjectError> {
     let Context { view, now, .. } = context;
     let claim = bound_claim(&volume.value).and_then(|key| view.get_key(&key).cloned());
     let claim = claim.filter(|claim| volume.belongs_to(claim)).map(Claim::new);
@@ -84,7 +84,7 @@ fn available(volume: &Volume, now: Millis) -> Value {
     value
 }
 
-fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, EncodeError> {
+fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, ObjectError> {
     let Context { view, now, .. } = context;
     let mut value = volume.value.clone();
     let external = match annotation(&value, PROVISIONED_BY) {

@@ -1,5 +1,5 @@
 //! Claims the ports of load balancers. A claim has the same form as the record of a node port.
-use crate::framework::objects::EncodeError;
+use crate::framework::objects::ObjectError;
 use crate::framework::service_endpoints::protocol_or_tcp;
 use crate::framework::writes::{create, remove};
 use crate::limits::LOAD_BALANCER_PORTS;
@@ -56,7 +56,7 @@ pub(super) fn assign(
     view: &View,
     key: &Key,
     service: Service<'_>,
-) -> Result<Assignment, EncodeError> {
+) -> Result<Assignment, ObjectError> {
     let members = view
         .get(Endpoints::RESOURCE, "default", "kubernetes")
         .map(|object| object.value())

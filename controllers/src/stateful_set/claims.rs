@@ -4,7 +4,7 @@
 
 use super::identity;
 use crate::framework::fields;
-use crate::framework::objects::{EncodeError, admit};
+use crate::framework::objects::{ObjectError, admit};
 use crate::framework::owner_references::{controller_reference, owners_except};
 use crate::framework::writes::{create, replace};
 use api::typed::apps_v1::{StatefulSet, StatefulSetSpec};
@@ -82,7 +82,7 @@ impl ClaimTemplates {
         create(PersistentVolumeClaim::RESOURCE, &claim).map_err(|error| error.to_string())
     }
 
-    /// Adds the claims to the pod's volumes, replacing volumes with the same names.
+    /// Adds the claims to the volumes of a pod's template, replacing volumes with the same names.
     pub(super) fn mount(&self, pod: &mut Value, owner: &Object, ordinal: u64) {
         if self.templates.is_empty() {
             return;
@@ -121,7 +121,7 @@ impl ClaimTemplates {
         owner: &Object,
         pod: &Object,
         condemned: bool,
-    ) -> Result<Option<Write>, EncodeError> {
+    ) -> Result<Option<Write>, ObjectError> {
         let owners = &claim.facet.owners;
         let has_earlier = |kind: &str, object: &Object| {
             owners.iter().any(|known| {

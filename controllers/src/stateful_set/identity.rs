@@ -40,7 +40,7 @@ pub(super) fn revision(pod: &Object) -> &str {
     pod.facet.label(REVISION).unwrap_or("")
 }
 
-/// Builds the pod of this ordinal from `template`, without the volumes for its claims.
+/// Builds the pod of this ordinal from `template`, which has the volumes for its claims.
 ///
 /// # Errors
 /// Admission rejected the pod.
@@ -48,27 +48,24 @@ pub(super) fn pod(
     context: Context<'_>,
     owner: &Object,
     set: StatefulSet<'_>,
-    template: PodTemplateSpec<'_>,
+    mut template: Value,
     ordinal: u64,
     revision: &str,
 ) -> Result<Value, String> {
     let name = name(owner, ordinal);
     let prefix = format!("{}-", owner.key.name);
     let reference = owner_reference(owner);
-    // Admission reads the labels.
-    let mut template = template.json().clone();
     for (label, value) in [(NAME, &*name), (INDEX, &*ordinal.to_string()), (REVISION, revision)] {
         PodTemplateSpec::FIELD.metadata().labels().insert(&mut template, label, value);
     }
-    let template = PodTemplateSpec::new(&template);
-    let mut pod =
-        from_template(context, template, &owner.key.namespace, &name, &prefix, &name, reference)?;
-    Pod::FIELD.spec().hostname().set(&mut pod, name);
+    PodTemplateSpec::FIELD.spec().hostname().set(&mut template, &*name);
     let service = set.spec().service_name();
     if !service.is_empty() {
-        Pod::FIELD.spec().subdomain().set(&mut pod, service);
+        PodTemplateSpec::FIELD.spec().subdomain().set(&mut template, service);
     }
-    Ok(pod)
+
+    let template = PodTemplateSpec::new(&template);
+    from_template(context, template, &owner.key.namespace, &name, &prefix, &name, reference)
 }
 
 /// Returns the pod with its name and index labels restored, or `None` if they are correct.

@@ -7,6 +7,7 @@ use crate::past::Past;
 use crate::reference;
 use crate::scan::Scan;
 use api::codec::yaml;
+use api::format::shell::Command;
 use api::server_side_apply::difference::{FieldPath, children};
 use api::server_side_apply::schema_path::SchemaPath;
 use api::status::Status;
@@ -92,7 +93,8 @@ fn version_at(past: Past<'_>, key: &Key, until: Revision) -> Result<(Arc<Object>
     let query = ChangeQuery { through: until, ..ChangeQuery::newest(Scope::object(key), 1) };
     let deletion = Scan::new(past, query).next().transpose()?.ok_or_else(|| {
         let name = describe::short_name(past.kinds, key);
-        let next = format!("`rutter log {name}` shows when it was created");
+        let log = Command::new("rutter log").word(&name);
+        let next = format!("`{log}` shows when it was created");
         Status::new(404, "NotFound", format!("{name} did not exist at revision {until}; {next}"))
     })?;
     Ok((deletion.event.object.clone(), true))

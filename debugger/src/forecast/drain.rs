@@ -5,7 +5,8 @@ use api::kinds::core::pod::eviction::{
 use api::kinds::core::pod::references::is_mirror;
 use api::kinds::deletion::mark_deleted;
 use controllers::cloud::drain::occupants;
-use controllers::framework::writes::{remove, replace};
+use controllers::framework::previews::suppose_replaced;
+use controllers::framework::writes::remove;
 use model::command::Write;
 use model::object::Object;
 use model::object::key::Key;
@@ -80,7 +81,7 @@ fn eviction(view: &View, pod: &Object, now: Millis) -> Result<Vec<Write>, String
     let mut value = pod.value();
     set_disruption_target(&mut value, now);
     let deletion = if mark_deleted(pod, &mut value, now) {
-        replace(pod, &value).map_err(|error| error.to_string())?
+        suppose_replaced(pod, &value).map_err(|error| error.to_string())?
     } else {
         Some(remove(pod))
     };

@@ -7,7 +7,8 @@ use api::server_side_apply::{FieldManager, record_update};
 use api::typed::AnyObject;
 use api::unstructured::{bump_generation, set, unset};
 use api::user::UserInfo;
-use controllers::framework::writes::{create, remove, replace};
+use controllers::framework::previews::{suppose_created, suppose_replaced};
+use controllers::framework::writes::remove;
 use model::command::Write;
 use model::object::{Identity, Object, Uid};
 use model::revision::Millis;
@@ -73,16 +74,18 @@ pub(super) fn put(model: &Model, kind: &Kind, author: (&str, &str), mut new: Val
         allocations.into_iter().flatten().map(|one| (one.key, one.object)).collect();
     match stored {
         Some(stored) if is_removed => return removal(view, stored),
-        Some(stored) => writes.extend(replace(stored, &new).expect("it is not too large")),
+        Some(stored) => writes.extend(suppose_replaced(stored, &new).expect("it is not too large")),
         None => {
             writes.push(
-                create(&kind.resource, &new).expect("it is not too large").identified(identity),
+                suppose_created(&kind.resource, &new)
+                    .expect("it is not too large")
+                    .identified(identity),
             );
             created.extend((strategy.initial_objects)(view, &name));
         }
     }
     for (key, object) in created {
-        writes.push(create(&key.resource, &object).expect("it is not too large"));
+        writes.push(suppose_created(&key.resource, &object).expect("it is not too large"));
     }
     writes
 }
@@ -98,7 +101,7 @@ pub(super) fn delete(view: &View, object: &Arc<Object>, now: Millis) -> Vec<Writ
         set(&mut value, &["metadata", "deletionGracePeriodSeconds"], 0);
     }
     (strategy.mark_terminating)(&mut value, now);
-    replace(object, &value).expect("it is not too large").into_iter().collect()
+    suppose_replaced(object, &value).expect("it is not too large").into_iter().collect()
 }
 
 /// Removes an object and its allocations.

@@ -2,7 +2,8 @@
 use super::messages::{Topic, TransactionStatus};
 use super::plan::Step;
 use super::version::essential;
-use crate::describe::{quote, short_name};
+use crate::describe::short_name;
+use api::format::shell::Command;
 use api::kinds::registry::KindRegistry;
 use api::status::Status;
 use api::typed::apps_v1::{ControllerRevision, ReplicaSet};
@@ -23,7 +24,10 @@ pub fn describe(
     status: &mut TransactionStatus,
 ) -> Result<(), Status> {
     let context = view.recording().and_then(|recording| recording.context);
-    let context = context.map(|name| format!(" --context {}", quote(&name))).unwrap_or_default();
+    let kubectl = match context {
+        Some(context) => Command::new("kubectl --context").word(context),
+        None => Command::new("kubectl"),
+    };
     let mut commands = Vec::new();
     for step in steps {
         let (key, value) = match step {
@@ -49,48 +53,47 @@ pub fn describe(
         let versions = [view.get_key(&key).map(AsRef::as_ref), new.as_ref()];
         status.record(kinds, &key, versions);
 
-        let kubectl = match &*key.namespace {
-            "" => format!("kubectl{context}"),
-            namespace => format!("kubectl{context} -n {}", quote(namespace)),
-        };
-        commands.extend(command(&kubectl, kinds, versions));
+        let kubectl = kubectl.clone().namespace(&key.namespace);
+        commands.extend(command(kubectl, kinds, versions).map(String::from));
     }
     status.commands = Some(commands);
     Ok(())
 }
 
 fn command(
-    kubectl: &str,
+    kubectl: Command,
     kinds: &KindRegistry,
     [old, new]: [Option<&Object>; 2],
-) -> Option<String> {
+) -> Option<Command> {
     let manifest = |object| {
         let mut value = essential(kinds, object);
         unset(&mut value, &["metadata", "managedFields"]);
         value
     };
     let Some(old) = old else {
-        let text = quote(&manifest(new?).to_string());
         // The source's controllers may be faster, once the namespace or the workload is back.
-        let verb = match &*new?.key.resource {
+        let verb: &[&str] = match &*new?.key.resource {
             ServiceAccount::RESOURCE | ReplicaSet::RESOURCE | ControllerRevision::RESOURCE => {
-                "apply --server-side --force-conflicts"
+                &["apply", "--server-side", "--force-conflicts"]
             }
-            _ => "create",
+            _ => &["create"],
         };
-        return Some(format!("printf %s {text} | {kubectl} {verb} -f -"));
+        return Some(with_input(&kubectl.flags(verb).flags(&["-f", "-"]), &manifest(new?)));
     };
-    let name = quote(&format!("{}/{}", old.key.resource, old.key.name));
-    let Some(new) = new else { return Some(format!("{kubectl} delete {name}")) };
+    let name = format!("{}/{}", old.key.resource, old.key.name);
+    let Some(new) = new else { return Some(kubectl.flags(&["delete"]).word(name)) };
 
     let mut patch =
         vec![json!({"op": "test", "path": "/metadata/uid", "value": old.uid.to_string()})];
     compare("", [Some(&manifest(old)), Some(&manifest(new))], &mut patch);
-    let text = quote(&json!(patch).to_string());
-    // An argument has at most 128 KiB, but `printf` is a part of the shell.
-    let line =
-        format!("printf %s {text} | {kubectl} patch {name} --type json --patch-file /dev/stdin");
-    (patch.len() > 1).then_some(line)
+    let kubectl = kubectl.flags(&["patch"]).word(name);
+    let kubectl = kubectl.flags(&["--type", "json", "--patch-file", "/dev/stdin"]);
+    (patch.len() > 1).then(|| with_input(&kubectl, &json!(patch)))
+}
+
+/// An argument has at most 128 KiB, but `printf` is a part of the shell.
+fn with_input(command: &Command, input: &Value) -> Command {
+    Command::new("printf %s").json(input).pipe(command)
 }
 
 /// Adds the operations of RFC 6902. In Kubernetes, a test for null passes if the field is absent.

@@ -10,6 +10,7 @@ use crate::limits::LATER_CHANGES_MAX;
 use crate::past::Past;
 use crate::scan::Scan;
 use crate::{moment, reference};
+use api::format::shell::Command;
 use api::status::Status;
 use model::object::Object;
 use model::revision::Revision;
@@ -42,7 +43,8 @@ pub fn plan(past: Past<'_>, namespace: &str, spec: &RestoreSpec) -> Result<Plan,
 
     let object = past.object_at(&last.key, moment)?.filter(|object| past.access.may_read(object));
     let object = object.ok_or_else(|| {
-        let message = format!("there was no {name} {when}; `rutter log {name}` shows its history");
+        let log = Command::new("rutter log").word(&name);
+        let message = format!("there was no {name} {when}; `{log}` shows its history");
         Status::new(404, "NotFound", message)
     })?;
     let version = Version::open(past, &object).ok_or_else(|| {

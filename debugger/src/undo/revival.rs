@@ -9,6 +9,7 @@ use crate::limits::{
     REVIVAL_REFERENCES_MAX,
 };
 use crate::past::Past;
+use api::format::shell::Command;
 use api::status::Status;
 use api::typed::AnyObject;
 use api::typed::meta_v1::OwnerReference;
@@ -267,10 +268,11 @@ impl<'a> Revival<'a> {
             && past.present.get_key(&namespace).is_none()
             && !part.keys.contains(&namespace)
         {
-            let namespace = &key.namespace;
+            let restore =
+                Command::new("rutter restore").word(format!("namespace/{}", key.namespace));
             let message = format!(
-                "the namespace of {name} is deleted; run `rutter restore namespace/{namespace}`, \
-                 or create it and add --into-new-namespace"
+                "the namespace of {name} is deleted; run `{restore}`, or create it and add \
+                 --into-new-namespace"
             );
             return Err(Status::new(409, "Conflict", message));
         }
@@ -382,9 +384,10 @@ pub(super) fn objects_in<'v>(
 
 fn still_deleting(past: Past<'_>, key: &Key) -> Status {
     let name = short_name(past.kinds, key);
+    let why = Command::new("rutter why").word(&name);
     let message = format!(
         "{name} is still being deleted, which cannot be stopped; try again when it is gone, or ask \
-         `rutter why {name}`"
+         `{why}`"
     );
     Status::new(409, "Conflict", message)
 }

@@ -8,6 +8,7 @@ use crate::limits::LATER_CHANGES_MAX;
 use crate::past::{Past, ReadAccess};
 use crate::scan::Scan;
 use crate::{operation, reference};
+use api::format::shell::Command;
 use api::status::Status;
 use model::object::Object;
 use model::object::key::Key;
@@ -105,9 +106,10 @@ fn origin(
         let change = operation::change_at(past, Revision(revision))?;
         if !change.command.is_of_client() {
             return Err(Status::bad_request(format!(
-                "revision {revision} was written by {}, which would write it again; `rutter why \
-                 {revision}` finds the change that led to it",
-                Author::of(&change.command)
+                "revision {revision} was written by {}, which would write it again; `{}` finds the \
+                 change that led to it",
+                Author::of(&change.command),
+                Command::new("rutter why").word(revision)
             )));
         }
         return Ok(change);
@@ -218,10 +220,11 @@ fn suggest_operation(
         count => format!("in {count} namespaces"),
     };
     let message = format!(
-        "the same operation changed {names} (in all {} objects {extent}); `rutter undo {} \
-         --operation --dry-run` lists them",
+        "the same operation changed {names} (in all {} objects {extent}); `{}` lists them",
         others.len() + 1,
-        origin.event.revision,
+        Command::new("rutter undo")
+            .word(origin.event.revision)
+            .flags(&["--operation", "--dry-run"]),
     );
     status.remark(Topic::Note, message);
 }

@@ -10,6 +10,7 @@ use crate::describe::short_name;
 use crate::past::Past;
 use crate::reference::last_version;
 use api::admission::storage_object_in_use_protection::VOLUME;
+use api::format::shell::Command;
 use api::kinds::core::persistent_volume::{
     DELETED_DATA_KEPT, RECLAIM_NODE, RECLAIMED, RESTORED, bound_claim,
 };
@@ -84,10 +85,11 @@ pub(super) fn reconnect(
 /// The message for a claim that was created anew since `moment`, as a StatefulSet does at once.
 pub(super) fn describe_replaced(past: Past<'_>, claim: &Key, moment: Revision) -> String {
     let name = short_name(past.kinds, claim);
-    let namespace = &claim.namespace;
+    let restore = Command::new("rutter restore").namespace(&claim.namespace).word(&name);
+    let restore = restore.flags(&["--at"]).word(moment);
     format!(
         "{name} exists again without its earlier volume; to get that, scale down its workload, \
-         delete the claim, and run `rutter restore -n {namespace} {name} --at {moment}`"
+         delete the claim, and run `{restore}`"
     )
 }
 

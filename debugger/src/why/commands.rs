@@ -5,6 +5,7 @@ use crate::why::edit::Edit;
 use crate::why::effect::Effect;
 use crate::why::inquiry::Inquiry;
 use crate::why::text::command;
+use api::format::shell::Command;
 use api::typed::apps_v1::{DaemonSet, Deployment, StatefulSet};
 use api::typed::batch_v1::CronJob;
 use api::typed::core_v1::{Node, Taint};
@@ -36,8 +37,9 @@ pub(super) fn take_back(inquiry: Inquiry<'_>, edit: &Edit) -> String {
         _ if edit.effect == Effect::Deletion => of_deletion(inquiry, key).commands.concat(),
         Some(old) if old.uid != edit.object().uid => {
             // The replaced object may have been written before the retained history begins.
-            let moment = old.revision.max(inquiry.past.history.oldest()).to_string();
-            command("rutter restore", &key.namespace, &inquiry.name(key), &["--at", &moment])
+            let moment = old.revision.max(inquiry.past.history.oldest());
+            let restore = Command::new("rutter restore").namespace(&key.namespace);
+            restore.word(inquiry.name(key)).flags(&["--at"]).word(moment).into()
         }
         _ if edit.is_overwritten(inquiry) => {
             remove_taints(edit).unwrap_or_else(|| undo(&["--force"]))
@@ -60,22 +62,20 @@ pub(super) fn restart(inquiry: Inquiry<'_>, pod: &Arc<Object>) -> Option<String>
 /// Deletes this pod and the unready ones of its workload, if a controller then creates new ones.
 pub(super) fn replace_pods(inquiry: Inquiry<'_>, pod: &Arc<Object>) -> Option<String> {
     let workload = inquiry.workload_of(pod);
-    let delete = |first: &Object, more| {
-        command("kubectl delete", &pod.key.namespace, &inquiry.name(&first.key), more)
-    };
+    let delete = Command::new("kubectl delete").namespace(&pod.key.namespace);
     if pod.facet.controller().is_none() || phase(pod).is_terminal() {
         return None;
     }
     if &*workload.key.resource == CronJob::RESOURCE {
-        return Some(delete(&*inquiry.controller(pod)?, &[]));
+        return Some(delete.word(inquiry.name(&inquiry.controller(pod)?.key)).into());
     }
     let mut others = inquiry.pods_of(&workload);
     others.retain(|other| {
         other.uid != pod.uid && !phase(other).is_terminal() && !inquiry.is_ready(other)
     });
     others.truncate(WHY_REFERENCES_MAX);
-    let names: Vec<String> = others.iter().map(|other| inquiry.name(&other.key)).collect();
-    Some(delete(pod, &Vec::from_iter(names.iter().map(String::as_str))))
+    let names = [pod].into_iter().chain(&others).map(|pod| inquiry.name(&pod.key));
+    Some(names.fold(delete, Command::word).into())
 }
 
 /// A node's taints are one field, so an undo would also remove those of other people.
@@ -91,6 +91,9 @@ fn remove_taints(edit: &Edit) -> Option<String> {
     let old = removals(&field.old);
     let new = removals(&field.new);
     let added: Vec<&str> = new.difference(&old).map(String::as_str).collect();
-    (old.is_subset(&new) && !added.is_empty())
-        .then(|| command("kubectl taint node", "", &edit.key().name, &added))
+    if !old.is_subset(&new) || added.is_empty() {
+        return None;
+    }
+    let taint = Command::new("kubectl taint node").word(&edit.key().name);
+    Some(added.into_iter().fold(taint, Command::word).into())
 }

@@ -138,9 +138,15 @@ impl<'a> Diagnosis<'a> {
         found
     }
 
-    /// Advises a command on one object: `PROGRAM -n NAMESPACE OBJECT ARGUMENTS`.
-    pub(super) fn advise(&mut self, text: &str, program: &str, key: &Key, arguments: &[&str]) {
-        let command = command(program, &key.namespace, &self.inquiry.name(key), arguments);
+    /// Advises a command on one object: `PROGRAM -n NAMESPACE OBJECT FLAGS`.
+    pub(super) fn advise(
+        &mut self,
+        text: &str,
+        program: &'static str,
+        key: &Key,
+        flags: &[&'static str],
+    ) {
+        let command = command(program, &key.namespace, &self.inquiry.name(key), flags);
         self.advice = Some(Repair { text: text.into(), commands: vec![command] });
     }
 

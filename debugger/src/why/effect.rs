@@ -7,7 +7,8 @@ use crate::why::problem::is_restriction;
 use crate::why::text::shorten;
 use api::server_side_apply::difference::{FieldChange, FieldPath, difference};
 use api::typed::AnyObject;
-use controllers::framework::writes::{remove, replace};
+use controllers::framework::previews::suppose_replaced;
+use controllers::framework::writes::remove;
 use model::command::{self, Condition, Write};
 use model::object::{Object, raw};
 use model::watch_event::{EventType, WatchEvent};
@@ -167,7 +168,7 @@ pub(super) fn reversal(
                 // A field whose list item was removed later needs no reversal.
                 let _ = field.path.set(&mut value, field.old);
             }
-            replace(current, &value).ok().flatten()
+            suppose_replaced(current, &value).ok().flatten()
         }
     }
 }

@@ -1,13 +1,15 @@
 //! Builds the sentences and the commands of an explanation.
-use crate::describe::quote;
 use crate::limits::WHY_NAMES_MAX;
+use api::format::shell::Command;
 
-/// Returns `PROGRAM -n NAMESPACE OBJECT ARGUMENTS` for a POSIX shell. A tenant chooses names, and
-/// that of a Role may have any character.
-pub(super) fn command(program: &str, namespace: &str, object: &str, arguments: &[&str]) -> String {
-    let flag = if namespace.is_empty() { &[][..] } else { &["-n", namespace] };
-    let words = flag.iter().chain([&object]).chain(arguments).map(|word| quote(word));
-    words.fold(program.to_owned(), |line, word| format!("{line} {word}"))
+/// Returns `PROGRAM -n NAMESPACE OBJECT FLAGS` for a shell.
+pub(super) fn command(
+    program: &'static str,
+    namespace: &str,
+    object: &str,
+    flags: &[&'static str],
+) -> String {
+    Command::new(program).namespace(namespace).word(object).flags(flags).into()
 }
 
 /// Whether `text` has `name`, and not only as a part of a longer name.

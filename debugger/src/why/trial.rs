@@ -13,7 +13,8 @@ use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
 use api::typed::batch_v1::{CronJob, Job};
 use api::typed::core_v1::{Node, Pod};
 use controllers::framework::admission::Admission;
-use controllers::framework::writes::{remove, replace};
+use controllers::framework::previews::suppose_replaced;
+use controllers::framework::writes::remove;
 use model::command::Write;
 use model::object::Object;
 use reconciler::cluster_model::Model;
@@ -135,5 +136,5 @@ fn rewrite(object: &Object, change: impl FnOnce(&mut Value)) -> Option<Write> {
     let mut value = object.value();
     change(&mut value);
     api::unstructured::bump_generation(&mut value);
-    replace(object, &value).ok().flatten()
+    suppose_replaced(object, &value).ok().flatten()
 }

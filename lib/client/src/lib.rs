@@ -15,3 +15,4 @@ pub use connection::{ApiServer, Connection};
 pub use error::{ApiError, ConfigError, PluginError};
 pub use files::{KubeconfigFiles, SelectedContext};
 pub use kubeconfig::{Kubeconfig, ProxyChoice, SERVICE_ACCOUNT_DIR, service_address};
+pub use limits::RESPONSE_BYTES_MAX;

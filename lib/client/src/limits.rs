@@ -5,6 +5,11 @@ use std::time::Duration;
 pub(crate) const API_TIMEOUT: Duration = Duration::from_secs(10);
 /// The objects of one page, as in client-go.
 pub(crate) const PAGE_ITEMS_MAX: usize = 500;
+/// Bytes of one response. A full page of the largest objects has about 800 MiB.
+pub const RESPONSE_BYTES_MAX: usize = 1024 * 1024 * 1024;
+/// Bytes of one watch event. Its object has at most 1.5 MiB in the server's storage, and JSON may
+/// need six bytes for each of them.
+pub(crate) const EVENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The first and the longest pause after a watch has ended.
 pub(crate) const RETRY_FIRST: Duration = Duration::from_millis(100);
 pub(crate) const RETRY_MAX: Duration = Duration::from_secs(5);

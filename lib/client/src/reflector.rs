@@ -1,18 +1,22 @@
 //! Lists and watches one collection of the API (client-go: `Reflector`).
 use crate::error::ApiError;
-use crate::limits::{API_TIMEOUT, PAGE_ITEMS_MAX, RETRY_FIRST, RETRY_MAX};
+use crate::limits::{
+    API_TIMEOUT, EVENT_BYTES_MAX, PAGE_ITEMS_MAX, RESPONSE_BYTES_MAX, RETRY_FIRST, RETRY_MAX,
+};
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use http_body_util::BodyExt as _;
+use https::body::{Buffer, pieces, read_alone};
 use model::backoff::doubling;
+use model::json::memory;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-/// The field of an object that is too deep to decode. It has only its name and its version.
+/// The field of an object that is too deep to decode, or has too many values. It has only its name
+/// and its version.
 pub const UNREADABLE: &str = "rutter.dev/unreadable";
 
 /// The status code and the body of a response.
@@ -32,7 +36,7 @@ pub trait ClusterApi: Send + Sync {
 /// Returns the status code and the whole body of a response.
 ///
 /// # Errors
-/// If the response is late or incomplete.
+/// If the response is late, incomplete or too large.
 pub async fn fetch(
     api: &dyn ClusterApi,
     path: &str,
@@ -40,7 +44,7 @@ pub async fn fetch(
 ) -> Result<(u16, Vec<u8>), ApiError> {
     let exchange = async {
         let (code, chunks) = api.request(path, body).await?;
-        Ok((code, chunks.try_collect::<Vec<_>>().await?.concat()))
+        Ok((code, read_alone(chunks, RESPONSE_BYTES_MAX).await?))
     };
     rt::timeout(API_TIMEOUT, exchange)
         .await
@@ -50,7 +54,7 @@ pub async fn fetch(
 /// Converts the response of a real connection.
 pub fn reply(response: hyper::Response<hyper::body::Incoming>) -> ApiReply {
     let (head, body) = response.into_parts();
-    let chunks = body.into_data_stream().map_err(|error| std::io::Error::other(error).into());
+    let chunks = pieces(body).map_err(|error| std::io::Error::other(error).into());
     (head.status.as_u16(), Box::pin(chunks))
 }
 
@@ -88,11 +92,14 @@ fn deep_value<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Value, D::Er
 }
 
 fn decode(object: &RawValue) -> Value {
-    model::json::decode(object.get()).unwrap_or_else(|_| {
+    let text = object.get();
+    let decoded = memory::check(text.as_bytes()).and_then(|()| model::json::decode(text));
+    decoded.unwrap_or_else(|_| {
         let mut names = serde_json::Map::new();
         for name in ["namespace", "name", "resourceVersion"] {
-            let text = model::object::raw::get(object.get().as_bytes(), &["metadata", name]);
-            names.extend(text.and_then(model::json::value).map(|value| (name.into(), value)));
+            let field = model::object::raw::get(text.as_bytes(), &["metadata", name]);
+            let value = field.and_then(|field| memory::parse(field).ok());
+            names.extend(value.map(|value| (name.into(), value)));
         }
         serde_json::json!({"metadata": names, UNREADABLE: true})
     })
@@ -149,15 +156,14 @@ pub async fn resume(
         }
         return Err(ApiError::WatchRefused { code });
     }
-    let mut line = Vec::new();
+    let mut line = Buffer::new(EVENT_BYTES_MAX);
     while let Some(chunk) = chunks.try_next().await? {
         for piece in chunk.split_inclusive(|byte| *byte == b'\n') {
-            line.extend_from_slice(piece);
+            line.push(piece)?;
             if !piece.ends_with(b"\n") {
                 continue;
             }
-            let event: WatchEvent =
-                serde_json::from_slice(&std::mem::take(&mut line)).unwrap_or_default();
+            let event: WatchEvent = serde_json::from_slice(&line.take()).unwrap_or_default();
             match event.r#type.as_str() {
                 "ADDED" | "MODIFIED" => handle(CollectionChange::Written(&event.object)),
                 "DELETED" => handle(CollectionChange::Deleted(&event.object)),

@@ -52,7 +52,7 @@ pub fn register(view: &View, node: &str, mut reported: Value) -> Result<Option<W
             api::cloud::set_taint(&mut reported, taint_nodes_by_condition::KEY, true);
         }
         validation::created(&key.resource, &mut reported)?;
-        return put(key, Condition::Absent, &reported).map(Some);
+        return put(Node::RESOURCE, None, &reported).map(Some);
     };
 
     let before = old.value();
@@ -274,8 +274,7 @@ pub fn event(view: &View, node: &str, reported: &Value) -> Result<Option<Write>,
     }
     let before = old.map(|old| old.value());
     events::check(view, node, before.as_ref(), &event).map_or(Ok(()), Err)?;
-    let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
-    put(key, condition, &event).map(Some)
+    put(Event::RESOURCE, old.map(AsRef::as_ref), &event).map(Some)
 }
 
 /// The object at `key`, if it is the one with this uid and belongs to the node.
@@ -351,14 +350,14 @@ fn add_missing(amounts: Field<Map<'_, Amount<'_>>>, from: &Value, status: &mut V
     }
 }
 
-pub fn put(key: Key, condition: Condition, value: &Value) -> Result<Write, Rejection> {
-    let body = api::kinds::body(&key.resource, value).map_err(|error| format!("{key}: {error}"))?;
-    Ok(Write { key, condition, change: Change::Put(body) })
+/// The write that replaces `old` with `new`, or that creates `new`.
+pub fn put(resource: &str, old: Option<&Object>, new: &Value) -> Result<Write, Rejection> {
+    api::writes::put(resource, old, new).map_err(|error| format!("{resource}: {error}"))
 }
 
+/// The write that replaces `old` with `new`; `None` if they are equal.
 pub fn put_if_changed(old: &Object, new: &Value) -> Result<Option<Write>, Rejection> {
-    let body = api::kinds::replacement(old, new);
-    Ok(replace(old, body.map_err(|error| format!("{}: {error}", old.key))?))
+    api::writes::update_if_changed(old, new).map_err(|error| format!("{}: {error}", old.key))
 }
 
 /// The write that gives `old` this body; `None` if it has it.

@@ -11,7 +11,7 @@ use api::typed::storage_v1::{CSINode, CSINodeDriver};
 use api::volume_binding::expansion;
 use api::volume_binding::objects::may_use_claims;
 use messages::CsiNodeDriver;
-use model::command::{Condition, Write};
+use model::command::Write;
 use model::object::Uid;
 use model::object::key::Key;
 use serde_json::{Value, json};
@@ -94,7 +94,7 @@ pub fn csi_node(
     validation::created(&key.resource, &mut new)?;
     match old {
         Some(old) => put_if_changed(old, &new),
-        None => put(key, Condition::Absent, &new).map(Some),
+        None => put(&key.resource, None, &new).map(Some),
     }
 }
 
@@ -136,6 +136,7 @@ fn check_size(drivers: &[CsiNodeDriver]) -> Result<(), Rejection> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::command::{Change, Condition};
     use model::revision::Millis;
     use store::testing::ViewBuilder;
 
@@ -148,7 +149,9 @@ mod tests {
             object["metadata"]["namespace"] = namespace.into();
         }
         let key = Key::new(resource, namespace, "x");
-        state.apply(Millis(0), vec![put(key.clone(), Condition::Absent, &object).expect("valid")]);
+        let change = Change::Put(api::kinds::body(resource, &object).expect("a body"));
+        let write = Write { key: key.clone(), condition: Condition::Absent, change };
+        state.apply(Millis(0), vec![write]);
         key
     }
 

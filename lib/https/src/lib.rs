@@ -1,6 +1,8 @@
 //! Outgoing HTTP: the TLS settings of every client, single connections, proxies, a client that
-//! reuses connections, and the frames of a connection that is upgraded to SPDY.
+//! reuses connections, and the frames of a connection that is upgraded to SPDY. Servers and
+//! clients also share the reader of bodies.
 //! Sessions between members and nodes have their own settings, in `link`.
+pub mod body;
 mod bundle;
 mod client;
 mod connection;

@@ -86,7 +86,9 @@ impl FrameReader {
             }
             1 => return Err(InvalidFrame("a SYN_STREAM is too short")),
             3 => Frame::Reset { stream: stream.unwrap_or_default() },
-            6 => Frame::Ping { body },
+            // The answer repeats the body, and may wait in a queue.
+            6 if body.len() == 4 => Frame::Ping { body },
+            6 => return Err(InvalidFrame("a PING does not have four bytes")),
             7 => Frame::GoAway,
             // The headers of SYN_REPLY and HEADERS are unused, but belong to the zlib stream.
             2 | 8 if body.len() >= 4 => {

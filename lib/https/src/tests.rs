@@ -1,4 +1,5 @@
 //! Tests against a real TLS server on the loopback interface.
+#![expect(clippy::disallowed_methods, reason = "the test reads its own bodies")]
 use crate::{Client, Tls, Trust, machine};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};

@@ -142,6 +142,8 @@ bugs! {
         "the controllers of a new leader know no webhooks until a configuration changes",
     ChargedBeforeWebhooks "charged-before-webhooks"
         "a controller's pod is charged to its quota before webhooks have added to it",
+    ControllerSkipsValidation "controller-skips-validation"
+        "the objects that controllers create are not validated",
 }
 
 thread_local! {

@@ -1,5 +1,6 @@
 //! Parses JSON that nests deeper than `serde_json` allows, up to a limit.
 pub mod depth;
+pub mod memory;
 pub mod parsed;
 pub(crate) mod write;
 

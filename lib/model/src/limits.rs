@@ -32,6 +32,10 @@ pub const OUTCOMES_MAX: usize = 1_048_576;
 /// Objects must nest less deeply than this. Values are processed recursively on stacks of 2 MiB.
 /// Kubernetes' decoder allows 10,000 levels.
 pub const JSON_DEPTH_MAX: usize = 512;
+/// The memory of one decoded document from a client or another server, by the estimate of
+/// `json::memory`. A CustomResourceDefinition of the largest size that has only short field names
+/// and no descriptions needs about three quarters of this.
+pub const DECODED_DOCUMENT_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Nesting of a YAML body.
 pub const YAML_DEPTH_MAX: usize = 128;
 /// Nesting of a protobuf body.

@@ -118,7 +118,9 @@ impl Source {
     }
 
     async fn get(&self, path: &str) -> Result<Value, ApiError> {
-        match fetch(&*self.api, path, None).await? {
+        let (code, body) = fetch(&*self.api, path, None).await?;
+        model::json::memory::check(&body)?;
+        match (code, body) {
             // A proxy may answer with its own page.
             (200, body) => model::json::value(&body)
                 .filter(|value| !text(value, "kind").is_empty())

@@ -1,4 +1,5 @@
 //! The three real ingress proxies: their contract, and the behaviour that needs sockets.
+#![expect(clippy::disallowed_methods, reason = "the test reads its own bodies")]
 use bytes::Bytes;
 use contracts::ingress::{IngressFixture, add_route, apply};
 use futures::channel::mpsc;

@@ -29,6 +29,9 @@ pub const LOG_LINE_MAX: usize = 16 * 1024;
 pub const LOG_FILE_MAX: u64 = 10 * 1024 * 1024;
 /// Bytes of a manifest, an index or a configuration of an image, and of a token answer.
 pub const MANIFEST_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The memory for the manifests and tokens of all pulls, as text and decoded. Registries share it
+/// fairly. A pull of an image for twenty platforms needs about 100 KiB.
+pub const REGISTRY_DOCUMENTS_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes of one extended header in a tar archive (Go: 1 MiB).
 pub const TAR_HEADER_BYTES_MAX: u64 = 1024 * 1024;
 /// The layers of an image: the most that overlayfs mounts.

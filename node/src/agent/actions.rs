@@ -24,7 +24,7 @@ use crate::pod::plan::{Action, RunCounts};
 use crate::pod::probe::{self, ProbeKind};
 use crate::pod::spec::{Container, Pod};
 use crate::pod::storage::DiskUsage;
-use crate::pod::unsupported::{NodeFeatures, find_unsupported};
+use crate::pod::unsupported::{NodeFeatures, bandwidth_annotation, find_unsupported};
 use crate::runtime::{ContainerSpec, Runtime, RuntimeError, SandboxSpec};
 use crate::volume::Volumes;
 use crate::volume::driver::{self, VolumeDriver};
@@ -479,6 +479,9 @@ async fn container_spec(
         user_namespaces: !runtime.user_namespaces.is_empty(),
         recursive_read_only: runtime.recursive_read_only,
         devices: !runtime.plain_processes,
+        // The network reads its configuration to answer, so it is asked only if that matters.
+        bandwidth: bandwidth_annotation(&request.pod).is_some()
+            && interfaces.network.as_ref().is_some_and(|network| network.limits_bandwidth()),
     };
     if let Some(error) = find_unsupported(&request.pod, container, features) {
         return Err(RuntimeError::Config(error));

@@ -17,6 +17,7 @@ use crate::pod::spec::{Pod, RestartPolicy};
 use crate::pod::storage;
 use crate::pod::timestamps::WallOffset;
 use crate::runtime::RuntimeError;
+use api::kinds::core::pod::ambiguity;
 use api::typed::PodPhase;
 use api::typed::core_v1::{self, PodStatus};
 use model::revision::Millis;
@@ -116,6 +117,15 @@ impl PodState {
             state.pod.as_ref().is_ok_and(|pod| !pod.spec.volumes.is_empty());
         if let Some(eviction) = Eviction::reported(object.status()) {
             state.evict(eviction);
+        }
+        // This is an eviction and not a rejection, because the pod may already run: admission
+        // skips the pods that an earlier agent has started.
+        if let Some(problem) = ambiguity::find(object.spec().json()) {
+            let message = format!(
+                "The node does not run this pod, because its volumes or security settings are \
+                 ambiguous: {problem}"
+            );
+            state.evict(Eviction::immediate(EvictionCause::AmbiguousSpec, message, Millis::EPOCH));
         }
         state
     }
@@ -575,6 +585,21 @@ mod tests {
                 }]
             },
         })))
+    }
+
+    #[test]
+    fn a_pod_with_an_ambiguous_volume_must_not_run_even_if_it_skips_admission() {
+        let volume = json!({"name": "v", "emptyDir": {}, "hostPath": {"path": "/"}});
+        for phase in ["Pending", "Running"] {
+            let mut ambiguous = PodState::new(core_v1::Pod::new(&json!({
+                "metadata": {"name": "p", "namespace": "d", "uid": "u"},
+                "spec": {"containers": [{"name": "c"}], "volumes": [volume]},
+                "status": {"phase": phase},
+            })));
+            ambiguous.admission = Some(Ok(()));
+            assert!(!ambiguous.should_run(Millis(1)), "{phase}");
+        }
+        assert_eq!(state().observed.evicted, None);
     }
 
     #[test]

@@ -320,6 +320,11 @@ impl Runtime for HollowRuntime {
 }
 
 impl PodNetwork for HollowRuntime {
+    /// A hollow pod sends nothing, so it keeps every limit.
+    fn limits_bandwidth(&self) -> bool {
+        true
+    }
+
     fn set_pod_cidr(&self, cidr: &str) -> Result<(), NetworkError> {
         self.state().range = Some(Cidr::parse(cidr)?);
         Ok(())

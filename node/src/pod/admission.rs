@@ -4,6 +4,7 @@
 use super::sysctl::{self, SysctlPattern};
 use super::unsupported::{NO_APP_ARMOR, needs_app_armor};
 use crate::limits::CRITICAL_PRIORITY;
+use api::format::shell;
 use api::kinds::core::pod::qos::qos_class;
 use api::scheduling::{self, HostPort, host_ports};
 use api::typed::core_v1::{Node, Pod};
@@ -125,7 +126,8 @@ fn check_sysctls(pod: Pod<'_>, allowed: &[SysctlPattern]) -> Result<(), Rejectio
     let Some(name) = names.find(|name| !sysctl::is_allowed(name, allowed)) else { return Ok(()) };
     let cause = format!(
         "forbidden sysctl: {name:?} not allowlisted; start the node with --allowed-unsafe-sysctls \
-         {name}"
+         {}",
+        shell::word(&name)
     );
     Err(rejection("SysctlForbidden", &cause))
 }

@@ -27,8 +27,18 @@ pub struct Eviction {
 pub enum EvictionCause {
     /// The pod has exceeded its own limit, so its failure is no disruption.
     StorageLimit,
+    /// The volumes or security settings of the pod can be read in more than one way.
+    AmbiguousSpec,
     Pressure,
     Shutdown,
+}
+
+impl EvictionCause {
+    /// Whether the pod ends for a reason that is not its own, which a Job may ignore.
+    #[must_use]
+    pub fn is_disruption(self) -> bool {
+        matches!(self, Self::Pressure | Self::Shutdown)
+    }
 }
 
 impl Eviction {

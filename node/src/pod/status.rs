@@ -3,7 +3,7 @@
 use super::action_key::ActionKey;
 use super::admission::Rejection;
 use super::backoff;
-use super::eviction::{EVICTED, EvictionCause, TERMINATED};
+use super::eviction::{EVICTED, TERMINATED};
 use super::observed::{ContainerRun, ContainerState, Exit, ImageState, Observed};
 use super::plan::{Stage, stage, terminal_phase};
 use super::probe;
@@ -80,7 +80,7 @@ pub fn generate(
         });
         conditions.push(condition(ALL_CONTAINERS_RESTARTING, restarting, cause, before, now));
     }
-    if let Some(eviction) = eviction.filter(|one| one.cause != EvictionCause::StorageLimit) {
+    if let Some(eviction) = eviction.filter(|one| one.cause.is_disruption()) {
         let cause = Some(("TerminationByKubelet", eviction.message.clone()));
         conditions.push(condition(DISRUPTION_TARGET, true, cause, before, now));
     }

@@ -1,6 +1,7 @@
 //! Finds features that a container requests and this node does not support. Such a container is not
 //! created, because its author may rely on the feature. Pure.
 use super::spec::{Container, Pod};
+use api::kinds::core::pod::annotations::BANDWIDTH;
 
 /// Features that differ between nodes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -13,6 +14,8 @@ pub struct NodeFeatures {
     pub recursive_read_only: bool,
     /// The runtime can give a container a block device.
     pub devices: bool,
+    /// The pod network limits the bandwidth of a pod.
+    pub bandwidth: bool,
 }
 
 /// The status message for a container that cannot run on this node.
@@ -39,6 +42,14 @@ pub fn find_unsupported(
                 .into(),
         );
     }
+    if let Some(annotation) = bandwidth_annotation(pod)
+        && (pod.spec.host_network || !features.bandwidth)
+    {
+        return Some(format!(
+            "{annotation}: this pod's network cannot limit bandwidth; use the CNI plug-in \
+             bandwidth, or remove the annotation"
+        ));
+    }
     if let Some(device) = container.volume_devices.first()
         && !features.devices
     {
@@ -55,6 +66,12 @@ pub fn find_unsupported(
     })
 }
 
+/// Returns the name of an annotation with which the pod limits its bandwidth.
+#[must_use]
+pub fn bandwidth_annotation(pod: &Pod) -> Option<&'static str> {
+    BANDWIDTH.into_iter().find(|name| pod.metadata.annotations.contains_key(*name))
+}
+
 pub(super) const NO_APP_ARMOR: &str =
     "Cannot enforce AppArmor: AppArmor is not enabled on the host";
 
@@ -66,6 +83,22 @@ pub(super) fn needs_app_armor(pod: &Pod, container: &Container) -> bool {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_bandwidth_limit_needs_a_network_that_applies_it() {
+        for name in BANDWIDTH {
+            let is_refused = |host_network: bool, bandwidth: bool| {
+                let metadata =
+                    json!({"name": "p", "namespace": "d", "uid": "u", "annotations": {name: "1M"}});
+                let spec = json!({"containers": [{"name": "c"}], "hostNetwork": host_network});
+                let pod = Pod::read(&json!({"metadata": metadata, "spec": spec})).expect("a pod");
+                let features = NodeFeatures { bandwidth, ..NodeFeatures::default() };
+                find_unsupported(&pod, &pod.spec.containers[0], features).is_some()
+            };
+            assert!(is_refused(false, false) && is_refused(true, true), "{name}");
+            assert!(!is_refused(false, true), "{name}");
+        }
+    }
 
     #[test]
     fn unsupported_features_are_refused() {
@@ -83,6 +116,7 @@ mod tests {
                     se_linux: true,
                     recursive_read_only: true,
                     devices: true,
+                    bandwidth: true,
                     app_armor: true,
                     user_namespaces: true,
                 })

@@ -461,8 +461,8 @@ fn cluster_addresses(service: Service<'_>) -> BTreeSet<Ipv4Addr> {
 }
 
 fn sources(service: Service<'_>) -> Option<BTreeSet<SourceRange>> {
-    let ranges = service.spec().load_balancer_source_ranges();
-    let parsed: BTreeSet<SourceRange> = ranges.iter().filter_map(source).collect();
+    let ranges = api::kinds::core::service::guards::source_ranges(service);
+    let parsed: BTreeSet<SourceRange> = ranges.iter().copied().filter_map(source).collect();
     // A list without a valid entry allows no source.
     if ranges.is_empty() || parsed.iter().any(|(_, length)| *length == 0) {
         None

@@ -6,6 +6,7 @@ use super::writes;
 use crate::cache::queue::Queue;
 use crate::cluster::node::Presence;
 use crate::pod::PodInfo;
+use api::format::shell::Command;
 use api::kinds::scheduling::pod_group::min_count;
 use model::command::Write;
 use model::object::Object;
@@ -318,10 +319,9 @@ impl<'a> Gang<'a> {
             }
             Obstacle::TooFewPods => format!("create or ungate more pods of the group {name}"),
             Obstacle::Refused(pod, _) => {
-                format!(
-                    "make {0} fit; `rutter why pod/{0}` says what it needs",
-                    pod.object.key.name
-                )
+                let name = &pod.object.key.name;
+                let why = Command::new("rutter why").word(format!("pod/{name}"));
+                format!("make {name} fit; `{why}` says what it needs")
             }
             Obstacle::TooLarge => {
                 format!("use a PodGroup with a lower minCount than that of {name}")

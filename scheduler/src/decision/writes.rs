@@ -11,7 +11,7 @@ use api::kinds::core::pod::binding;
 use api::kinds::core::pod::conditions::{POD_SCHEDULED, mark_disrupted};
 use api::kinds::deletion::mark_deleted;
 use api::kinds::scheduling::pod_group::POD_GROUP_SCHEDULED;
-use api::typed::core_v1::{ConfigMap, Event, Namespace, Pod};
+use api::typed::core_v1::{ConfigMap, Namespace, Pod};
 use api::typed::policy_v1::PodDisruptionBudget;
 use model::command::{Change, Condition, Write};
 use model::injected_bugs::{Bug, injected};
@@ -177,8 +177,7 @@ pub(super) fn configuration_warning(
 }
 
 fn replace(old: &Object, value: &Value) -> Option<Write> {
-    let change = Change::Put(api::kinds::replacement(old, value).ok()?);
-    Some(Write { key: old.key.clone(), condition: Condition::Revision(old.revision), change })
+    api::writes::update(old, value).ok()
 }
 
 /// Creates or updates the Event, unless the namespace is missing or terminating.
@@ -190,14 +189,7 @@ fn record(
     let key = event.key(about);
     view.get(Namespace::RESOURCE, "", &key.namespace)
         .filter(|namespace| namespace.facet.deleting.is_none())?;
-    let old = view.get_key(&key);
-    let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
-    let value = event.value(about, old.map(AsRef::as_ref), now);
-    Some(Write {
-        key,
-        condition,
-        change: Change::Put(api::kinds::body(Event::RESOURCE, &value).ok()?),
-    })
+    event.write(about, view.get_key(&key).map(AsRef::as_ref), now)
 }
 
 pub(super) fn fit_one_command(writes: &[Write]) -> bool {

@@ -78,16 +78,16 @@ mod tests {
     use super::*;
     use crate::invariants::api_example::{LogBuilder, pod};
     use controllers::framework::controller::Controller;
-    use controllers::framework::objects::EncodeError;
+    use controllers::framework::objects::ObjectError;
     use model::decision::Decision;
     use model::object::key::Key;
 
-    fn nothing(_: Context<'_>, _: &Key) -> Result<Decision, EncodeError> {
+    fn nothing(_: Context<'_>, _: &Key) -> Result<Decision, ObjectError> {
         Ok(Decision::idle())
     }
 
     /// Reproduces the write of the test's second command.
-    fn same(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    fn same(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
         let change = model::command::Change::Put(
             api::kinds::body("pods", &pod("p", "n1", 1)).expect("a body"),
         );

@@ -6,7 +6,7 @@ use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
 use model::object::Object;
 use model::watch_event::EventType;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// The resources that are checked.
@@ -92,7 +92,10 @@ fn check_taints(command: &AppliedCommand, pod: &Object, name: &str) -> Result<()
             return Err(format!("{} is bound to node {name} in spite of {taint}", pod.key));
         }
     }
-    match node["spec"]["unschedulable"] == true {
+    // The pods of a DaemonSet tolerate a cordon.
+    let cordon = json!({"key": api::scheduling::UNSCHEDULABLE, "effect": "NoSchedule"});
+    let tolerates_cordon = tolerations.iter().any(|toleration| tolerates(toleration, &cordon));
+    match node["spec"]["unschedulable"] == true && !tolerates_cordon {
         true => Err(format!("{} is bound to node {name}, which is cordoned", pod.key)),
         false => Ok(()),
     }
@@ -112,7 +115,6 @@ fn tolerates(toleration: &Value, taint: &Value) -> bool {
 mod tests {
     use super::*;
     use crate::invariants::api_example::{LogBuilder, node, pod};
-    use serde_json::json;
 
     fn bind(builder: LogBuilder, name: &str, millis: u64) -> LogBuilder {
         builder.put("a", "pods", pod(name, "", millis)).put("s", "pods", pod(name, "n1", millis))

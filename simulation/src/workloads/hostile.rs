@@ -71,7 +71,7 @@ async fn pad(worker: &mut WorkloadClient, user: &str, path: &str) {
     }
 }
 
-async fn ask_as(
+pub(super) async fn ask_as(
     worker: &mut WorkloadClient,
     user: &str,
     method: &str,

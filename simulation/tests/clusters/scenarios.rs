@@ -29,6 +29,7 @@ file_cases! { two_seeds_pass:
     five_members,
     hogs,
     hostile,
+    hostile_templates,
     idle,
     ingress,
     jobs,

@@ -1,5 +1,6 @@
 //! Watch fan-out: event latency and server cost for many watchers of one resource at a fixed rate
 //! of changes.
+#![expect(clippy::disallowed_methods, reason = "a measurement must not copy each piece")]
 use super::measure::Measurement;
 use super::operation::{collection, config_map};
 use super::process;

@@ -16,7 +16,7 @@ pub const TENANT: &str = "tenant";
 pub const PODS: &str = "/api/v1/namespaces/default/pods";
 
 pub struct Server {
-    api: ApiServer,
+    pub api: ApiServer,
     pub member: Member,
 }
 

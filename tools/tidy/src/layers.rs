@@ -44,8 +44,8 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ),
     (
         "cli",
-        "model api rt client store link debugger console control node node-ingress node-linux \
-         simulation pki cloud recorder",
+        "model api rt https client store link debugger console control node node-ingress \
+         node-linux simulation pki cloud recorder",
     ),
     (
         "tools/bench",

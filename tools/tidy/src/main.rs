@@ -1,6 +1,10 @@
 //! The rules of the codebase, as tests that only read text and so need no other crate. The program
 //! writes the typed views: `cargo run -p rutter-tidy`.
 #[cfg(test)]
+mod bodies;
+#[cfg(test)]
+mod commands;
+#[cfg(test)]
 mod cycles;
 #[cfg(test)]
 mod documents;
@@ -27,6 +31,8 @@ mod texts;
 #[cfg(test)]
 mod tokens;
 mod typed_views;
+#[cfg(test)]
+mod validated_writes;
 
 use std::path::{Path, PathBuf};
 

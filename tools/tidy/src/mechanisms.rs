@@ -2,7 +2,8 @@
 use crate::repository::{assert_none, code_lines, crate_folders};
 
 /// The place of each mechanism, and texts that only an implementation of it contains.
-const MECHANISMS: [(&str, &[&str]); 6] = [
+const MECHANISMS: [(&str, &[&str]); 7] = [
+    ("api/src/format/shell.rs", &[r#", r"'\''")"#, r#", "'\\''")"#]),
     ("lib/https/src/connection.rs", &["::handshake(", ".handshake(TokioIo", "SendRequest"]),
     ("lib/https/src/spdy.rs", &["SYN_STREAM"]),
     ("lib/grpc/", &["application/grpc", "grpc-status", "#[prost(string"]),

@@ -12,6 +12,7 @@ pub(super) enum DecodeError {
     Json,
     Depth,
     TooMany,
+    Memory,
 }
 
 impl DecodeError {
@@ -28,6 +29,10 @@ impl DecodeError {
             Self::TooMany => {
                 const { assert!(model::limits::PROTOBUF_VALUES_MAX == 500_000) };
                 "it has too many values; the limit is 500000"
+            }
+            Self::Memory => {
+                const { assert!(model::limits::DECODED_DOCUMENT_BYTES_MAX == 64 << 20) };
+                "it has too many values: decoding it needs more than 64 MiB of memory"
             }
         }
     }

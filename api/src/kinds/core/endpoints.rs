@@ -28,6 +28,15 @@ const COLUMNS: &[Column] = &[
 
 pub(crate) const PROTOCOLS: [&str; 3] = ["SCTP", "TCP", "UDP"];
 
+/// Whether a client may not name this address as an endpoint, as with loopback and link-local
+/// addresses.
+#[must_use]
+pub fn is_special_address(address: &str) -> bool {
+    let mut errors = FieldErrors::default();
+    ip::validate_not_special(address, "", &mut errors);
+    !errors.causes.is_empty()
+}
+
 fn default(value: &mut Value) {
     for subset in items_mut(value, "subsets") {
         for port in items_mut(subset, "ports") {

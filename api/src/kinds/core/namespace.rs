@@ -1,4 +1,6 @@
 //! Namespace: a scope for the names of objects.
+pub(crate) mod restrictions;
+
 use crate::admission::request::AdmissionRequest;
 use crate::kinds::core::service_account::{self, AUTHORITY};
 use crate::kinds::field_setters::object_mut;
@@ -20,6 +22,7 @@ pub const STRATEGY: Strategy = Strategy {
     default: |_, object| default(object),
     default_status: |_| json!({"phase": "Active"}),
     validate_name: |_, name| names::label(name),
+    annotations: restrictions::RULES,
     validate: |_, object, errors| validate_finalizers(&object["spec"], errors),
     subresources: &[
         SubresourceStrategy {

@@ -9,6 +9,7 @@ use crate::table::column::Column;
 use crate::typed::ConditionStatus;
 use crate::typed::core_v1::{Node, NodeCondition, NodeSpec};
 use crate::unstructured::{items, text};
+use crate::validation::annotations::AnnotationRule;
 use crate::validation::checks::{invalid_each, one_of, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, names, resources};
@@ -87,6 +88,10 @@ pub const STRATEGY: Strategy = Strategy {
     },
     default_status: |_| default_status(),
     validate: |_, object, errors| validate(&object["spec"], errors),
+    annotations: &[AnnotationRule {
+        name: "scheduler.alpha.kubernetes.io/preferAvoidPods",
+        problem: |_| Some("the scheduler does not read this annotation: use a taint".into()),
+    }],
     validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
     subresources: &[SubresourceStrategy {
         validate_update: |_, _, new, errors| validate_status(&new["status"], errors),

@@ -10,6 +10,7 @@ use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::unstructured::text;
+use crate::validation::annotations::AnnotationRule;
 use crate::validation::checks::{
     IMMUTABLE, entries, immutable, optional_name, optional_one_of, require_name,
 };
@@ -24,6 +25,14 @@ pub const STRATEGY: Strategy = Strategy {
     default: |_, object| default(object_mut(object, "spec")),
     default_status: |_| json!({"phase": "Pending"}),
     validate: |_, object, errors| validate(&object["spec"], errors),
+    annotations: &[AnnotationRule {
+        name: "volume.beta.kubernetes.io/mount-options",
+        // The options often restrict, as `ro` and `nosuid` do.
+        problem: |options| {
+            let problem = "nodes do not read this annotation: use spec.mountOptions";
+            (!options.is_empty()).then(|| problem.to_owned())
+        },
+    }],
     validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
     internal_fields: &[
         SelectableField::computed(CLAIM_FIELD, claim_cell),

@@ -1,6 +1,8 @@
 //! Pod: containers that run together on one node. The modules below also serve the pod templates of
 //! other kinds.
 pub(crate) mod affinity;
+pub mod ambiguity;
+pub mod annotations;
 mod app_armor;
 pub mod binding;
 mod columns;
@@ -37,6 +39,7 @@ use serde_json::Value;
 pub const STRATEGY: Strategy = Strategy {
     resource: "pods",
     default: |_, pod| defaults::default(pod),
+    annotations: annotations::RULES,
     validate: |_, object, errors| validate(&object["spec"], errors),
     validate_create: |_, pod, errors| {
         validation::validate_create(&pod["spec"], errors);
@@ -44,7 +47,7 @@ pub const STRATEGY: Strategy = Strategy {
         app_armor::validate(pod, "metadata", errors);
     },
     validate_update: |_, old, new, errors| {
-        app_armor::validate_update(old, new, errors);
+        annotations::validate_update(old, new, errors);
         update::validate(&old["spec"], &new["spec"], errors);
     },
     subresources: &[
@@ -119,6 +122,7 @@ fn prepare(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status
     if request.old.is_none() {
         pod["status"] = qos::initial_status(&pod["spec"]);
         affinity::merge_label_keys(pod);
+        annotations::apply_seccomp(pod);
         conditions::mark_if_gated(pod, request.now);
     }
     Ok(())

@@ -89,7 +89,7 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
         .filter(|key| required.contains(key) && has(key))
     {
         let bytes = base64::decode(text(&value["data"], key)).unwrap_or_default();
-        if serde_json::from_slice::<Value>(&bytes).is_err() {
+        if serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_err() {
             errors.invalid_text(
                 format!("data[{key}]"),
                 "<secret contents redacted>",

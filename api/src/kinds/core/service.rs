@@ -1,6 +1,7 @@
 //! Service: a stable address for a set of pods.
 pub mod allocation;
 pub mod cluster_ips;
+pub mod guards;
 pub(crate) mod validation;
 
 use crate::admission::request::AdmissionRequest;
@@ -20,6 +21,7 @@ pub const STRATEGY: Strategy = Strategy {
     default: |_, object| default(object),
     default_status: |_| json!({"loadBalancer": {}}),
     validate_name: |_, name| names::label(name),
+    annotations: guards::RULES,
     validate: |_, object, errors| validation::validate(&object["spec"], errors),
     validate_create: |_, object, errors| validation::validate_create(&object["spec"], errors),
     validate_update: |_, old, new, errors| {

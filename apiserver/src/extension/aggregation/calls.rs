@@ -4,8 +4,8 @@ use super::identity;
 use super::routes::RemoteApi;
 use crate::extension::client::{CallError, ExtensionRequest};
 use crate::limits::{
-    AGGREGATED_CALL_TIMEOUT, AGGREGATED_DOCUMENT_BYTES_MAX, AGGREGATED_DOCUMENT_VALUES_MAX,
-    AGGREGATED_ERROR_BYTES_MAX, AGGREGATED_PAUSE_MIN,
+    AGGREGATED_CALL_TIMEOUT, AGGREGATED_DECODED_BYTES_MAX, AGGREGATED_DOCUMENT_BYTES_MAX,
+    AGGREGATED_DOCUMENT_VALUES_MAX, AGGREGATED_ERROR_BYTES_MAX, AGGREGATED_PAUSE_MIN,
 };
 use crate::state::ServerState;
 use api::kinds::conditions::{self, StatusCondition};
@@ -14,7 +14,7 @@ use api::user::{MASTERS, UserInfo};
 use bytes::Bytes;
 use hyper::header::{ACCEPT, ETAG, HeaderValue, IF_NONE_MATCH};
 use hyper::{HeaderMap, Method, StatusCode};
-use model::command::{Change, Command, CommandId, Condition, Outcome, Write};
+use model::command::{Command, CommandId, Outcome};
 use model::object::Object;
 use model::revision::Revision;
 use serde::Deserialize;
@@ -48,6 +48,8 @@ pub(super) async fn document(
             format!("the document has more than {limit} values").into(),
         ));
     }
+    model::json::memory::check_within(&reply.body, AGGREGATED_DECODED_BYTES_MAX)
+        .map_err(CallError::TooManyValues)?;
     Ok(reply)
 }
 
@@ -114,7 +116,8 @@ async fn send(
     request.repeatable = true;
 
     let mut response = state.config.extensions.send(&api.server, request).await?;
-    let body = response.body.collect(AGGREGATED_DOCUMENT_BYTES_MAX).await?;
+    let share = state.extension_answers.share(api.server.address.clone());
+    let body = response.body.read(AGGREGATED_DOCUMENT_BYTES_MAX, &share).await?;
     Ok(Reply { code: response.code, etag: response.headers.remove(ETAG), body })
 }
 
@@ -133,8 +136,7 @@ pub(super) async fn set_conditions(
         return true;
     }
 
-    let Ok(body) = api::kinds::body(&object.key.resource, &value) else { return false };
-    let condition = Condition::Revision(object.revision);
+    let Ok(write) = api::writes::update(object, &value) else { return false };
     let command = Command {
         id: CommandId(rt::unique()),
         actor: AGGREGATOR.into(),
@@ -143,7 +145,7 @@ pub(super) async fn set_conditions(
         read: state.member().view().revision(),
         read_index: 0,
         note: "".into(),
-        writes: vec![Write { key: object.key.clone(), condition, change: Change::Put(body) }],
+        writes: vec![write],
     };
     matches!(leader.submit(command).await, Ok(Outcome::Done { .. }))
 }

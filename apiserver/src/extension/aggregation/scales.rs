@@ -47,7 +47,7 @@ async fn exchange(
         crate::extension::client::ExtensionRequest { path: path.clone(), ..Default::default() };
     let body = calls::send_as(server.state(), api, CONTROLLER, request).await?;
     let body = &body[..body.len().min(model::limits::OBJECT_BYTES_MAX)];
-    let mut scale: Value = serde_json::from_slice(body).map_err(|error| api.failure(&error))?;
+    let mut scale: Value = model::json::memory::parse(body).map_err(|error| api.failure(&error))?;
 
     let replicas = at(&scale, "/spec/replicas").as_u64().unwrap_or(0);
     let mut replicas = u32::try_from(replicas).map_err(|error| api.failure(&error))?;

@@ -20,22 +20,26 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Answers a request for the changes of the past.
+/// Answers with one Change or Version.
+///
+/// # Errors
+/// Those of `with_past`.
+pub async fn get(request: &ResourceRequest) -> Result<Response, Status> {
+    let kind = request.kind.clone();
+    let target = request.target.clone();
+    let item = with_past(request, move |past| {
+        let change = log::get(past, &target.namespace, &target.name, content(&kind))?;
+        Ok(encode(past, &kind, &target.namespace, &change))
+    });
+    object::respond(request, 200, &item.await?)
+}
+
+/// Answers with a list of the changes of the past.
 ///
 /// # Errors
 /// 400 for an invalid selector, and the errors of `with_past`.
-pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, Status> {
+pub async fn list(request: &ResourceRequest) -> Result<Response, Status> {
     let kind = request.kind.clone();
-    let target = request.target.clone();
-    let content = if &*kind.plural == "versions" { Content::Included } else { Content::Omitted };
-    if verb == "get" {
-        let item = with_past(request, move |past| {
-            let change = log::get(past, &target.namespace, &target.name, content)?;
-            Ok(encode(past, &kind, &target.namespace, &change))
-        });
-        return object::respond(request, 200, &item.await?);
-    }
-
     let query = list_request(request)?;
     // kubectl follows a token to the end, and the history may have millions of changes.
     let is_bounded = query.selection.since.is_some();
@@ -44,7 +48,7 @@ pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, St
             "differences" => encode_page(past, &kind, &query, difference::list(past, &query)?),
             "blames" => encode_page(past, &kind, &query, blame::list(past, &query)?),
             "timelines" => encode_page(past, &kind, &query, timeline::list(past, &query)?),
-            _ => encode_page(past, &kind, &query, log::list(past, &query, content)?),
+            _ => encode_page(past, &kind, &query, log::list(past, &query, content(&kind))?),
         };
         Ok((past.present.revision(), page))
     });
@@ -60,6 +64,10 @@ pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, St
         None => {}
     }
     Ok(list::respond(request, meta, items).await?.warn(&warnings))
+}
+
+fn content(kind: &Kind) -> Content {
+    if &*kind.plural == "versions" { Content::Included } else { Content::Omitted }
 }
 
 fn list_request(request: &ResourceRequest) -> Result<ListRequest, Status> {

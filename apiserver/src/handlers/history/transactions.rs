@@ -10,6 +10,7 @@ use crate::request::metadata;
 use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
 use crate::state::consistency;
+use api::format::shell::Command;
 use api::status::{Cause, Status};
 use debugger::undo::messages::{
     Conflict, Remark, RestoreSpec, Topic, TransactionSpec, TransactionStatus,
@@ -99,8 +100,8 @@ pub(super) async fn read<T: DeserializeOwned>(
     let mut object = decode::decode_blocking(format, &request.http.body, parse).await?;
     metadata::check_type_meta(&request.kind, &mut object)?;
     let spec = serde_json::from_value(object["spec"].take()).map_err(|error| {
-        let plural = &request.kind.plural;
-        Status::bad_request(format!("invalid spec: {error}; see `kubectl explain {plural}.spec`"))
+        let explain = Command::new("kubectl explain").word(format!("{}.spec", request.kind.plural));
+        Status::bad_request(format!("invalid spec: {error}; see `{explain}`"))
     })?;
     Ok((metadata::text(&object, "name").to_owned(), spec))
 }

@@ -6,6 +6,7 @@ use crate::flags::cluster::ClusterFlags;
 use crate::flags::when::When;
 use crate::output::{self, field};
 use crate::replay;
+use api::format::shell::Command;
 use control::operator::request::OperatorRequest;
 use hyper::Method;
 use model::revision::Revision;
@@ -68,8 +69,8 @@ pub(super) async fn run(
         })?;
         if !shown && output == Output::Text {
             eprintln!(
-                "no entries in this range; `rutter replay --dir {}` shows the newest revision",
-                dir.display()
+                "no entries in this range; `{}` shows the newest revision",
+                Command::new("rutter replay --dir").path(dir)
             );
         }
         return Ok(());

@@ -4,9 +4,9 @@ use super::fault::Fault;
 use super::limits::{CHANGES_MAX, DIFFERENCES_MAX, VALUE_CHARS_MAX, WRITES_MAX};
 use super::proxy::USER;
 use super::trial::Trial;
-use crate::commands::up::quoted;
 use crate::escape::escape;
-use debugger::describe::{program, quote, short_user};
+use api::format::shell;
+use debugger::describe::{program, short_user};
 use model::object::Object;
 use model::watch_event::EventType;
 use serde::Serialize;
@@ -110,8 +110,10 @@ pub(super) fn repeat_command(fault: &Fault) -> String {
             _ => words.push(word),
         }
     }
-    words.extend(["--fault".into(), fault.to_string(), "--".into()].into_iter().chain(given));
-    Vec::from_iter(words.iter().map(|word| quote(word))).join(" ")
+    let mut words = Vec::from_iter(words.iter().map(|word| shell::quote(word)));
+    words.extend(["--fault".into(), shell::word(&fault.to_string()), "--".into()]);
+    words.extend(given.map(|word| shell::quote(&word)));
+    words.join(" ")
 }
 
 impl FaultFinding {
@@ -127,7 +129,10 @@ impl FaultFinding {
         }
         lines.push("  The controller's writes:".into());
         lines.extend(self.around_fault.iter().map(indented));
-        lines.push(format!("  See all: rutter log -A --dir {}", quoted(&self.log)));
+        lines.push(format!(
+            "  See all: {}",
+            shell::Command::new("rutter log -A --dir").path(&self.log)
+        ));
         let text: String = lines.iter().map(|line| escape(line) + "\n").collect();
         format!("{text}  Repeat it: {}\n\n", self.repeat)
     }

@@ -10,8 +10,8 @@ use api::status::Status;
 use bytes::Bytes;
 use control::single::offline::Member;
 use futures::{FutureExt as _, StreamExt as _};
-use http_body_util::{BodyStream, StreamBody};
-use hyper::body::Incoming;
+use http_body_util::StreamBody;
+use hyper::body::{Frame, Incoming};
 use hyper::{Method, Request, header};
 use hyper_util::rt::TokioIo;
 use model::revision::Revision;
@@ -216,7 +216,8 @@ impl FaultProxy {
         }
 
         Ok(self.forward(request).await?.map(|body| {
-            let pieces = BodyStream::new(body).map(move |piece| {
+            let pieces = https::body::pieces(body).map(move |piece| {
+                let piece = piece.map(Frame::data);
                 self.clone().passes(resource.clone(), opened).map(|passes| passes.then_some(piece))
             });
             let pieces =

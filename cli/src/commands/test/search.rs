@@ -5,10 +5,10 @@ use super::findings::{self, FaultFinding, Symptom};
 use super::flags::RunFlags;
 use super::limits::{DIFFERENCES_MAX, FURTHER_REPEATS, PROGRESS_EVERY, REPEATS, STAGGER};
 use super::trial::Trial;
-use crate::commands::up::quoted;
 use crate::escape::escape;
 use crate::failure::{EXIT_DEGRADED, Failure, Output};
 use crate::{output, program};
+use api::format::shell;
 use api::typed::core_v1::PersistentVolumeClaim;
 use futures::future::try_join_all;
 use futures::{FutureExt as _, StreamExt as _};
@@ -145,10 +145,11 @@ impl Search<'_> {
         }
         for trial in &trials {
             if let Some(failure) = &trial.end.failure {
-                let dir = quoted(&trial.keep(&self.flags.keep).await?);
+                let dir = trial.keep(&self.flags.keep).await?;
+                let log = shell::Command::new("rutter log --dir").path(&dir);
                 return Err(Failure::new(
                     format!("without faults, {failure}"),
-                    format!("see {dir}/output.txt, and `rutter log --dir {dir}`"),
+                    format!("see {}/output.txt, and `{log}`", shell::path(&dir)),
                 ));
             }
             self.becomes_quiet &= trial.end.is_quiet;

@@ -1,6 +1,7 @@
 //! Prints what a transaction would write, and what it has written.
 use crate::escape::escape;
 use crate::local_time::localize;
+use api::format::shell::{self, Command};
 use debugger::undo::messages::{ObjectAction, ObjectChange, Topic, TransactionStatus};
 use std::collections::BTreeMap;
 
@@ -63,14 +64,16 @@ pub(super) fn is_all_left_out(status: &TransactionStatus) -> bool {
         && status.remarks.iter().any(|remark| remark.topic == Topic::Lost)
 }
 
-/// The commands for the source of a recording, after `preview` as a comment.
+/// The commands for the source of a recording, after `preview` as lines that do nothing.
 pub(super) fn script(preview: &str, status: &TransactionStatus) -> String {
-    let mut lines: Vec<String> = preview.lines().map(|line| format!("# {line}")).collect();
+    let mut lines: Vec<String> = preview.lines().map(shell::note).collect();
     if let Some(commands) = &status.commands
         && status.conflicts.is_empty()
     {
         if commands.len() > 1 {
-            lines.push("# These commands are not one change: the first failure ends them.".into());
+            lines.push(shell::note(
+                "These commands are not one change: the first failure ends them.",
+            ));
         }
         lines.push(commands.join(" &&\n"));
     }
@@ -90,7 +93,8 @@ pub(super) fn result(status: &TransactionStatus) -> String {
     let missing: String = missing.map(|remark| escape(&remark.message) + "\n").collect();
     match status.revisions {
         Some([first, _]) => {
-            format!("Written as revision {first}; `rutter undo {first}` takes it back.\n{missing}")
+            let undo = Command::new("rutter undo").word(first);
+            format!("Written as revision {first}; `{undo}` takes it back.\n{missing}")
         }
         None => "Nothing was written: the objects are already like that.\n".into(),
     }

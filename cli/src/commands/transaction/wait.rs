@@ -5,6 +5,7 @@ use crate::failure::{Failure, Output};
 use crate::flags::scope::{ScopeFlags, ScopedConnection, SelectionFlags};
 use crate::listing::Listing;
 use crate::output;
+use api::format::shell::Command;
 use api::history::API_VERSION;
 use api::server_side_apply::difference::FieldPath;
 use api::typed::core_v1::Pod;
@@ -202,9 +203,10 @@ impl Verdict {
         match self {
             Self::Healed { .. } => Ok(()),
             Self::NotHealed { problem: Finding { object, namespace, text, .. } } => {
-                let flag = namespace.as_ref().map(|name| format!("-n {name} ")).unwrap_or_default();
+                let why =
+                    Command::new("rutter why").namespace(namespace.as_deref().unwrap_or_default());
                 let what = format!("not healed: {}", text.trim_end_matches('.'));
-                Err(Failure::new(what, format!("see `rutter why {flag}{object}`")))
+                Err(Failure::new(what, format!("see `{}`", why.word(object))))
             }
             Self::WrittenAgain { change } => {
                 let Change { origin, difference: ObjectDifference { object, summary, .. }, .. } =
@@ -216,8 +218,8 @@ impl Verdict {
                 Err(Failure::new(
                     format!("written again by {}{program}: {object} {summary}", origin.who),
                     format!(
-                        "repair the source of that write, see `rutter why {}`",
-                        origin.revision
+                        "repair the source of that write, see `{}`",
+                        Command::new("rutter why").word(origin.revision)
                     ),
                 ))
             }

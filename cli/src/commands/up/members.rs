@@ -6,6 +6,7 @@ use super::replace;
 use crate::client::ApiClient;
 use crate::failure::{EXIT_DATA_LOST, EXIT_REMOVED, Failure};
 use crate::{kubeconfig, operator};
+use api::format::shell;
 use api::parts::Part;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -82,8 +83,9 @@ fn check(layout: &Layout, joined: &[u16]) -> Result<(), Failure> {
         None if used => Err(Failure::new(
             format!("{dir} belongs to a cluster, but no member is left: its data is lost"),
             format!(
-                "run `rutter recover --from BACKUP --to {dir}`, or start over: run `rutter purge \
-                 --dir {dir}` and move the directory away"
+                "run `{}`, or start over: run `{}` and move the directory away",
+                shell::Command::new("rutter recover --from BACKUP --to").path(&layout.dir),
+                shell::Command::new("rutter purge --dir").path(&layout.dir)
             ),
         )),
         Some(last) if *last > layout.members => {
@@ -125,9 +127,9 @@ pub async fn await_ready(
                 last_line(&log)
             );
             let next = format!(
-                "see {}; if a majority of the members is lost, run `rutter recover --dir {}`",
+                "see {}; if a majority of the members is lost, run `{}`",
                 log.display(),
-                layout.dir.display()
+                shell::Command::new("rutter recover --dir").path(&layout.dir)
             );
             return Err(Failure::new(what, next));
         }

@@ -7,7 +7,8 @@ import { keyOf, useTable, type Collection, type Row } from "../../api/collection
 import { findKind, useKinds, type Kind } from "../../api/kinds";
 import { useUsage } from "../../api/usage";
 import { iconOf } from "../../frame/navigation";
-import { asOf, commandLine, count, scopedCommand } from "../../model/format";
+import { count } from "../../model/format";
+import { asOf, commandLine, flag, scopedCommand } from "../../model/shell";
 import { onDemand } from "../../model/on-demand";
 import { MEASURES, amountText, total } from "../../model/resources";
 import { useParameters, useScope, useSetParameters } from "../../model/scope";
@@ -48,11 +49,11 @@ function KindList({ kind }: { kind: Kind }) {
   const table = useMeasuredTable(kind, namespace);
   const rows = useMemo(() => filterRows(table.items, filter), [table.items, filter]);
   const size = (table.items?.length ?? 0) + table.remaining;
-  const words = [kind.id, isWide && "-o", isWide && "wide"];
+  const words = [kind.id, isWide && flag("-o"), isWide && "wide"];
   const command = kind.namespaced ? scopedCommand : commandLine;
   const within = kind.namespaced ? namespace : undefined;
   const line = showsDeleted
-    ? command("rutter log", within, kind.id, "--deleted", at && "--until", at)
+    ? command("rutter log", within, kind.id, flag("--deleted"), at && flag("--until"), at)
     : asOf(at, command("kubectl get", within, ...words));
   const close = () => {
     setParameters({ open: undefined, tab: undefined, version: undefined });

@@ -7,7 +7,8 @@ import { useHistory, type Version } from "../../api/history";
 import { objectName } from "../../api/objects";
 import { TextDifference } from "../../editor/editor";
 import { toYaml } from "../../editor/yaml";
-import { commandLine, dateAndClock } from "../../model/format";
+import { dateAndClock } from "../../model/format";
+import { commandLine, flag } from "../../model/shell";
 import { programOf } from "../../model/operations";
 import { useParameters, useScope, useSetParameters } from "../../model/scope";
 import { Button } from "../../ui/controls";
@@ -39,7 +40,7 @@ export default function History({ reference }: Subject) {
     <>
       <Toolbar>
         <code className="min-w-0 flex-1 truncate text-muted">
-          {commandLine("rutter log", namespace, object, all && "--all")}
+          {commandLine("rutter log", namespace, object, all && flag("--all"))}
         </code>
         <Switch isSelected={all} onChange={setAll}>
           Status

@@ -4,7 +4,8 @@ import { memo, useLayoutEffect, useRef, useState } from "react";
 import { hasCode } from "../../api/client";
 import { podSelector } from "../../api/objects";
 import { useOutputs, type Source } from "../../api/output";
-import { clock, commandLine, count, dateAndClock } from "../../model/format";
+import { clock, count, dateAndClock } from "../../model/format";
+import { commandLine, flag } from "../../model/shell";
 import { searchLines, type Line } from "../../model/output";
 import { CopyButton } from "../../ui/command";
 import { FilterField, Switch } from "../../ui/inputs";
@@ -26,10 +27,10 @@ export default function Logs({ object }: Subject) {
   const line = commandLine(
     "kubectl logs",
     object.metadata.namespace,
-    ...(choice.pod === ALL ? ["-l", podSelector(object), "--prefix"] : [choice.pod]),
-    ...(choice.container === ALL ? ["--all-containers"] : ["-c", choice.container]),
-    hasTimes && "--timestamps",
-    previous ? "-p" : "-f",
+    ...(choice.pod === ALL ? [flag("-l"), podSelector(object), flag("--prefix")] : [choice.pod]),
+    ...(choice.container === ALL ? [flag("--all-containers")] : [flag("-c"), choice.container]),
+    hasTimes && flag("--timestamps"),
+    previous ? flag("-p") : flag("-f"),
   );
   const sources = targets.slice(0, SOURCES_MAX).map((target) => ({ ...target, previous }));
   return (

@@ -6,7 +6,7 @@ import { Play, SquareTerminal } from "lucide-react";
 import { useEffect, useRef, useState } from "react";
 import * as aria from "react-aria-components";
 import { openSocket } from "../../api/client";
-import { commandLine } from "../../model/format";
+import { commandLine, flag } from "../../model/shell";
 import { styleNonce } from "../../model/nonce";
 import { Command } from "../../ui/command";
 import { Button } from "../../ui/controls";
@@ -36,12 +36,12 @@ export default function Shell({ object }: Subject) {
   const line = commandLine(
     "kubectl exec",
     namespace,
-    "-it",
+    flag("-it"),
     pod,
-    "-c",
+    flag("-c"),
     container,
-    "--",
-    ...command,
+    flag("--"),
+    ...command.map(flag),
   );
   return (
     <>

@@ -5,7 +5,8 @@ import { objectName, type KubeObject } from "../../api/objects";
 import { useSession } from "../../api/session";
 import { useExplanation, type Finding } from "../../api/why";
 import { referenceTo } from "../../api/workloads";
-import { count, scopedCommand } from "../../model/format";
+import { count } from "../../model/format";
+import { flag, scopedCommand } from "../../model/shell";
 import { healthOf, type Level } from "../../model/health";
 import { keepScope, useScope } from "../../model/scope";
 import { HealthIcon } from "../../ui/health";
@@ -30,7 +31,9 @@ export function Attention({ objects, status }: AttentionProps) {
   const problems = status?.problems ?? [];
   const total = (findings?.length ?? 0) + problems.length + (first ? 1 : 0);
   const command = (
-    <code className="text-muted">{scopedCommand("rutter why", namespace, at && "--at", at)}</code>
+    <code className="text-muted">
+      {scopedCommand("rutter why", namespace, at && flag("--at"), at)}
+    </code>
   );
 
   return (

@@ -1,8 +1,7 @@
 //! Turns the API server's reviews into the answers of a decision.
 use super::questions::OpenQuestion;
-use crate::framework::pods::SUFFIX_BYTES;
+use crate::framework::objects::{shortened, without_generated_name};
 use crate::framework::{fields, quota, selectors};
-use crate::limits::REFUSAL_BYTES_MAX;
 use api::admission::question::{Question, Review};
 use api::typed::AnyObject;
 use api::typed::apps_v1::ReplicaSet;
@@ -64,23 +63,12 @@ fn keep_template(question: &Question, admitted: &mut Value) {
     }
 }
 
-/// Replaces a generated name by its prefix, so that each retry reports the same message.
-fn stable(question: &Question, mut message: String) -> String {
-    if question.action == Action::Create {
-        let object = question.new_value();
-        let prefix = AnyObject::new(&object).metadata().generate_name();
-        // The name of a StatefulSet's pod ends with its ordinal.
-        let is_number = |end: &str| end.len() < SUFFIX_BYTES;
-        if !prefix.is_empty() && !question.key.name.strip_prefix(prefix).is_some_and(is_number) {
-            message = message.replace(&*question.key.name, prefix);
-        }
+/// Returns a short message that is the same in each retry.
+fn stable(question: &Question, message: String) -> String {
+    if question.action != Action::Create {
+        return shortened(message);
     }
-    let mut length = message.len().min(REFUSAL_BYTES_MAX);
-    while !message.is_char_boundary(length) {
-        length -= 1;
-    }
-    message.truncate(length);
-    message
+    shortened(without_generated_name(AnyObject::new(&question.new_value()), &message))
 }
 
 fn encode(

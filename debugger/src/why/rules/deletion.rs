@@ -5,6 +5,7 @@ use crate::why::diagnosis::Diagnosis;
 use crate::why::problem::Problem;
 use crate::why::rules::conditions;
 use crate::why::text::{command, enumerate};
+use api::format::shell::Command;
 use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
 use api::kinds::apiregistration::api_service::may_have_content;
 use api::kinds::conditions::is_true;
@@ -134,11 +135,12 @@ fn add_finalizers(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) {
     diagnosis.state(key, format!("is blocked by the finalizer {}", enumerate(&foreign)));
     diagnosis.blocked.push((object.clone(), (*first).into()));
 
-    let patch = json!({"metadata": {"finalizers": kept}}).to_string();
-    let arguments = ["--type=merge", "-p", &patch];
+    let patch = Command::new("kubectl patch").namespace(&key.namespace).word(inquiry.name(key));
+    let patch =
+        patch.flags(&["--type=merge", "-p"]).json(&json!({"metadata": {"finalizers": kept}}));
     let advice = diagnosis.advice.get_or_insert_with(|| Repair {
         text: "To finish the deletion without the finalizer's cleanup".into(),
         commands: Vec::new(),
     });
-    advice.commands.push(command("kubectl patch", &key.namespace, &inquiry.name(key), &arguments));
+    advice.commands.push(patch.into());
 }

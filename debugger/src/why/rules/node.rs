@@ -4,6 +4,7 @@ use crate::why::diagnosis::Diagnosis;
 use crate::why::problem::Problem;
 use crate::why::rules::conditions;
 use crate::why::text::{command, count, enumerate};
+use api::format::shell::Command;
 use api::kinds::conditions::is_true;
 use api::selector::LabelSelector;
 use api::typed::TaintEffect;
@@ -29,9 +30,9 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
     if let Some(first) = taints.first() {
         let text = format!("takes only pods that tolerate {}", enumerate(&taints));
         diagnosis.report(key, Problem::Cordon, text);
-        let command = command("kubectl taint node", "", &key.name, &[&format!("{first}-")]);
+        let command = Command::new("kubectl taint node").word(&key.name).word(format!("{first}-"));
         let text = "To remove the taint".into();
-        diagnosis.advice = Some(Repair { text, commands: vec![command] });
+        diagnosis.advice = Some(Repair { text, commands: vec![command.into()] });
     }
     if spec.unschedulable() {
         let text = format!("is cordoned, and still has {}", count(pods.len(), "pod"));

@@ -1,10 +1,11 @@
 //! The rule for a pod.
 use crate::limits::{WHY_REFERENCES_MAX, WHY_STABLE_RUN, WHY_SURVIVED_RUN};
-use crate::why::answer::Container;
+use crate::why::answer::{Container, Repair};
 use crate::why::diagnosis::{Diagnosis, Relation};
 use crate::why::problem::Problem;
 use crate::why::rules::conditions;
 use crate::why::text::{count, enumerate, mentions};
+use api::format::shell::Command;
 use api::kinds::core::pod::conditions::{DISRUPTION_TARGET, POD_READY, POD_SCHEDULED};
 use api::kinds::core::pod::references;
 use api::typed::PodPhase;
@@ -242,7 +243,10 @@ fn add_output(diagnosis: &mut Diagnosis<'_>, key: &Key, name: &str, previous: bo
     let namespace = key.namespace.to_string();
     let pod = key.name.to_string();
     diagnosis.container = Some(Container { namespace, pod, name: name.into(), previous });
-    let arguments = ["-c", name, "--previous"];
-    let arguments = if previous { &arguments[..] } else { &arguments[..2] };
-    diagnosis.advise("To read the container's output", "kubectl logs", key, arguments);
+
+    let logs = Command::new("kubectl logs").namespace(&key.namespace);
+    let logs = logs.word(diagnosis.inquiry.name(key)).flags(&["-c"]).word(name);
+    let logs = if previous { logs.flags(&["--previous"]) } else { logs };
+    let text = "To read the container's output".into();
+    diagnosis.advice = Some(Repair { text, commands: vec![logs.into()] });
 }

@@ -6,8 +6,9 @@ use store::testing::ViewBuilder;
 fn view(objects: &[(&str, Value)]) -> (View, Vec<Arc<Object>>) {
     let writes = objects.iter().map(|(resource, value)| {
         let text = |field: &str| value["metadata"][field].as_str().unwrap_or_default();
-        put(Key::new(resource, text("namespace"), text("name")), Condition::Absent, value)
-            .expect("a body")
+        let key = Key::new(resource, text("namespace"), text("name"));
+        let change = Change::Put(api::kinds::body(resource, value).expect("a body"));
+        Write { key, condition: Condition::Absent, change }
     });
     let mut builder = ViewBuilder::default();
     let applied = builder.apply(Millis(5_000), writes.collect());

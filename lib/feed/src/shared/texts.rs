@@ -1,5 +1,6 @@
 //! Reduces a Service, an EndpointSlice or a Node to the JSON that every node needs of it.
 use api::kinds::core::service::cluster_ips::LINK_ADDRESSES;
+use api::kinds::core::service::guards::SOURCE_RANGES;
 use api::typed::NodeAddressType;
 use api::typed::core_v1::Node;
 use controllers::cluster_dns::is_slice_of_one_node;
@@ -68,7 +69,7 @@ pub fn text(object: &Object) -> Option<Arc<str>> {
 
 fn reduce(json: &[u8]) -> serde_json::Result<String> {
     let mut object: ReducedObject<'_> = serde_json::from_slice(json)?;
-    object.metadata.annotations.retain(|name, _| *name == LINK_ADDRESSES);
+    object.metadata.annotations.retain(|name, _| [LINK_ADDRESSES, SOURCE_RANGES].contains(name));
     for endpoint in object.endpoints.iter_mut().flatten() {
         endpoint.remove("targetRef");
     }

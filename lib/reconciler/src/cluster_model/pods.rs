@@ -3,7 +3,8 @@ use api::kinds::conditions::{self, StatusCondition};
 use api::kinds::core::pod::conditions::{CONTAINERS_READY, INITIALIZED, POD_READY};
 use api::typed::PodPhase;
 use api::typed::core_v1::{Node, Pod};
-use controllers::framework::writes::{remove, replace};
+use controllers::framework::previews::suppose_replaced;
+use controllers::framework::writes::remove;
 use model::command::Write;
 use model::object::Object;
 use model::revision::Millis;
@@ -41,7 +42,7 @@ pub fn start(view: &View, pod: &Object, now: Millis) -> Option<Write> {
         "state": {"running": {"startedAt": now.rfc3339()}},
     });
     // A pod that is too large for a status stays as it is.
-    replace(pod, &with_containers(view, pod, &running, now)).ok().flatten()
+    suppose_replaced(pod, &with_containers(view, pod, &running, now)).ok().flatten()
 }
 
 /// Returns `pod` as a running pod in which each container has the fields of `status`.
@@ -85,7 +86,7 @@ pub fn stop(pod: &Object) -> Option<Write> {
         Pod::FIELD.status().phase().set(&mut value, PodPhase::Failed);
     }
     // A pod that is too large for these fields stays as it is.
-    replace(pod, &value).ok().flatten()
+    suppose_replaced(pod, &value).ok().flatten()
 }
 
 /// Returns an address at the start of the node's range that none of its pods has.

@@ -8,6 +8,7 @@ use crate::limits::{ATTEMPTS_MAX, IDLE_TIMEOUT, SILENCE_TIMEOUT};
 use bytes::Bytes;
 use futures::future::{select, try_join};
 use http_body_util::Full;
+use https::body::Relayed;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::header::{CONTENT_TYPE, HeaderValue, LOCATION};
 use hyper::http::request::Parts;
@@ -58,7 +59,7 @@ pub(super) async fn respond(
     };
     match exchange {
         Ok((response, upstream)) => response.map(|body| ResponseBody {
-            body: ProxyBody::Left(body),
+            body: ProxyBody::Left(Relayed::new(body)),
             upstream: Some(upstream),
             request,
         }),
@@ -97,7 +98,8 @@ async fn forward(
     headers::remove_hop_by_hop(&mut head.headers, upgrade.is_some());
     headers::set_forwarded(&mut head.headers, &host, client);
     let has_body = !body.is_end_stream();
-    let delivery = pin!(deliver(router, client, &host, head, ProxyBody::Left(body)));
+    let body = ProxyBody::Left(Relayed::new(body));
+    let delivery = pin!(deliver(router, client, &host, head, body));
     // An upload may take any time while it makes progress.
     let (mut response, upstream) = if has_body {
         delivery.await?

@@ -2,6 +2,7 @@
 use crate::limits::{CONNECT_TIMEOUT, IDLE_CONNECTIONS_MAX, IDLE_TIMEOUT};
 use bytes::Bytes;
 use http_body_util::{Either, Full};
+use https::body::Relayed;
 use https::{Protocol, Sender};
 use hyper::body::Incoming;
 use hyper::client::conn::TrySendError;
@@ -19,7 +20,7 @@ const STREAMS_MAX: u32 = 100;
 const STREAM_WINDOW: u32 = 256 * 1024;
 
 /// A body that is passed on, or one that the proxy made.
-pub(super) type ProxyBody = Either<Incoming, Full<Bytes>>;
+pub(super) type ProxyBody = Either<Relayed<Incoming>, Full<Bytes>>;
 type ConnectError = Box<dyn std::error::Error + Send + Sync>;
 
 #[derive(Debug)]

@@ -1,5 +1,6 @@
 //! Why an agent cannot be opened or purged. Each text tells the operator what to fix.
 use crate::runtime::handler::HandlerError;
+use api::format::shell::Command;
 use link::error::LinkError;
 use node::dns::DnsError;
 use node::image::ImageError;
@@ -55,7 +56,8 @@ pub enum AgentError {
     ProxyWithoutPodNetwork,
     #[error(
         "{dir} was used with --network {network}; keep that, or remove the node's pods first with \
-         `rutter purge --dir {dir}`"
+         `{}`",
+        Command::new("rutter purge --dir").path(.dir)
     )]
     OtherNetwork { dir: PathBuf, network: &'static str },
     #[error("--node-ip {0}: no interface of this machine has this address, or it is link-local")]

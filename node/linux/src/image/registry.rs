@@ -7,9 +7,12 @@ use super::store::{ImageStore, TemporaryPath};
 use super::{Descriptor, Image, Index, Manifest};
 use crate::context::Context as _;
 use crate::limits::{MANIFEST_BYTES_MAX, PULL_TIME_MAX, REDIRECTS_MAX, REGISTRY_WAIT};
+use api::format::shell;
 use base64::Engine as _;
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full};
+use futures::StreamExt as _;
+use http_body_util::Full;
+use https::body::{Evicted, Share, pieces};
 use hyper::header::{ACCEPT, AUTHORIZATION, LOCATION, WWW_AUTHENTICATE};
 use hyper::{Request, Response, StatusCode, Uri, body::Incoming};
 use node::image::ImageError;
@@ -17,6 +20,7 @@ use node::image::reference::Reference;
 use node::image::{digest_of, digest_text};
 use node::runtime::{Credentials, RuntimeError};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use rt::fair::Charge;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use std::io::Write as _;
@@ -35,6 +39,10 @@ struct Registry<'a> {
     credentials: Option<Credentials>,
     /// The `Authorization` header, once the registry has sent a challenge.
     authorization: Option<String>,
+    /// This pull's part of the memory for manifests and tokens.
+    share: &'a Share<String>,
+    /// The decoded documents count until the pull ends, because it keeps some of them that long.
+    decoded: Vec<Charge<String>>,
 }
 
 /// Pulls the image even if it is present. Blobs that are present are not downloaded again.
@@ -100,16 +108,24 @@ async fn fetch(
         {
             let refusal = format!(
                 "failed to pull {reference}: the registry has a loopback or link-local address; \
-                 to trust it, start the node with --registry {}={origin}",
-                reference.registry
+                 to trust it, start the node with --registry {}",
+                shell::word(&format!("{}={origin}", reference.registry))
             );
             failures.push((origin, RuntimeError::Pull(refusal)));
             continue;
         }
-        let credentials = credentials.clone();
-        let mut registry =
-            Registry { http: &http, endpoint, reference, credentials, authorization: None };
-        match registry.fetch(images).await {
+        let share = images.documents.share(reference.registry.to_string());
+        let mut registry = Registry {
+            http: &http,
+            endpoint,
+            reference,
+            credentials: credentials.clone(),
+            authorization: None,
+            share: &share,
+            decoded: Vec::new(),
+        };
+        let fetched = share.run(registry.fetch(images)).await;
+        match fetched.map_err(out_of_memory).flatten() {
             Ok(digest) => return Ok(digest),
             Err(error) => failures.push((origin, error)),
         }
@@ -179,7 +195,7 @@ impl Registry<'_> {
 
     async fn manifest(&mut self, version: &str) -> Result<(String, Bytes), RuntimeError> {
         let response = self.get(&self.address(&format!("manifests/{version}"))).await?;
-        let bytes = read_body(response).await?;
+        let bytes = self.read_document(response).await?;
         let digest = digest_of(&bytes);
         if version.starts_with("sha256:") && digest != version {
             return Err(RuntimeError::InvalidImage(ImageError::RegistryDigest {
@@ -268,7 +284,8 @@ impl Registry<'_> {
                     address = redirect_target(&address, next);
                 }
                 status => {
-                    let message = read_body(response)
+                    let message = self
+                        .read_document(response)
                         .await
                         .map(|bytes| error_message(&bytes))
                         .unwrap_or_default();
@@ -343,14 +360,15 @@ impl Registry<'_> {
         };
         Err(RuntimeError::Pull(format!(
             "failed to pull {}: the registry refers to {}, which {problem}; to trust this \
-             registry, start the node with --registry {registry}={origin}",
+             registry, start the node with --registry {}",
             self.reference,
-            origin_of(address)
+            origin_of(address),
+            shell::word(&format!("{registry}={origin}"))
         )))
     }
 
     /// Returns the `Authorization` header for a challenge.
-    async fn authorize(&self, challenge: &str) -> Result<String, RuntimeError> {
+    async fn authorize(&mut self, challenge: &str) -> Result<String, RuntimeError> {
         let basic = self.credentials.as_ref().map(|credentials| {
             let pair = format!("{}:{}", credentials.user, credentials.password);
             format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(pair))
@@ -387,14 +405,31 @@ impl Registry<'_> {
                 response.status()
             )));
         }
-        let answer: TokenResponse =
-            serde_json::from_slice(&read_body(response).await?).map_err(|error| {
+        let answer: TokenResponse = serde_json::from_slice(&self.read_document(response).await?)
+            .map_err(|error| {
                 RuntimeError::Pull(format!("invalid token response from {realm}: {error}"))
             })?;
         let token = answer.token.filter(|token| !token.is_empty()).or(answer.access_token);
         token
             .map(|token| format!("Bearer {token}"))
             .ok_or_else(|| RuntimeError::Pull(format!("{realm} sent no token")))
+    }
+
+    /// Reads a JSON document, and reserves the memory that decoding it needs.
+    async fn read_document(&mut self, response: Response<Incoming>) -> Result<Bytes, RuntimeError> {
+        let reading = self.share.read(pieces(response.into_body()), MANIFEST_BYTES_MAX);
+        let Some(result) = rt::timeout(REGISTRY_WAIT, reading).await else {
+            return Err(RuntimeError::Pull("timed out reading the registry's response".into()));
+        };
+        let text = result.map_err(|error| {
+            RuntimeError::Pull(format!(
+                "the registry's response is incomplete or too large: {error}"
+            ))
+        })?;
+
+        let charge = self.share.charge(model::json::memory::estimate(&text));
+        self.decoded.push(charge.map_err(out_of_memory)?);
+        Ok(text)
     }
 }
 
@@ -471,16 +506,8 @@ fn error_message(bytes: &[u8]) -> String {
         .unwrap_or_default()
 }
 
-/// Reads a small body into memory.
-async fn read_body(response: Response<Incoming>) -> Result<Bytes, RuntimeError> {
-    let body = http_body_util::Limited::new(response.into_body(), MANIFEST_BYTES_MAX);
-    match rt::timeout(REGISTRY_WAIT, body.collect()).await {
-        Some(Ok(body)) => Ok(body.to_bytes()),
-        Some(Err(error)) => Err(RuntimeError::Pull(format!(
-            "the registry's response is incomplete or too large: {error}"
-        ))),
-        None => Err(RuntimeError::Pull("timed out reading the registry's response".into())),
-    }
+fn out_of_memory(error: Evicted) -> RuntimeError {
+    RuntimeError::Pull(format!("the registry's responses are too large: {error}"))
 }
 
 /// Streams a body into a file and returns its digest.
@@ -491,19 +518,18 @@ async fn download(
 ) -> Result<String, RuntimeError> {
     let mut file = std::fs::File::create(into).cannot("write a layer")?;
     let mut digest = Sha256::new();
-    let mut body = response.into_body();
+    let mut body = pieces(response.into_body());
     loop {
-        let frame = rt::timeout(REGISTRY_WAIT, body.frame()).await;
-        let frame =
-            frame.ok_or_else(|| RuntimeError::Pull("the download of a layer stalled".into()))?;
-        let Some(frame) = frame else { break };
-        let frame = frame.map_err(|error| {
+        let piece = rt::timeout(REGISTRY_WAIT, body.next()).await;
+        let piece =
+            piece.ok_or_else(|| RuntimeError::Pull("the download of a layer stalled".into()))?;
+        let Some(piece) = piece else { break };
+        let bytes = piece.map_err(|error| {
             RuntimeError::Pull(format!("the download of a layer failed: {error}"))
         })?;
-        let Some(bytes) = frame.data_ref() else { continue };
         count(bytes.len()).map_err(RuntimeError::InvalidImage)?;
-        digest.update(bytes);
-        file.write_all(bytes).cannot("write a layer")?;
+        digest.update(&bytes);
+        file.write_all(&bytes).cannot("write a layer")?;
     }
     Ok(digest_text(&digest.finalize()))
 }

@@ -7,7 +7,7 @@ use super::progress::{self, Progress};
 use super::unpack;
 use super::{Image, ImageConfig, Manifest};
 use crate::context::Context as _;
-use crate::limits::{MANIFEST_BYTES_MAX, UNPACKS_MAX};
+use crate::limits::{MANIFEST_BYTES_MAX, REGISTRY_DOCUMENTS_BYTES_MAX, UNPACKS_MAX};
 use crate::tree;
 use node::image::ImageError;
 use node::image::reference::Reference;
@@ -45,6 +45,8 @@ pub struct ImageStore {
     sizes: LayerSizes,
     /// Locks of the images and blobs that are being downloaded.
     pub(super) fetching: KeyedLocks,
+    /// The memory for the answers of registries, by the name of the registry.
+    pub(super) documents: https::body::Budget<String>,
     /// Limits how many images are unpacked concurrently.
     pub(super) unpacking: Semaphore,
     pub(super) progress: Box<Progress>,
@@ -93,6 +95,7 @@ impl ImageStore {
             naming: Mutex::default(),
             upgrading: Mutex::default(),
             fetching: KeyedLocks::default(),
+            documents: https::body::Budget::new(REGISTRY_DOCUMENTS_BYTES_MAX),
             unpacking: Semaphore::new(UNPACKS_MAX),
             progress: Box::new(|_, _, _| ()),
         };

@@ -84,12 +84,13 @@ fn is_configuration(path: &Path) -> bool {
 
 /// CRI-O's package installs a loopback-only file beside its network configuration.
 fn only_loopback(configuration: &Value) -> bool {
-    let one = std::slice::from_ref(configuration);
-    configuration["plugins"]
-        .as_array()
-        .map_or(one, Vec::as_slice)
-        .iter()
-        .all(|plugin| plugin["type"] == "loopback")
+    plugins_of(configuration).all(|plugin| plugin["type"] == "loopback")
+}
+
+/// A configuration is a list of plug-ins, or a single one.
+fn plugins_of(configuration: &Value) -> impl Iterator<Item = &Value> {
+    let single = std::slice::from_ref(configuration);
+    configuration["plugins"].as_array().map_or(single, Vec::as_slice).iter()
 }
 
 /// All subnets in a configuration. Some plug-ins list none and get them elsewhere.
@@ -229,6 +230,15 @@ impl Routes for Cni {
 }
 
 impl PodNetwork for Cni {
+    /// Rutter's own configuration has no plug-in for that.
+    fn limits_bandwidth(&self) -> bool {
+        let file = self.paths.foreign_configuration();
+        let text = file.and_then(|file| std::fs::read(file).ok()).unwrap_or_default();
+        // The runtime cannot use a configuration that is unreadable, so that limits nothing.
+        let configuration: Value = serde_json::from_slice(&text).unwrap_or_default();
+        plugins_of(&configuration).any(|plugin| plugin["capabilities"]["bandwidth"] == true)
+    }
+
     /// Deletes a configuration for another CIDR at once, so that the runtime starts no pods until
     /// `apply` writes the new one.
     fn set_pod_cidr(&self, cidr: &str) -> Result<(), NetworkError> {

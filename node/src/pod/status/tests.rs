@@ -1,6 +1,7 @@
 //! Table tests of the pod statuses that kubectl and controllers depend on.
 use super::*;
 use crate::pod::eviction::Eviction;
+use crate::pod::eviction::EvictionCause;
 use crate::pod::observed::{Failure, ObservedSandbox};
 use crate::pod::plan::tests::exited;
 

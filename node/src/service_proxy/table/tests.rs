@@ -187,6 +187,21 @@ fn services_without_a_cluster_ip_are_skipped() {
 }
 
 #[test]
+fn the_annotation_limits_the_sources_unless_the_field_does() {
+    let ports = json!([{"port": 80}]);
+    let mut object =
+        service(json!({"type": "LoadBalancer", "clusterIP": "10.96.0.1", "ports": ports}));
+    let name = api::kinds::core::service::guards::SOURCE_RANGES;
+    object["metadata"]["annotations"][name] = "fd00::/8, 198.51.100.0/24".into();
+    let sources =
+        |object: &Value| service_ports(std::slice::from_ref(object), &[], "here").remove(0).sources;
+    assert_eq!(sources(&object), Some(Arc::new([(Ipv4Addr::new(198, 51, 100, 0), 24)].into())));
+
+    object["spec"]["loadBalancerSourceRanges"] = json!(["10.0.0.0/8"]);
+    assert_eq!(sources(&object), Some(Arc::new([(Ipv4Addr::new(10, 0, 0, 0), 8)].into())));
+}
+
+#[test]
 fn the_table_has_a_services_addresses_policies_and_affinity() {
     let spec = json!({
         "type": "LoadBalancer", "clusterIP": "10.96.0.1",

@@ -1,5 +1,6 @@
 //! The watcher of the failover benchmark. It resumes from its last revision on any available
 //! member.
+#![expect(clippy::disallowed_methods, reason = "a measurement must not copy each piece")]
 use crate::failover::settings::{NAMESPACE, REQUEST_WAIT, RETRY};
 use crate::operation::collection;
 use cli::client::{ApiClient, Connection};

@@ -1,5 +1,6 @@
 //! An API client that outlasts elections and overload: it stays with one member, and repeats a
 //! failed request at the next one.
+#![expect(clippy::disallowed_methods, reason = "a measurement must not copy each piece")]
 use super::limits::{REQUEST_MAX, RETRY_PAUSE};
 use super::objects::NewObject;
 use bytes::Bytes;

@@ -1,4 +1,5 @@
 //! The requests of the scheduling benchmark: creating many objects, churn, and waiting for binds.
+#![expect(clippy::disallowed_methods, reason = "a measurement must not copy each piece")]
 use super::cases::Churn;
 use super::objects::namespace_name;
 use cli::client::{ApiClient, Connection};

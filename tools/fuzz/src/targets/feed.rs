@@ -1,7 +1,7 @@
 //! Fuzzes the messages between a node and a member, and the writes that a node's reports become.
 use feed::{report, volumes};
 use messages::{FromNode, ToNode};
-use model::command::{Condition, Write};
+use model::command::{Change, Condition, Write};
 use model::object::key::Key;
 use model::revision::Millis;
 use serde_json::{Value, json};
@@ -33,9 +33,9 @@ fn objects() -> Vec<Write> {
             let metadata = json!({"name": name, "namespace": namespace});
             let object =
                 json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, "spec": spec});
-            let write =
-                report::put(Key::new(resource, namespace, name), Condition::Absent, &object);
-            writes.push(write.expect("the object is valid"));
+            let key = Key::new(resource, namespace, name);
+            let change = Change::Put(api::kinds::body(resource, &object).expect("an object"));
+            writes.push(Write { key, condition: Condition::Absent, change });
         }
     }
     writes

@@ -164,7 +164,7 @@ fn take_annotation(value: &mut Value, annotation: &str) -> Value {
         meta.remove("annotations");
     }
     found
-        .and_then(|text| serde_json::from_str(text.as_str().unwrap_or_default()).ok())
+        .and_then(|text| model::json::memory::parse(text.as_str()?.as_bytes()).ok())
         .unwrap_or_default()
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 /// Validates a status update. A terminated container that will not restart must remain terminated.
 pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    super::app_armor::validate_update(old, new, errors);
+    super::annotations::validate_update(old, new, errors);
     let before = &old["status"];
     let after = &new["status"];
     if text(before, "nominatedNodeName") != text(after, "nominatedNodeName") {

@@ -45,6 +45,8 @@ pub(crate) fn validate(old: &Value, new: &Value, errors: &mut FieldErrors) {
 fn validate_deadline(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let path = "spec.activeDeadlineSeconds";
     match (old.as_i64(), new.as_i64()) {
+        // An earlier version may have stored an invalid value.
+        _ if old == new => {}
         (_, Some(after)) if !(0..=i64::from(i32::MAX)).contains(&after) => {
             errors.invalid(path, new, "must be between 0 and 2147483647, inclusive");
         }

@@ -5,7 +5,7 @@ use crate::validation::checks::{
     child_path, invalid_each, one_of, optional_name, require_text, texts,
 };
 use crate::validation::errors::FieldErrors;
-use crate::validation::{ip, labels, names, resources};
+use crate::validation::{annotations, ip, labels, names, resources};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -19,6 +19,8 @@ pub(crate) fn validate_template(template: &Value, path: &str, errors: &mut Field
     let meta = &template["metadata"];
     labels::validate(meta, "labels", &format!("{path}.metadata.labels"), errors);
     labels::validate_annotations(meta, &format!("{path}.metadata.annotations"), errors);
+    let rules = super::annotations::RULES;
+    annotations::validate(rules, &Value::Null, meta, &format!("{path}.metadata"), errors);
     app_armor::validate(template, path, errors);
     validate_spec(&template["spec"], &child_path(path, "spec"), errors);
     if !items(&template["spec"], "ephemeralContainers").is_empty() {

@@ -13,6 +13,8 @@ pub const SHARE_HOSTS: &str = "rutter.dev/share-hosts-with";
 /// The reason of the Event about a guard that closes an Ingress.
 pub const GUARD_NOT_APPLIED: &str = "GuardNotApplied";
 
+/// With the value `false`, the Ingress must not be served without TLS.
+const ALLOW_HTTP: &str = "kubernetes.io/ingress.allow-http";
 const NGINX: &str = "nginx.ingress.kubernetes.io";
 /// The annotations of each sort that are reported about one Ingress.
 const REPORTED_MAX: usize = 4;
@@ -114,6 +116,9 @@ impl Guards {
         let annotations = ingress.metadata().annotations();
         let ignored = annotations.get(IGNORE_GUARDS) == Some("true");
         let mut guards = Self { ignored, ..Self::default() };
+        if annotations.get(ALLOW_HTTP).is_some_and(is_off) {
+            guards.redirect = Redirect::Always;
+        }
         for (name, value) in annotations.iter() {
             if let Some((prefix, key)) = name.split_once('/')
                 && FOREIGN_PREFIXES.iter().any(|end| prefix.ends_with(end))
@@ -324,6 +329,12 @@ mod tests {
             assert_eq!(found.warnings.iter().any(names_the_remedy), closes, "{name}");
             assert!(!guards(json!({name: value, IGNORE_GUARDS: "true"})).restricts(), "{name}");
         }
+    }
+
+    #[test]
+    fn an_ingress_that_forbids_http_redirects_it() {
+        assert_eq!(guards(json!({ALLOW_HTTP: "false"})).redirect, Redirect::Always);
+        assert_eq!(guards(json!({ALLOW_HTTP: "true"})).redirect, Redirect::Never);
     }
 
     #[test]

@@ -74,7 +74,7 @@ impl Configuration {
         if !pod.ports.is_empty() {
             all.insert("portMappings".into(), pod.ports.iter().map(port_mapping).collect());
         }
-        // Without such a plug-in the annotations mean nothing, so they cannot be invalid.
+        // Without such a plug-in, the agent starts no container of a pod with these annotations.
         if self.declares("bandwidth") {
             let limits = bandwidth(pod)?;
             if !limits.is_empty() {

@@ -318,6 +318,10 @@ fn load(dir: &Path) -> Result<Option<AttachmentRecord>, SystemError> {
 }
 
 impl PodNetwork for CniNetwork {
+    fn limits_bandwidth(&self) -> bool {
+        self.configuration().is_ok_and(|configuration| configuration.declares("bandwidth"))
+    }
+
     fn problem(&self) -> Option<String> {
         self.configuration().err().map(|error| format!("NetworkPluginNotReady: {error}"))
     }

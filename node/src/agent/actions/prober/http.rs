@@ -2,7 +2,9 @@
 use crate::limits::{PROBE_BODY_MAX, PROBE_REQUESTS_MAX};
 use crate::pod::spec::HttpGet;
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full};
+use futures::StreamExt as _;
+use http_body_util::Full;
+use https::body::pieces;
 use https::{Protocol, Tls};
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use std::fmt::{self, Write as _};
@@ -106,17 +108,17 @@ async fn request(url: &Url, headers: &HeaderMap) -> Result<Response, Cause> {
     // sent.
     let stream = https::dial(&url.host, url.port, url.tls.then(Tls::unverified).as_ref()).await?;
     let mut sender = https::connect(stream, Protocol::Http1).await?;
-    let (head, mut rest) = sender.send(request).await?.into_parts();
+    let (head, rest) = sender.send(request).await?.into_parts();
 
     // Read the start of the body, so that the server is not interrupted while it writes a short
     // response. Only the status counts, so an error just ends the body.
+    let mut rest = pieces(rest);
     let mut body = Vec::new();
     while body.len() < PROBE_BODY_MAX
-        && let Some(Ok(frame)) = rest.frame().await
+        && let Some(Ok(piece)) = rest.next().await
     {
-        body.extend_from_slice(&frame.into_data().unwrap_or_default());
+        body.extend_from_slice(&piece[..piece.len().min(PROBE_BODY_MAX - body.len())]);
     }
-    body.truncate(PROBE_BODY_MAX);
 
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let location = head.headers.get(header::LOCATION).filter(|value| !value.is_empty());

@@ -1,0 +1,69 @@
+//! Reads the annotations that restrict who can reach the load balancer of a Service.
+//!
+//! Rutter applies the address ranges. The other annotations are meant for the load balancers of
+//! particular clouds. Rutter's load balancers do not serve a Service that has one, so that an
+//! internal Service does not become public when it moves to Rutter.
+use crate::kinds::networking::ingress::annotations::IGNORE_GUARDS;
+use crate::typed::core_v1::Service;
+use crate::validation::annotations::AnnotationRule;
+use crate::validation::ip;
+
+/// The older form of `spec.loadBalancerSourceRanges`: ranges, separated by commas.
+pub const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
+
+/// The annotations that restrict access, unless their value is empty or `false`.
+const GUARDS: [&str; 7] = [
+    "service.beta.kubernetes.io/aws-load-balancer-internal",
+    "service.beta.kubernetes.io/aws-load-balancer-security-groups",
+    "service.beta.kubernetes.io/azure-allowed-ip-ranges",
+    "service.beta.kubernetes.io/azure-allowed-service-tags",
+    "service.beta.kubernetes.io/azure-load-balancer-internal",
+    "service.beta.kubernetes.io/oci-load-balancer-internal",
+    "service.beta.kubernetes.io/openstack-internal-load-balancer",
+];
+/// The annotations that restrict access if their value is `internal` or `private`.
+const SCHEMES: [&str; 4] = [
+    "cloud.google.com/load-balancer-type",
+    "networking.gke.io/load-balancer-type",
+    "service.beta.kubernetes.io/aws-load-balancer-scheme",
+    "service.kubernetes.io/ibm-load-balancer-cloud-provider-ip-type",
+];
+
+pub(super) const RULES: &[AnnotationRule] = &[AnnotationRule {
+    name: SOURCE_RANGES,
+    problem: |value| {
+        let problem = "must be a list of address ranges, such as 10.0.0.0/8,192.0.2.0/24";
+        let is_valid = split_ranges(value).all(|range| ip::parse_cidr(range).is_some());
+        (!is_valid).then(|| problem.to_owned())
+    },
+}];
+
+/// Returns the ranges of the clients that may use the load balancer, in CIDR notation. An empty
+/// list allows all. As in Kubernetes, the field wins over the annotation.
+#[must_use]
+pub fn source_ranges(service: Service<'_>) -> Vec<&str> {
+    let field = service.spec().load_balancer_source_ranges();
+    if !field.is_empty() {
+        return field.iter().map(str::trim).collect();
+    }
+    split_ranges(service.metadata().annotations().get(SOURCE_RANGES).unwrap_or_default()).collect()
+}
+
+/// Returns the name of an annotation that restricts access in a way that Rutter cannot apply.
+/// Returns `None` if there is none, or if the Service says that it may be served without it.
+#[must_use]
+pub fn unapplied(service: Service<'_>) -> Option<&'static str> {
+    let annotations = service.metadata().annotations();
+    if annotations.get(IGNORE_GUARDS) == Some("true") {
+        return None;
+    }
+    let value = |name| annotations.get(name).unwrap_or_default().trim().to_ascii_lowercase();
+    let guard = GUARDS.into_iter().find(|name| !matches!(&*value(name), "" | "false"));
+    guard.or_else(|| {
+        SCHEMES.into_iter().find(|name| matches!(&*value(name), "internal" | "private"))
+    })
+}
+
+fn split_ranges(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|range| !range.is_empty())
+}

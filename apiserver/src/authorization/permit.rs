@@ -1,0 +1,48 @@
+//! Authorizes the handler of a request. `handlers/dispatch.rs` runs only the handler in a `Permit`,
+//! and only this file makes one. So no handler runs with the permissions of another.
+use crate::authorization::{attributes, authorize};
+use crate::request::handler::Handler;
+use crate::request::info::RequestInfo;
+use crate::state::ServerState;
+use api::authorization::AuthorizationAttributes;
+use api::status::Status;
+use api::user::UserInfo;
+use std::sync::Arc;
+
+/// A handler that the request's user may run.
+pub(crate) struct Permit {
+    handler: Handler,
+    rule: Arc<str>,
+}
+
+impl Permit {
+    /// Checks each permission that `handler` needs on `target`. `fields` are the terms that the
+    /// request's field selector requires.
+    ///
+    /// # Errors
+    /// As `authorize`.
+    pub(crate) async fn obtain(
+        state: &ServerState,
+        user: &UserInfo,
+        handler: Handler,
+        target: &RequestInfo,
+        fields: &[(String, String)],
+    ) -> Result<Self, Status> {
+        let attributes = attributes::of(target, handler.verb().as_str(), fields);
+        let rule = authorize(state, user, &attributes).await?;
+        if let Some(verb) = handler.second_verb() {
+            let second = AuthorizationAttributes { verb: verb.as_str(), ..attributes };
+            authorize(state, user, &second).await?;
+        }
+        Ok(Self { handler, rule })
+    }
+
+    pub(crate) fn handler(&self) -> Handler {
+        self.handler
+    }
+
+    /// The rule that allows the handler's verb.
+    pub(crate) fn rule(&self) -> Arc<str> {
+        self.rule.clone()
+    }
+}

@@ -1,2 +1,0 @@
-import{Li as e,Qr as t,Ti as o,at as r,jt as i,na as a}from"./index-hnHBTNvt.js";import{n}from"./editor-DWyoDk97.js";var s=a();function c(a){let{object:c,since:l,until:u,action:d,withStatus:f}=a,p=async e=>{let o={namespace:c.namespace,object:r(c),all:f},{items:i}=await t(`blames`,{...o,until:e});return i.flatMap(({lines:e})=>e.map(({text:e})=>e)).join(`
-`)},{data:m,error:h}=e({queryKey:[o(u),`texts`,a],queryFn:()=>Promise.all([d===`Created`?``:p(l),d===`Deleted`?``:p(u)])});return m?s.jsx(n,{before:m[0],after:m[1]}):s.jsx(i,{error:h})}export{c as default};
