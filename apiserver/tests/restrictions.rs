@@ -148,12 +148,14 @@ async fn an_annotation_that_cannot_be_applied_is_refused() {
     }});
     let service = json!({"spec": {"type": "LoadBalancer", "ports": [{"port": 80}]}});
     let services = format!("{NAMESPACE}/services");
+    let source_ranges = "service.beta.kubernetes.io/load-balancer-source-ranges";
     for (collection, object, name, value) in [
         (PODS, pod(&[]), POD_SECCOMP, "strict"),
         (PODS, pod(&[]), "experimental.windows.kubernetes.io/isolation-type", "hyperv"),
         ("/api/v1/persistentvolumes", volume, "volume.beta.kubernetes.io/mount-options", "ro"),
         ("/api/v1/nodes", json!({}), "scheduler.alpha.kubernetes.io/preferAvoidPods", "{}"),
-        (&services, service, "service.beta.kubernetes.io/load-balancer-source-ranges", "office"),
+        (&services, service.clone(), source_ranges, "office"),
+        (&services, service, source_ranges, ","),
     ] {
         let mut annotated = object.clone();
         annotated["metadata"] = json!({"generateName": "a", "annotations": {name: value}});

@@ -65,7 +65,7 @@ impl Failure {
         match output {
             // The command's result has said it.
             _ if self.what.is_empty() => {}
-            Output::Text | Output::Yaml => eprintln!("{program}: {self}"),
+            Output::Text | Output::Yaml => crate::output::remark(&format!("{program}: {self}")),
             Output::Json => eprintln!("{}", json!({"error": self.what, "next": self.next})),
         }
     }

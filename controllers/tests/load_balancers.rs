@@ -290,6 +290,7 @@ fn a_service_with_a_guard_of_another_cloud_is_served_only_on_request() {
         ("service.beta.kubernetes.io/aws-load-balancer-internal", "true"),
         ("service.beta.kubernetes.io/aws-load-balancer-scheme", "internal"),
         ("service.beta.kubernetes.io/aws-load-balancer-security-groups", "sg-1"),
+        ("service.beta.kubernetes.io/aws-load-balancer-ssl-cert", "arn:aws:acm:certificate"),
         ("service.beta.kubernetes.io/azure-load-balancer-internal", "true"),
         ("networking.gke.io/load-balancer-type", "Internal"),
     ] {

@@ -32,7 +32,7 @@ struct ChangedParts<'a> {
     metadata: bool,
     /// Any field but `metadata` and `status`.
     content: bool,
-    /// The JSON of the old status, if the status has changed.
+    /// The JSON of the old status, if the status or the annotations have changed.
     old_status: Option<&'a [u8]>,
 }
 
@@ -181,10 +181,15 @@ fn status_errors(kind: &Kind, old: &Value, new: &Value) -> Vec<Cause> {
 fn changed_parts<'a>(old: &'a [u8], new: &'a [u8]) -> ChangedParts<'a> {
     let old = Parts::of(old);
     let new = Parts::of(new);
+    let metadata = old.metadata != new.metadata;
+    // The rules of a status also say which annotations must not change, such as a pod's AppArmor
+    // profile.
+    let needs_status_rules =
+        old.status != new.status || (metadata && old.annotations() != new.annotations());
     ChangedParts {
-        metadata: old.metadata != new.metadata,
+        metadata,
         content: old.content != new.content,
-        old_status: (old.status != new.status).then_some(old.status),
+        old_status: needs_status_rules.then_some(old.status),
     }
 }
 
@@ -207,6 +212,10 @@ impl<'a> Parts<'a> {
             }
         }
         parts
+    }
+
+    fn annotations(&self) -> Option<&'a [u8]> {
+        raw::fields(self.metadata).find(|(name, _)| *name == b"annotations").map(|(_, json)| json)
     }
 }
 

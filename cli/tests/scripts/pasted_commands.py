@@ -195,10 +195,10 @@ def printed_commands(home, text):
     ]
     for question in questions:
         found += commands_in(rutter(home, *question, *place))
-    for kind in ("configmap", "role", "job", "node"):
-        printed = rutter(home, "undo", f"{kind}/{text}", "--print", *place)
-        # Nobody pastes an error as a script.
-        found += commands_in(printed) if re.search("^rutter: ", printed, re.M) else [printed]
+    # The undo of the widget fails, because it is being deleted. Its error must be harmless too.
+    for kind in ("configmap", "role", "job", "node", "widget"):
+        found.append(rutter(home, "undo", f"{kind}/{text}", "--print", *place))
+    found.append(rutter(home, "restore", f"widget/{text}", "--at=2", "--print", *place))
     return dict.fromkeys(found)
 
 

@@ -72,6 +72,16 @@ fn an_invalid_status_is_refused() {
 }
 
 #[test]
+fn a_pod_cannot_get_another_apparmor_profile_while_its_status_stays() {
+    let name = "container.apparmor.security.beta.kubernetes.io/c";
+    let new = with(pod(), "metadata.annotations", json!({name: "unconfined"}));
+    assert!(refusal(update(&stored(&pod()), &new)).contains(name));
+
+    let new = with(pod(), "metadata.annotations", json!({"example.com/note": "a"}));
+    assert_eq!(refusal(update(&stored(&pod()), &new)), "");
+}
+
+#[test]
 fn an_invalid_stored_object_gets_a_status_loses_finalizers_and_is_deleted() {
     for (path, value, _) in invalid_fields() {
         let old = with(pod(), path, value);

@@ -197,6 +197,10 @@ fn the_annotation_limits_the_sources_unless_the_field_does() {
         |object: &Value| service_ports(std::slice::from_ref(object), &[], "here").remove(0).sources;
     assert_eq!(sources(&object), Some(Arc::new([(Ipv4Addr::new(198, 51, 100, 0), 24)].into())));
 
+    // An earlier version stored any text. A list without a range allows no source.
+    object["metadata"]["annotations"][name] = ",".into();
+    assert_eq!(sources(&object), Some(Arc::default()));
+
     object["spec"]["loadBalancerSourceRanges"] = json!(["10.0.0.0/8"]);
     assert_eq!(sources(&object), Some(Arc::new([(Ipv4Addr::new(10, 0, 0, 0), 8)].into())));
 }

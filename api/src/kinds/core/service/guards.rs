@@ -11,10 +11,14 @@ use crate::validation::ip;
 /// The older form of `spec.loadBalancerSourceRanges`: ranges, separated by commas.
 pub const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 
-/// The annotations that restrict access, unless their value is empty or `false`.
-const GUARDS: [&str; 7] = [
+/// The annotations that restrict access or demand TLS, unless their value is empty or `false`.
+const GUARDS: [&str; 11] = [
+    "service.beta.kubernetes.io/aws-load-balancer-extra-security-groups",
     "service.beta.kubernetes.io/aws-load-balancer-internal",
+    "service.beta.kubernetes.io/aws-load-balancer-private-ipv4-addresses",
     "service.beta.kubernetes.io/aws-load-balancer-security-groups",
+    "service.beta.kubernetes.io/aws-load-balancer-ssl-cert",
+    "service.beta.kubernetes.io/aws-load-balancer-ssl-negotiation-policy",
     "service.beta.kubernetes.io/azure-allowed-ip-ranges",
     "service.beta.kubernetes.io/azure-allowed-service-tags",
     "service.beta.kubernetes.io/azure-load-balancer-internal",
@@ -64,6 +68,9 @@ pub fn unapplied(service: Service<'_>) -> Option<&'static str> {
     })
 }
 
+/// Only a blank text has no ranges. In any other, an empty item counts as an invalid range, so that
+/// a list such as `,` does not allow all.
 fn split_ranges(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',').map(str::trim).filter(|range| !range.is_empty())
+    let is_blank = text.trim().is_empty();
+    text.split(',').map(str::trim).filter(move |_| !is_blank)
 }
