@@ -60,7 +60,8 @@ fn reported_refusal(object: &Object) -> Option<String> {
         && &*object.key.namespace != FORGED_NAMESPACE
         && object.facet.field("type") == Some("Warning");
     let message = is_watched.then(|| Event::FIELD.message().decode(object))?;
-    message.as_str().filter(|message| message.contains(" is invalid: ")).map(str::to_owned)
+    // The API quotes the name. Other Events, such as those about a broken certificate, do not.
+    message.as_str().filter(|message| message.contains("\" is invalid: ")).map(str::to_owned)
 }
 
 #[cfg(test)]
@@ -88,11 +89,15 @@ mod tests {
         assert!(found(LogBuilder::default().put("a", "pods", invalid.clone())).contains(expected));
         assert!(found(created.clone().put("a", "pods", invalid)).contains(expected));
 
-        let event = json!({
+        let mut event = json!({
             "apiVersion": "v1", "kind": "Event", "metadata": {"name": "e", "namespace": "a"},
             "involvedObject": {"namespace": "a"}, "type": "Warning",
             "message": "Job.batch \"j\" is invalid: status.ready",
         });
-        assert!(found(created.put("a", "events", event)).contains("a write was refused"));
+        let reported = created.clone().put("a", "events", event.clone());
+        assert!(found(reported).contains("a write was refused"));
+
+        event["message"] = "Secret a/b is invalid: tls.key is not an unencrypted PEM key".into();
+        assert_eq!(found(created.put("a", "events", event)), "");
     }
 }
