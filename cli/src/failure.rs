@@ -1,5 +1,4 @@
 //! The error type of all commands: what went wrong and what to do about it, as one line or as JSON.
-use serde_json::json;
 use std::fmt;
 
 /// The exit code of a command that failed.
@@ -58,16 +57,6 @@ impl Failure {
                 |command| format!("see `{program} help {command}`"),
             ),
         )
-    }
-
-    /// Prints it to standard error: one line of text, or one JSON object.
-    pub(crate) fn print(&self, program: &str, output: Output) {
-        match output {
-            // The command's result has said it.
-            _ if self.what.is_empty() => {}
-            Output::Text | Output::Yaml => crate::output::remark(&format!("{program}: {self}")),
-            Output::Json => eprintln!("{}", json!({"error": self.what, "next": self.next})),
-        }
     }
 }
 

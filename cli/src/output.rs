@@ -2,7 +2,7 @@
 use crate::escape::{escape, escape_except};
 use crate::failure::{Failure, Output};
 use api::format::shell;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::io::Write as _;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -48,14 +48,26 @@ pub fn print(output: Output, value: &Value, text: impl Fn(&Value) -> String) {
     }
 }
 
+impl Failure {
+    /// Prints it to standard error: one line of text, or one JSON object.
+    pub(crate) fn print(&self, program: &str, output: Output) {
+        match output {
+            // The command's result has said it.
+            _ if self.what.is_empty() => {}
+            Output::Text | Output::Yaml => remark(&format!("{program}: {self}")),
+            Output::Json => eprintln!("{}", json!({"error": self.what, "next": self.next})),
+        }
+    }
+}
+
 /// Prints a line beside the result, on standard error.
 pub(crate) fn remark(text: &str) {
     let line = escape(text);
     eprintln!("{}", if PRINTS_SCRIPT.load(Relaxed) { shell::note(&line) } else { line });
 }
 
-/// Makes later remarks harmless in a shell. They may name a tenant's object, and a person who
-/// copies a script from the terminal copies standard error too.
+/// Makes later remarks and failures harmless in a shell. They may name a tenant's object, and a
+/// person who copies a script from the terminal copies standard error too.
 pub(crate) fn begin_script() {
     PRINTS_SCRIPT.store(true, Relaxed);
 }
