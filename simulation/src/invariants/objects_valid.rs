@@ -49,6 +49,11 @@ fn check_change(change: &WatchEvent) -> Result<(), Status> {
 
     let Some(old) = &change.before else {
         kinds::default(kind, &mut value);
+        // A simulation may continue the log of a cluster on one machine. Its members and pods have
+        // loopback addresses, which only the control plane may write into endpoints.
+        if kind.resource.starts_with("endpoint") {
+            return validation::stored::check_built(&kind.resource, None, &value);
+        }
         return validation::create(kind, &value);
     };
     validation::stored::check_update(old, &object.value(), &object.body())
