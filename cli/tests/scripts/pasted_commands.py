@@ -134,7 +134,7 @@ def faults_of_call(words, given, text):
 
 def faults_of_script(script, text, fakes, seen):
     """Yields what goes wrong in each shell. `seen` collects the programs with their verbs."""
-    has_command = re.search(r"^[^#:]", script, re.MULTILINE)
+    has_command = re.search(r"^[^#:\n]", script, re.MULTILINE)
     for shell in SHELLS:
         calls, ran = run_in(shell, script, fakes)
         faults = ["THE HOSTILE PROGRAM RAN"] if ran else []
@@ -189,16 +189,14 @@ def printed_commands(home, text):
     questions.append(["why", f"node/{text}3"])
     for kind in ("node", "pod", "service", "deployment", "job", "pvc", "role", "widget"):
         questions.append(["why", f"{kind}/{text}"])
-    questions += [
-        ["blame", f"job/{text}", "--at=2"],
-        ["restore", f"job/{text}", "--at=2", "--print"],
-    ]
+    questions.append(["blame", f"job/{text}", "--at=2"])
     for question in questions:
         found += commands_in(rutter(home, *question, *place))
     # The undo of the widget fails, because it is being deleted. Its error must be harmless too.
     for kind in ("configmap", "role", "job", "node", "widget"):
         found.append(rutter(home, "undo", f"{kind}/{text}", "--print", *place))
-    found.append(rutter(home, "restore", f"widget/{text}", "--at=2", "--print", *place))
+    for kind in ("job", "widget"):
+        found.append(rutter(home, "restore", f"{kind}/{text}", "--at=2", "--print", *place))
     return dict.fromkeys(found)
 
 
