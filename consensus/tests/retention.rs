@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::disk::memory::MemoryDisk;
 use store::history::History;
-use store::log::Options;
+use store::log::{Options, first_index_of};
 use store::replay::replay;
 use store::view::StateHash;
 use store::watch::WatchFilter;
-use testing::eventually_async;
+use testing::{eventually_async, seen};
 
 type Test = Result<(), Box<dyn std::error::Error>>;
 
@@ -61,6 +61,21 @@ fn shrunk(disk: &MemoryDisk) -> bool {
             .sum()
     };
     bytes("base-") > 0 && bytes("segment-") <= (40 << 10) + 2 * (8 << 10) + bytes("base-")
+}
+
+/// Whether the segments that end at or before the entry `index` are smaller than the newest base
+/// snapshot. Retention keeps such a remainder although it has expired.
+fn is_too_small_to_delete(disk: &MemoryDisk, index: u64) -> bool {
+    let files = disk.contents();
+    let base = files.iter().rfind(|(name, _)| name.starts_with("base-") && name.ends_with(".snap"));
+    let segments = files.iter().filter(|(name, _)| name.starts_with("segment-"));
+    let segments: Vec<_> = segments.map(|(_, bytes)| bytes).collect();
+    let expired_bytes: usize = segments
+        .windows(2)
+        .filter(|pair| first_index_of(pair[1]).is_some_and(|next| next <= index + 1))
+        .map(|pair| pair[0].len())
+        .sum();
+    base.is_some_and(|(_, bytes)| expired_bytes < bytes.len())
 }
 
 /// Copies the directory as a killed process leaves it. In this test a stopped member may still have
@@ -223,20 +238,40 @@ async fn a_lagging_follower_catches_up_from_the_log_or_a_snapshot() -> Test {
 async fn retention_by_age_deletes_only_old_entries() -> Test {
     let network = Network::default();
     let mut setup = small(None);
-    // This is much longer than sixty writes take on a busy machine, so that none of them expires.
-    setup.tuning.keep.age = Some(Duration::from_secs(4));
+    let age = Duration::from_secs(4);
+    setup.tuning.keep.age = Some(age);
     let (members, disks) = network.three_with(&[setup.clone(), setup.clone(), setup.clone()]).await;
     let old = write(&members[0], 0..300).await;
-    rt::sleep(Duration::from_secs(5)).await;
+    let last_old_index = members[0].view().index();
+    rt::sleep(age + Duration::from_secs(1)).await;
+
     // Retention uses the log's timestamps, so entries expire only when new ones arrive.
-    let young = write(&members[0], 300..360).await;
-    let all_gone = async || members.iter().all(|member| member.oldest() > old[250].0);
-    eventually_async("old entries are deleted", all_gone).await;
+    let mut young = Vec::new();
+    let mut times = Vec::new();
+    for number in 300..360 {
+        young.extend(write(&members[0], number..number + 1).await);
+        times.push(members[0].view().time());
+    }
+
     for (member, disk) in members.iter().zip(&disks) {
-        member.linearizable().await?;
-        assert!(member.oldest() <= young[0].0, "{} of {}", member.oldest(), young[0].0);
+        // Entries that were written slowly expire in several steps, which can leave a remainder.
+        eventually_async("old entries are deleted", async || {
+            seen(member.oldest(), |oldest| {
+                *oldest > old[250].0
+                    || (*oldest > old[0].0 && is_too_small_to_delete(disk, last_old_index))
+            })
+        })
+        .await;
+
+        // If the young writes took longer than `age`, the first of them have expired too.
+        let now = member.linearizable().await?.time();
+        let expired = times[..59].partition_point(|time| now.since(*time) > age);
+        let (revision, hash) = young[expired];
+        assert!(member.oldest() <= revision, "{} of {revision}", member.oldest());
         assert!(member.view_at(old[0].0).await?.is_none());
-        assert_eq!(member.view_at(young[1].0).await?.expect("it is kept").hash(), young[1].1);
+        // A read asks for a retry if retention replaces the base snapshot meanwhile.
+        let kept = eventually_async("the read succeeds", || member.view_at(revision)).await;
+        assert_eq!(kept.expect("it is kept").hash(), hash);
         network.flush(member.status().id);
         assert_eq!(replayed(disk).1, young[59].1);
     }
