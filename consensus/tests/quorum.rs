@@ -19,7 +19,7 @@ fn name_is(view: &store::view::View, name: &str) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_at_any_member_is_in_its_own_view_when_it_returns() -> Test {
     let network = Network::default();
-    let (members, _) = network.three().await;
+    let (members, _) = network.three_with_stable_leader().await;
     for (number, member) in (0u32..).zip(&members) {
         let name = format!("n{number}");
         let outcome =
@@ -279,6 +279,7 @@ async fn concurrent_membership_changes_are_serialized() -> Test {
     one?;
     two?;
     three?;
+    network.member(5).linearizable().await?;
     let ids: Vec<u64> = network.member(5).members().iter().map(|entry| entry.info.id).collect();
     let wanted: Vec<u64> = (1..=5).filter(|id| *id != gone).collect();
     assert_eq!(ids, wanted, "no membership change undid another");
@@ -288,7 +289,7 @@ async fn concurrent_membership_changes_are_serialized() -> Test {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leadership_transfer_is_reported_to_subscribers() -> Test {
     let network = Network::default();
-    let (members, _) = network.three().await;
+    let (members, _) = network.three_with_stable_leader().await;
     let old = leader(&members).await;
     let deposed = members[old].as_leader().expect("it leads");
     let mut seen = members[old].leadership();
@@ -309,7 +310,7 @@ async fn a_leadership_transfer_is_reported_to_subscribers() -> Test {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_submitted_together_share_entries_and_fail_alone() -> Test {
     let network = Network::default();
-    let (members, _) = network.three().await;
+    let (members, _) = network.three_with_stable_leader().await;
     let member = &members[leader(&members).await];
     let elected = member.as_leader().expect("it leads");
     let index = member.view().index();
@@ -452,6 +453,7 @@ async fn past_revisions_can_be_read_and_watched() -> Test {
     let lines = member.log(0, u64::MAX)?;
     assert!(lines.windows(2).all(|pair| pair[0].index + 1 == pair[1].index));
     assert!(lines.len() > 30);
+    again[2].linearizable().await?;
     assert_eq!(
         lines.last().map(|line| line.chain),
         again[2].log(0, u64::MAX)?.get(lines.len() - 1).map(|line| line.chain)

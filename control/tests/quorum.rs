@@ -25,7 +25,9 @@ fn config(name: &str, dir: &Path, begin: StartMode) -> Config {
         advertise_api: None,
         advertise_link: None,
         addresses: control::config::AddressSettings::default(),
-        election_timeout: control::config::ELECTION_TIMEOUT_MIN,
+        // An election then needs 1.1 to 1.5 s of silence. That is longer than the pauses of a busy
+        // machine, and shorter than the 2 s for which a test blocks the leader.
+        election_timeout: Duration::from_millis(400),
         keep: control::config::RetentionPolicy::default(),
         limits: control::config::WriteLimits::default(),
         audit: None,

@@ -131,6 +131,12 @@ impl Network {
         self.three_with(&[Setup::default(), Setup::default(), Setup::default()]).await
     }
 
+    /// Three voters for a test that an election would disturb. They tolerate 1.4 s of silence.
+    pub async fn three_with_stable_leader(&self) -> (Vec<Member>, Vec<MemoryDisk>) {
+        let tuning = Tuning { election_timeout: Duration::from_millis(500), ..Tuning::default() };
+        self.three_with(&[(); 3].map(|()| Setup { tuning, ..Setup::default() })).await
+    }
+
     pub async fn three_with(&self, setups: &[Setup; 3]) -> (Vec<Member>, Vec<MemoryDisk>) {
         let disks: Vec<_> = (0..3).map(|_| MemoryDisk::default()).collect();
         let mut members = Vec::new();
