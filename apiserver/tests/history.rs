@@ -380,7 +380,11 @@ async fn a_watch_of_the_past_sends_only_initial_events() {
         let mut chunks = open(&api, &format!("/asof/{then}{MAPS}?watch=1&{query}")).await;
         let mut returned = Vec::new();
         made(&api, MAPS, json!({"metadata": {"generateName": "later-"}})).await;
-        while let Some(chunk) = rt::timeout(Duration::from_millis(100), chunks.next()).await {
+        loop {
+            // Only the wait for an event that must not come is short.
+            let is_complete = returned.len() >= want.len();
+            let wait = if is_complete { Duration::from_millis(100) } else { testing::TIMEOUT };
+            let Some(chunk) = rt::timeout(wait, chunks.next()).await else { break };
             let chunk = chunk.expect("the watch stays open");
             for line in chunk.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
                 let event: Value = serde_json::from_slice(line).expect("an event");

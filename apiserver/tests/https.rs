@@ -8,7 +8,7 @@ use futures::{SinkExt as _, StreamExt as _};
 use https::{Identity, Tls, Trust};
 use messages::StreamKind;
 use std::time::Duration;
-use testing::{Need, require};
+use testing::{Need, eventually_async, require};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_tungstenite::tungstenite::Message;
 
@@ -266,13 +266,20 @@ async fn shutdown_waits_for_requests_in_flight() {
     let mut stream = tls(&https, true).await;
     let body = r#"{"metadata": {"name": "late"}}"#;
     let head = "POST /api/v1/namespaces HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n";
-    let head = format!("{head}Content-Length: {}\r\n\r\n{}", body.len(), &body[..5]);
+    let head = format!("{head}Expect: 100-continue\r\nContent-Length: {}\r\n\r\n", body.len());
     stream.write_all(head.as_bytes()).await.expect("written");
-    // The server has begun to read it.
-    rt::sleep(Duration::from_millis(200)).await;
-    let stopping = rt::spawn("stop", https.server.stop());
-    rt::sleep(Duration::from_millis(200)).await;
-    assert!(tokio::net::TcpStream::connect(address).await.is_err(), "new connections are refused");
+    // The interim response shows that the server has begun to read the body.
+    let mut interim = [0; 25];
+    rt::timeout(LONG, stream.read_exact(&mut interim)).await.expect("in time").expect("it is read");
+    assert_eq!(&interim, b"HTTP/1.1 100 Continue\r\n\r\n");
+    stream.write_all(&body.as_bytes()[..5]).await.expect("written");
+
+    let mut stopping = rt::spawn("stop", https.server.stop());
+    let is_refused = async || tokio::net::TcpStream::connect(address).await.is_err();
+    eventually_async("new connections are refused", is_refused).await;
+    let early = rt::timeout(Duration::from_millis(200), &mut stopping).await;
+    assert!(early.is_none(), "the server waits for the request");
+
     stream.write_all(&body.as_bytes()[5..]).await.expect("written");
     let mut answer = Vec::new();
     let read = rt::timeout(Duration::from_secs(4), stream.read_to_end(&mut answer)).await;

@@ -147,7 +147,10 @@ fn check_tokens(ours: &Machines, member: &str, node: &str, foreign: &str) {
     );
     assert_fails(dir, &join(dir, "control", "m4", foreign), "not valid for this cluster");
     assert_fails(dir, &join(dir, "node", "n1", "nonsense"), "rutter.ROLE.ID.SECRET.EXPIRY.PIN");
-    std::thread::sleep(Duration::from_millis(2_500));
+    let expires = pki::token::Token::parse(&short).expect("a token").expires;
+    // The members estimate each other's clocks, so their time can be slightly behind.
+    let expired = expires + Duration::from_secs(1);
+    testing::eventually("the token expires", || rt::wall() >= expired);
     assert_fails(dir, &join(dir, "node", "n1", &short), "expired");
     for seconds in ["0", "99999999999"] {
         let flags =

@@ -184,7 +184,9 @@ async fn a_timer_appends_an_entry_and_fires_on_time() {
     let at = rt::wall().0 + 400;
     put(&member, "of-late", json!({"at": at.to_string()})).await;
     rt::sleep(Duration::from_millis(200)).await;
-    assert!(member.view().get_key(&key("copy-late")).is_none(), "it is not time yet");
+    let is_copied = member.view().get_key(&key("copy-late")).is_some();
+    // On a busy machine the sleep may end after `at`.
+    assert!(!is_copied || rt::wall().0 >= at, "it is not time yet");
     copied(&member, "copy-late", &json!({"at": at.to_string()})).await;
     assert!(rt::wall().0 >= at && member.view().time() >= Millis(at));
     stop.stop();

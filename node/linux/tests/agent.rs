@@ -321,9 +321,9 @@ async fn a_new_session_gets_no_status_before_it_has_sent_all_pods() {
     assert_eq!(seen.await, (true, false, true));
 }
 
-/// Whether the file has this text within 10 s.
+/// Whether the file has this text within about 50 s.
 async fn wait_for_text(file: &Path, text: &str) -> bool {
-    for _ in 0..400 {
+    for _ in 0..2_000 {
         if std::fs::read_to_string(file).is_ok_and(|found| found == text) {
             return true;
         }

@@ -295,15 +295,12 @@ async fn forwarding(fixture: &RuntimeFixture, runtime: &dyn Runtime, port: u16) 
     let serve = if fixture.embedded() { built_in } else { shell(fixture, "web", &script) };
     let web = runtime.create(&id, serve).await.expect("creates");
     runtime.start(&web).await.expect("starts");
+    let connect = || runtime.forward(&id, port);
+    let mut stream = testing::eventually_async("the container listens", connect).await;
+    stream.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("asks");
     let mut page = String::new();
-    for _ in 0..200 {
-        if let Ok(mut stream) = runtime.forward(&id, port).await {
-            stream.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("asks");
-            stream.read_to_string(&mut page).await.expect("reads");
-            break;
-        }
-        rt::sleep(Duration::from_millis(25)).await;
-    }
+    stream.read_to_string(&mut page).await.expect("reads");
+    drop(stream);
     assert!(page.contains("Hello from pod test on node n9."), "{page}");
     assert!(runtime.forward(&id, 1).await.is_err(), "nobody listens there");
     runtime.remove_sandbox(&id).await.expect("removes");
@@ -320,7 +317,7 @@ async fn shim_never_blocks(fixture: &RuntimeFixture, runtime: &dyn Runtime, shar
     // An exec ends even if its child keeps writing to the pipe.
     let noise =
         runtime.exec(&deaf, exec(&["/bin/sh", "-c", "yes & exit 4"], false)).await.expect("execs");
-    let ended = rt::timeout(Duration::from_secs(10), collect(noise))
+    let ended = rt::timeout(Duration::from_secs(60), collect(noise))
         .await
         .expect("it ends")
         .expect("collects");

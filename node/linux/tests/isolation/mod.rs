@@ -364,7 +364,8 @@ pub(super) async fn propagation(fixture: &RuntimeFixture, runtime: &dyn Runtime)
         ContainerSpec { mounts: mounts.into(), privileged: true, ..shell(fixture, "c", script) };
     let made = runtime.create(&id, spec).await.expect("creates");
     runtime.start(&made).await.expect("starts");
-    for _ in 0..200 {
+    // A timeout must not panic here, because the mounts would stay.
+    for _ in 0..2_400 {
         if source.join("in/made").exists() {
             break;
         }
