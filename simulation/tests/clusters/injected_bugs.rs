@@ -2,9 +2,13 @@
 use simulation::find_bug::Detection;
 
 const SEEDS: u64 = 60;
-const SHARES: usize = 4;
+/// The number of tests that share the bugs. Short tests spread evenly over cores and CI's parts.
+const SHARES: usize = 12;
 
-cases!(each_bug_is_found: share_0 = 0, share_1 = 1, share_2 = 2, share_3 = 3);
+cases! { each_bug_is_found:
+    share_0 = 0, share_1 = 1, share_2 = 2, share_3 = 3, share_4 = 4, share_5 = 5,
+    share_6 = 6, share_7 = 7, share_8 = 8, share_9 = 9, share_10 = 10, share_11 = 11,
+}
 
 fn each_bug_is_found(share: usize) {
     let all = Detection::read_all(include_str!("../../injected-bugs.txt")).expect("it is valid");

@@ -1,11 +1,26 @@
-//! One test for each file in `simulation/scenarios`.
+//! Two tests for each file in `simulation/scenarios`, with one seed each. Every run of CI has the
+//! first seeds, and its four parts share the second seeds.
 use super::{read_file, sweep};
 use simulation::Options;
 
 /// The longest fault phase in these tests.
 const FAULT_PHASE_MILLIS_MAX: u64 = 20_000;
 
-file_cases! { two_seeds_pass:
+/// Defines a module with the two tests for each name, and lists the names in `TESTS`.
+macro_rules! scenarios {
+    ($($name:ident),+ $(,)?) => {
+        pub(crate) const TESTS: &[&str] = &[$(stringify!($name)),+];
+        $(mod $name {
+            use super::the_seed_passes;
+            cases! { the_seed_passes:
+                first_seed = (stringify!($name), 1),
+                second_seed = (stringify!($name), 2),
+            }
+        })+
+    };
+}
+
+scenarios! {
     all_faults,
     all_members_down,
     attachments,
@@ -72,10 +87,10 @@ file_cases! { two_seeds_pass:
     wrong_clocks,
 }
 
-fn two_seeds_pass(test: &str) {
-    let (_, mut settings) = read_file("scenarios", test);
+fn the_seed_passes((scenario, from_seed): (&str, u64)) {
+    let (_, mut settings) = read_file("scenarios", scenario);
     settings.size.fault_phase_millis = settings.size.fault_phase_millis.min(FAULT_PHASE_MILLIS_MAX);
-    sweep(&Options { seeds: 2, from_seed: 1, settings, ..Options::default() });
+    sweep(&Options { seeds: 1, from_seed, settings, ..Options::default() });
 }
 
 /// A timer or a controller that polls would add hundreds of steps a second.

@@ -1,5 +1,6 @@
 //! Counts the bytes that all threads allocate. nextest gives each test a process of its own.
-use std::alloc::{GlobalAlloc, Layout, System};
+use mimalloc::MiMalloc;
+use std::alloc::{GlobalAlloc, Layout};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// An allocation beyond this fails and ends the test, because unbounded work would not return.
@@ -13,7 +14,7 @@ static PEAK: AtomicUsize = AtomicUsize::new(0);
 
 struct Counting;
 
-// SAFETY: every call is forwarded to the system allocator, or fails.
+// SAFETY: every call is forwarded to mimalloc, or fails.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         TOTAL.fetch_add(layout.size(), Relaxed);
@@ -21,14 +22,14 @@ unsafe impl GlobalAlloc for Counting {
         if live > PEAK.load(Relaxed) {
             PEAK.store(live, Relaxed);
         }
-        // SAFETY: the caller's guarantees are those that the system allocator needs.
-        if live > LIVE_BYTES_MAX { std::ptr::null_mut() } else { unsafe { System.alloc(layout) } }
+        // SAFETY: the caller's guarantees are those that mimalloc needs.
+        if live > LIVE_BYTES_MAX { std::ptr::null_mut() } else { unsafe { MiMalloc.alloc(layout) } }
     }
 
     unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
         LIVE.fetch_sub(layout.size(), Relaxed);
-        // SAFETY: `at` came from the system allocator.
-        unsafe { System.dealloc(at, layout) }
+        // SAFETY: `at` came from mimalloc.
+        unsafe { MiMalloc.dealloc(at, layout) }
     }
 }
 

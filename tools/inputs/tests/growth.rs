@@ -190,9 +190,27 @@ async fn each_string_costs_linear_work() {
     check_each(|field| field.can_grow() && !field.is_collection(), 150).await;
 }
 
-#[tokio::test]
-async fn each_pair_of_fields_costs_linear_work() {
+/// The pairs take minutes, so several tests share them. They need processes of their own, and not
+/// threads, because the allocator counts for a whole process.
+mod each_pair_of_fields_costs_linear_work {
+    macro_rules! shares {
+        ($($name:ident),+) => {
+            const NAMES: &[&str] = &[$(stringify!($name)),+];
+            $(#[tokio::test]
+            async fn $name() {
+                let share = NAMES.iter().position(|name| *name == stringify!($name));
+                super::check_pairs(share.expect("each test is listed"), NAMES.len()).await;
+            })+
+        };
+    }
+
+    shares!(share_0, share_1, share_2, share_3, share_4, share_5, share_6, share_7);
+}
+
+/// Deals the pairs of neighbouring fields out to `shares` tests, and checks those of one `share`.
+async fn check_pairs(share: usize, shares: usize) {
     let mut failures = Vec::new();
+    let mut pairs = 0;
     for sample in samples() {
         let server = Server::new().await;
         let mut valid = Vec::new();
@@ -208,10 +226,15 @@ async fn each_pair_of_fields_costs_linear_work() {
         }
         for first in &valid {
             for second in valid.iter().filter(|second| first.is_near(second)) {
-                grow(&server, &sample, &[first, second], &mut failures).await;
+                if pairs % shares == share {
+                    grow(&server, &sample, &[first, second], &mut failures).await;
+                }
+                pairs += 1;
             }
         }
     }
+    println!("all shares together have {pairs} pairs");
+    assert!(pairs > shares, "each share must have a pair");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
