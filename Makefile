@@ -12,7 +12,7 @@ TARGET := $(shell tools/scripts/target)
 export CARGO_TARGET_DIR := $(TARGET)
 
 .PHONY: help build release up quick test-build test test-all compat check docs bench simulate
-.PHONY: scheduler-equality fuzz cgroup2 install uninstall package package-test dist clean
+.PHONY: test-part scheduler-equality fuzz cgroup2 install uninstall package package-test dist clean
 
 help:          ## list the targets
 	@grep -E '^[a-z0-9-]+: .*##' $(MAKEFILE_LIST) | \
@@ -50,6 +50,12 @@ test-all:      ## run `make test`, then the slow tests and those with servers th
 	@tools/scripts/install test-all
 	@$(MAKE) test
 	@$(if $(T),,tools/scripts/test --slow)
+
+test-part: test-build ## run a quarter of the slow tests and suites, as CI does: PART=1, 2, 3 or 4
+	@tools/scripts/install test-all
+	@tools/scripts/install compat
+	@tools/scripts/parts check
+	@tools/scripts/parts run $(PART)
 
 compat: test-build ## test stock clients and compare with real peers; select with SUITES="helm node"
 	@tools/scripts/install compat

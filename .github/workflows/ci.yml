@@ -4,6 +4,12 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
+    inputs:
+      parts:
+        description: The parts of the slow tests, in place of the one that the commit chooses
+        type: string
+        required: true
 
 permissions:
   contents: read
@@ -15,7 +21,7 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 180
     container:
       # Debian 12 with Rust. The tests of containers and networks need root and a /tmp that is not
       # an overlay file system.
@@ -24,6 +30,8 @@ jobs:
       volumes: [/tmp]
     env:
       CARGO_TARGET_DIR: /var/cache/rutter-target
+      XDG_STATE_HOME: /var/lib/ci
+      PARTS: ${{ inputs.parts }}
     steps:
       - uses: actions/checkout@v4
       - run: rustup component add clippy rustfmt
@@ -39,7 +47,28 @@ jobs:
             /var/cache/rutter-target
           key: rust-1.95-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
           restore-keys: rust-1.95-
-      - run: .ci/run
+      - name: Recall the parts that have failed on main
+        uses: actions/cache/restore@v4
+        with:
+          path: /var/lib/ci/rutter/failed-parts
+          key: failed-parts-refs/heads/main-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: failed-parts-refs/heads/main-
+      - name: Recall the parts that have failed in this pull request
+        if: github.event_name == 'pull_request'
+        uses: actions/cache/restore@v4
+        with:
+          path: /var/lib/ci/rutter/failed-parts
+          key: failed-parts-${{ github.ref }}-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: failed-parts-${{ github.ref }}-
+      # The clone belongs to the runner's user, and `.ci/run` asks Git for the commit.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: echo "$PARTS" | xargs .ci/run
+      - name: Remember the parts that have failed
+        if: always()
+        uses: actions/cache/save@v4
+        with:
+          path: /var/lib/ci/rutter/failed-parts
+          key: failed-parts-${{ github.ref }}-${{ github.run_id }}-${{ github.run_attempt }}
 
   # A user's first run: the default build, no privileges and no micromamba.
   container:

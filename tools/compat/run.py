@@ -123,7 +123,11 @@ def main():
     )
     parser.add_argument("--kubeconfig", help="use this existing cluster instead of starting one")
     parser.add_argument("--port", type=int, default=23443, help="API port of the temporary cluster")
+    parser.add_argument("--list", action="store_true", help="print the names of all suites")
     arguments = parser.parse_args()
+    if arguments.list:
+        print("\n".join(SUITES))
+        return
     unknown = set(arguments.suites) - set(SUITES)
     if unknown:
         parser.error(f"no suite {', '.join(sorted(unknown))}")
