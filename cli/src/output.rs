@@ -63,7 +63,25 @@ impl Failure {
 /// Prints a line beside the result, on standard error.
 pub(crate) fn remark(text: &str) {
     let line = escape(text);
-    eprintln!("{}", if PRINTS_SCRIPT.load(Relaxed) { shell::note(&line) } else { line });
+    if PRINTS_SCRIPT.load(Relaxed) {
+        eprintln!("{}", shell::note(&omit_quoted_arguments(&line)));
+    } else {
+        eprintln!("{line}");
+    }
+}
+
+/// Cuts each command between backticks before its first quoted argument. A note would quote that
+/// argument again, and a person who copied the command would leave a quote open in the shell.
+fn omit_quoted_arguments(message: &str) -> String {
+    let mut pieces = Vec::new();
+    for piece in message.split('`') {
+        let is_command = piece.starts_with("rutter ") || piece.starts_with("kubectl ");
+        match piece.split_once(['\'', '"']) {
+            Some((start, _)) if is_command => pieces.push(format!("{start}...")),
+            _ => pieces.push(piece.to_owned()),
+        }
+    }
+    pieces.join("`")
 }
 
 /// Makes later remarks and failures harmless in a shell. They may name a tenant's object, and a

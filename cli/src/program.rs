@@ -146,6 +146,10 @@ fn report_usage_error(
     }
     let command =
         arguments.iter().find(|text| *text != "help" && definition.find_subcommand(text).is_some());
+    let can_print_script = command.is_some_and(|name| name == "undo" || name == "restore");
+    if can_print_script && arguments.iter().any(|text| text == "--print") {
+        crate::output::begin_script();
+    }
     Failure::from_clap(error, name, command.map(String::as_str)).print(name, output);
     ExitCode::from(EXIT_USAGE)
 }

@@ -192,11 +192,16 @@ def printed_commands(home, text):
     questions.append(["blame", f"job/{text}", "--at=2"])
     for question in questions:
         found += commands_in(rutter(home, *question, *place))
-    # The undo of the widget fails, because it is being deleted. Its error must be harmless too.
-    for kind in ("configmap", "role", "job", "node", "widget"):
-        found.append(rutter(home, "undo", f"{kind}/{text}", "--print", *place))
-    for kind in ("job", "widget"):
-        found.append(rutter(home, "restore", f"{kind}/{text}", "--at=2", "--print", *place))
+    # The undo of the widget fails, because it is being deleted. Its error must be harmless too, and
+    # so must a command that an error suggests, and an error about the command line.
+    repairs = [
+        ["undo", f"{kind}/{text}"] for kind in ("configmap", "role", "job", "node", "widget")
+    ]
+    repairs += [["restore", f"{kind}/{text}", "--at=2"] for kind in ("job", "role", "widget")]
+    repairs.append(["undo", "role/a", f"--timeout={text}"])
+    for repair in repairs:
+        script = rutter(home, *repair, "--print", *place)
+        found += [script, *commands_in(script)]
     return dict.fromkeys(found)
 
 
