@@ -124,6 +124,49 @@ async fn a_seccomp_annotation_adds_a_profile_but_never_replaces_one() {
 }
 
 #[tokio::test]
+async fn a_seccomp_annotation_that_a_field_would_override_is_refused() {
+    let server = standalone().await;
+    for (name, field) in [
+        (POD_SECCOMP, "spec.securityContext.seccompProfile.type"),
+        (CONTAINER_SECCOMP, "spec.securityContext.seccompProfile.type"),
+        (CONTAINER_SECCOMP, "container.securityContext.seccompProfile.type"),
+    ] {
+        for (annotation, profile, code) in [
+            ("runtime/default", "Unconfined", 422),
+            ("localhost/strict", "RuntimeDefault", 422),
+            ("docker/default", "RuntimeDefault", 201),
+        ] {
+            let annotations = ("metadata.annotations", json!({name: annotation}));
+            let reply = try_pod(&server, &[annotations, (field, json!(profile))]).await;
+            assert_eq!(reply.code, code, "{name}, {field}: {}", reply.body);
+        }
+    }
+}
+
+#[tokio::test]
+async fn source_ranges_without_a_load_balancer_are_refused() {
+    let server = standalone().await;
+    let name = "service.beta.kubernetes.io/load-balancer-source-ranges";
+    let services = format!("{NAMESPACE}/services");
+    for (service_type, code) in [("ClusterIP", 422), ("NodePort", 422), ("LoadBalancer", 201)] {
+        let service = json!({
+            "metadata": {"name": "web", "annotations": {name: "192.0.2.0/24"}},
+            "spec": {"type": service_type, "ports": [{"port": 80}]},
+        });
+        assert_eq!(send(&server, "POST", &services, service).await.code, code, "{service_type}");
+    }
+
+    let web = format!("{services}/web");
+    let mut patch = json!({"spec": {"type": "NodePort"}});
+    assert_eq!(send(&server, "PATCH", &web, patch.clone()).await.code, 422);
+    patch["metadata"] = json!({"annotations": null});
+    assert_eq!(send(&server, "PATCH", &web, patch).await.code, 200);
+    for path in [format!("{web}/status"), web] {
+        assert_eq!(annotate(&server, &path, name, "192.0.2.0/24").await, 422, "{path}");
+    }
+}
+
+#[tokio::test]
 async fn an_annotation_that_would_come_too_late_is_refused() {
     let server = standalone().await;
     assert_eq!(send(&server, "POST", PODS, pod(&[("spec.nodeName", json!("n1"))])).await.code, 201);

@@ -291,6 +291,10 @@ fn a_service_with_a_guard_of_another_cloud_is_served_only_on_request() {
         ("service.beta.kubernetes.io/aws-load-balancer-scheme", "internal"),
         ("service.beta.kubernetes.io/aws-load-balancer-security-groups", "sg-1"),
         ("service.beta.kubernetes.io/aws-load-balancer-ssl-cert", "arn:aws:acm:certificate"),
+        ("service.beta.kubernetes.io/aws-load-balancer-ssl-ports", "443"),
+        ("service.beta.kubernetes.io/aws-load-balancer-backend-protocol", "ssl"),
+        ("service.beta.kubernetes.io/aws-load-balancer-subnets", "subnet-1"),
+        ("service.beta.kubernetes.io/aws-load-balancer-target-node-labels", "a=b"),
         ("service.beta.kubernetes.io/azure-load-balancer-internal", "true"),
         ("networking.gke.io/load-balancer-type", "Internal"),
     ] {

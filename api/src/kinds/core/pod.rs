@@ -45,6 +45,7 @@ pub const STRATEGY: Strategy = Strategy {
         validation::validate_create(&pod["spec"], errors);
         affinity::validate_create(pod, errors);
         app_armor::validate(pod, "metadata", errors);
+        annotations::validate_seccomp(pod, errors);
     },
     validate_update: |_, old, new, errors| {
         annotations::validate_update(old, new, errors);

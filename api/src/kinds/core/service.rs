@@ -23,12 +23,17 @@ pub const STRATEGY: Strategy = Strategy {
     validate_name: |_, name| names::label(name),
     annotations: guards::RULES,
     validate: |_, object, errors| validation::validate(&object["spec"], errors),
-    validate_create: |_, object, errors| validation::validate_create(&object["spec"], errors),
+    validate_create: |_, object, errors| {
+        guards::validate_type(&Value::Null, object, errors);
+        validation::validate_create(&object["spec"], errors)
+    },
     validate_update: |_, old, new, errors| {
+        guards::validate_type(old, new, errors);
         validation::validate_update(&old["spec"], &new["spec"], errors)
     },
     subresources: &[SubresourceStrategy {
-        validate_update: |_, _, new, errors| {
+        validate_update: |_, old, new, errors| {
+            guards::validate_type(old, new, errors);
             validation::validate_load_balancer_status(&new["status"], errors)
         },
         ..SubresourceStrategy::STATUS

@@ -3,6 +3,7 @@
 use super::app_armor;
 use super::references::MIRROR;
 use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set};
+use crate::unstructured::{items, text};
 use crate::validation::annotations::AnnotationRule;
 use crate::validation::checks::entries;
 use crate::validation::errors::FieldErrors;
@@ -49,6 +50,32 @@ pub(super) fn apply_seccomp(pod: &mut Value) {
             let name = container["name"].as_str().unwrap_or_default();
             let annotation = &annotations[format!("{CONTAINER_SECCOMP}{name}")];
             set_seccomp_profile(container, annotation);
+        }
+    }
+}
+
+/// Refuses a seccomp annotation of a new pod that would have no effect, because a field names
+/// another profile. The annotation `unconfined` restricts nothing, so a field may override it.
+pub(super) fn validate_seccomp(pod: &Value, errors: &mut FieldErrors) {
+    if !entries(&pod["metadata"], "annotations").any(|(name, _)| is_seccomp(name)) {
+        return;
+    }
+    let of_pod = &pod["spec"]["securityContext"]["seccompProfile"];
+    let mut fields = vec![(POD_SECCOMP.to_owned(), of_pod)];
+    for list in ["initContainers", "containers"] {
+        for container in items(&pod["spec"], list) {
+            let own = &container["securityContext"]["seccompProfile"];
+            let name = format!("{CONTAINER_SECCOMP}{}", text(container, "name"));
+            fields.push((name, if own.is_null() { of_pod } else { own }));
+        }
+    }
+
+    for (name, field) in fields {
+        let annotation = text(&pod["metadata"]["annotations"], &name);
+        let Some(wanted) = seccomp_profile(annotation) else { continue };
+        if annotation != "unconfined" && !field.is_null() && *field != wanted {
+            let detail = "the field seccompProfile names another profile: remove one of the two";
+            errors.forbidden(format!("metadata.annotations[{name}]"), detail);
         }
     }
 }

@@ -6,32 +6,40 @@
 use crate::kinds::networking::ingress::annotations::IGNORE_GUARDS;
 use crate::typed::core_v1::Service;
 use crate::validation::annotations::AnnotationRule;
+use crate::validation::errors::FieldErrors;
 use crate::validation::ip;
+use serde_json::Value;
 
 /// The older form of `spec.loadBalancerSourceRanges`: ranges, separated by commas.
 pub const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 
-/// The annotations that restrict access or demand TLS, unless their value is empty or `false`.
-const GUARDS: [&str; 11] = [
+/// The annotations that restrict the clients, the networks or the nodes of a load balancer, or that
+/// demand TLS, unless their value is empty or `false`.
+const GUARDS: [&str; 14] = [
     "service.beta.kubernetes.io/aws-load-balancer-extra-security-groups",
     "service.beta.kubernetes.io/aws-load-balancer-internal",
     "service.beta.kubernetes.io/aws-load-balancer-private-ipv4-addresses",
     "service.beta.kubernetes.io/aws-load-balancer-security-groups",
     "service.beta.kubernetes.io/aws-load-balancer-ssl-cert",
     "service.beta.kubernetes.io/aws-load-balancer-ssl-negotiation-policy",
+    "service.beta.kubernetes.io/aws-load-balancer-ssl-ports",
+    "service.beta.kubernetes.io/aws-load-balancer-subnets",
+    "service.beta.kubernetes.io/aws-load-balancer-target-node-labels",
     "service.beta.kubernetes.io/azure-allowed-ip-ranges",
     "service.beta.kubernetes.io/azure-allowed-service-tags",
     "service.beta.kubernetes.io/azure-load-balancer-internal",
     "service.beta.kubernetes.io/oci-load-balancer-internal",
     "service.beta.kubernetes.io/openstack-internal-load-balancer",
 ];
-/// The annotations that restrict access if their value is `internal` or `private`.
-const SCHEMES: [&str; 4] = [
+/// The annotations that restrict access or demand TLS if their value is one of `GUARDED_SCHEMES`.
+const SCHEMES: [&str; 5] = [
     "cloud.google.com/load-balancer-type",
     "networking.gke.io/load-balancer-type",
+    "service.beta.kubernetes.io/aws-load-balancer-backend-protocol",
     "service.beta.kubernetes.io/aws-load-balancer-scheme",
     "service.kubernetes.io/ibm-load-balancer-cloud-provider-ip-type",
 ];
+const GUARDED_SCHEMES: [&str; 4] = ["internal", "private", "https", "ssl"];
 
 pub(super) const RULES: &[AnnotationRule] = &[AnnotationRule {
     name: SOURCE_RANGES,
@@ -63,9 +71,25 @@ pub fn unapplied(service: Service<'_>) -> Option<&'static str> {
     }
     let value = |name| annotations.get(name).unwrap_or_default().trim().to_ascii_lowercase();
     let guard = GUARDS.into_iter().find(|name| !matches!(&*value(name), "" | "false"));
-    guard.or_else(|| {
-        SCHEMES.into_iter().find(|name| matches!(&*value(name), "internal" | "private"))
-    })
+    guard.or_else(|| SCHEMES.into_iter().find(|name| GUARDED_SCHEMES.contains(&&*value(name))))
+}
+
+/// Refuses the annotation with source ranges on a Service that has no load balancer to apply them,
+/// unless `old` already has that mistake. `old` is null for a new Service.
+pub(super) fn validate_type(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    let ranges = ranges_without_load_balancer(new);
+    if ranges.is_some() && ranges != ranges_without_load_balancer(old) {
+        let detail = "may only be used when `type` is 'LoadBalancer'";
+        errors.forbidden(format!("metadata.annotations[{SOURCE_RANGES}]"), detail);
+    }
+}
+
+fn ranges_without_load_balancer(service: &Value) -> Option<&str> {
+    if service["spec"]["type"] == "LoadBalancer" {
+        return None;
+    }
+    let ranges = service["metadata"]["annotations"][SOURCE_RANGES].as_str();
+    ranges.filter(|ranges| !ranges.trim().is_empty())
 }
 
 /// Only a blank text has no ranges. In any other, an empty item counts as an invalid range, so that
