@@ -144,7 +144,23 @@ async fn a_seccomp_annotation_that_a_field_would_override_is_refused() {
 }
 
 #[tokio::test]
-async fn source_ranges_without_a_load_balancer_are_refused() {
+async fn an_ephemeral_container_needs_the_profile_of_its_annotation() {
+    let server = standalone().await;
+    let annotations = json!({"container.seccomp.security.alpha.kubernetes.io/e": "docker/default"});
+    let annotated = pod(&[("metadata.annotations", annotations)]);
+    assert_eq!(send(&server, "POST", PODS, annotated).await.code, 201);
+
+    let confined = json!({"seccompProfile": {"type": "RuntimeDefault"}});
+    for (context, code) in [(json!({}), 422), (confined, 200)] {
+        let debugger = json!({"name": "e", "image": "i", "securityContext": context});
+        let patch = json!({"spec": {"ephemeralContainers": [debugger]}});
+        let reply = send(&server, "PATCH", &format!("{PODS}/p/ephemeralcontainers"), patch).await;
+        assert_eq!(reply.code, code, "{}", reply.body);
+    }
+}
+
+#[tokio::test]
+async fn source_ranges_that_no_load_balancer_would_apply_are_refused() {
     let server = standalone().await;
     let name = "service.beta.kubernetes.io/load-balancer-source-ranges";
     let services = format!("{NAMESPACE}/services");
@@ -157,6 +173,10 @@ async fn source_ranges_without_a_load_balancer_are_refused() {
     }
 
     let web = format!("{services}/web");
+    for (ranges, code) in [(&["0.0.0.0/0"][..], 422), (&["192.0.2.0/24"], 200), (&[], 200)] {
+        let patch = json!({"spec": {"loadBalancerSourceRanges": ranges}});
+        assert_eq!(send(&server, "PATCH", &web, patch).await.code, code, "{ranges:?}");
+    }
     let mut patch = json!({"spec": {"type": "NodePort"}});
     assert_eq!(send(&server, "PATCH", &web, patch.clone()).await.code, 422);
     patch["metadata"] = json!({"annotations": null});

@@ -65,6 +65,7 @@ pub const STRATEGY: Strategy = Strategy {
             validate_update: |_, old, new, errors| {
                 validate(&new["spec"], errors);
                 update::validate_ephemeral_containers(old, new, errors);
+                annotations::validate_ephemeral_seccomp(old, new, errors);
             },
             ..SubresourceStrategy::NONE
         },

@@ -24,16 +24,16 @@ pub const STRATEGY: Strategy = Strategy {
     annotations: guards::RULES,
     validate: |_, object, errors| validation::validate(&object["spec"], errors),
     validate_create: |_, object, errors| {
-        guards::validate_type(&Value::Null, object, errors);
+        guards::validate_source_ranges(&Value::Null, object, errors);
         validation::validate_create(&object["spec"], errors)
     },
     validate_update: |_, old, new, errors| {
-        guards::validate_type(old, new, errors);
+        guards::validate_source_ranges(old, new, errors);
         validation::validate_update(&old["spec"], &new["spec"], errors)
     },
     subresources: &[SubresourceStrategy {
         validate_update: |_, old, new, errors| {
-            guards::validate_type(old, new, errors);
+            guards::validate_source_ranges(old, new, errors);
             validation::validate_load_balancer_status(&new["status"], errors)
         },
         ..SubresourceStrategy::STATUS

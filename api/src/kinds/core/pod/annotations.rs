@@ -8,6 +8,7 @@ use crate::validation::annotations::AnnotationRule;
 use crate::validation::checks::entries;
 use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 /// The annotations that limit the traffic to and from a pod, in bits a second.
 pub const BANDWIDTH: [&str; 2] =
@@ -60,22 +61,25 @@ pub(super) fn validate_seccomp(pod: &Value, errors: &mut FieldErrors) {
     if !entries(&pod["metadata"], "annotations").any(|(name, _)| is_seccomp(name)) {
         return;
     }
-    let of_pod = &pod["spec"]["securityContext"]["seccompProfile"];
-    let mut fields = vec![(POD_SECCOMP.to_owned(), of_pod)];
-    for list in ["initContainers", "containers"] {
-        for container in items(&pod["spec"], list) {
-            let own = &container["securityContext"]["seccompProfile"];
-            let name = format!("{CONTAINER_SECCOMP}{}", text(container, "name"));
-            fields.push((name, if own.is_null() { of_pod } else { own }));
+    let of_pod = (POD_SECCOMP.to_owned(), &pod["spec"]["securityContext"]["seccompProfile"]);
+    let containers = ["initContainers", "containers"].map(|list| items(&pod["spec"], list));
+    let containers = containers.into_iter().flatten();
+    for (name, profile) in containers.map(|container| seccomp_of(pod, container)).chain([of_pod]) {
+        // A controller's pod is also validated before its webhooks, and so before `apply_seccomp`.
+        if !profile.is_null() {
+            require_profile(pod, &name, profile, errors);
         }
     }
+}
 
-    for (name, field) in fields {
-        let annotation = text(&pod["metadata"]["annotations"], &name);
-        let Some(wanted) = seccomp_profile(annotation) else { continue };
-        if annotation != "unconfined" && !field.is_null() && *field != wanted {
-            let detail = "the field seccompProfile names another profile: remove one of the two";
-            errors.forbidden(format!("metadata.annotations[{name}]"), detail);
+/// Refuses a new ephemeral container that lacks the profile which an annotation names for it.
+pub(super) fn validate_ephemeral_seccomp(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    let existing = items(&old["spec"], "ephemeralContainers");
+    let existing: BTreeSet<_> = existing.iter().map(|container| text(container, "name")).collect();
+    for container in items(&new["spec"], "ephemeralContainers") {
+        if !existing.contains(text(container, "name")) {
+            let (name, profile) = seccomp_of(new, container);
+            require_profile(new, &name, profile, errors);
         }
     }
 }
@@ -106,6 +110,25 @@ pub(super) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors
             let detail = "would have no effect on this pod: create a new pod with the annotation";
             errors.forbidden(field(name), detail);
         }
+    }
+}
+
+/// Returns the name of a container's annotation, and the profile that the fields give it, or null.
+fn seccomp_of<'a>(pod: &'a Value, container: &'a Value) -> (String, &'a Value) {
+    let mut profile = &container["securityContext"]["seccompProfile"];
+    if profile.is_null() {
+        profile = &pod["spec"]["securityContext"]["seccompProfile"];
+    }
+    (format!("{CONTAINER_SECCOMP}{}", text(container, "name")), profile)
+}
+
+/// Compares the pod's annotation `name`, if it restricts, with the `profile` that the node applies.
+fn require_profile(pod: &Value, name: &str, profile: &Value, errors: &mut FieldErrors) {
+    let annotation = text(&pod["metadata"]["annotations"], name);
+    let Some(wanted) = seccomp_profile(annotation) else { return };
+    if annotation != "unconfined" && *profile != wanted {
+        let detail = "would have no effect: give the field seccompProfile the same profile";
+        errors.forbidden(format!("metadata.annotations[{name}]"), detail);
     }
 }
 

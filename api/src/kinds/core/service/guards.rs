@@ -9,6 +9,7 @@ use crate::validation::annotations::AnnotationRule;
 use crate::validation::errors::FieldErrors;
 use crate::validation::ip;
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// The older form of `spec.loadBalancerSourceRanges`: ranges, separated by commas.
 pub const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
@@ -74,22 +75,32 @@ pub fn unapplied(service: Service<'_>) -> Option<&'static str> {
     guard.or_else(|| SCHEMES.into_iter().find(|name| GUARDED_SCHEMES.contains(&&*value(name))))
 }
 
-/// Refuses the annotation with source ranges on a Service that has no load balancer to apply them,
-/// unless `old` already has that mistake. `old` is null for a new Service.
-pub(super) fn validate_type(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    let ranges = ranges_without_load_balancer(new);
-    if ranges.is_some() && ranges != ranges_without_load_balancer(old) {
-        let detail = "may only be used when `type` is 'LoadBalancer'";
-        errors.forbidden(format!("metadata.annotations[{SOURCE_RANGES}]"), detail);
+/// Refuses source ranges in the annotation that would have no effect, unless those of `old` are the
+/// same and have none either. `old` is null for a new Service.
+pub(super) fn validate_source_ranges(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    let Some((ranges, reason)) = ignored_ranges(new) else { return };
+    if ignored_ranges(old).is_none_or(|(old_ranges, _)| old_ranges != ranges) {
+        errors.forbidden(format!("metadata.annotations[{SOURCE_RANGES}]"), reason);
     }
 }
 
-fn ranges_without_load_balancer(service: &Value) -> Option<&str> {
-    if service["spec"]["type"] == "LoadBalancer" {
+/// Returns the ranges of the annotation if no load balancer applies them, and the reason.
+fn ignored_ranges(service: &Value) -> Option<(BTreeSet<&str>, &'static str)> {
+    let annotation = service["metadata"]["annotations"][SOURCE_RANGES].as_str()?;
+    let ranges: BTreeSet<&str> = split_ranges(annotation).collect();
+    if ranges.is_empty() {
         return None;
     }
-    let ranges = service["metadata"]["annotations"][SOURCE_RANGES].as_str();
-    ranges.filter(|ranges| !ranges.trim().is_empty())
+    if service["spec"]["type"] != "LoadBalancer" {
+        return Some((ranges, "may only be used when `type` is 'LoadBalancer'"));
+    }
+
+    // The field may be stricter than the annotation, but it may not add a range.
+    let applied = source_ranges(Service::new(service));
+    if applied.iter().all(|range| ranges.contains(range)) {
+        return None;
+    }
+    Some((ranges, "spec.loadBalancerSourceRanges has other ranges: remove one of the two"))
 }
 
 /// Only a blank text has no ranges. In any other, an empty item counts as an invalid range, so that
