@@ -14,9 +14,10 @@ on:
 permissions:
   contents: read
 
+# The runs on main, also the scheduled ones, take turns, because each passes its failed parts on.
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
-  cancel-in-progress: true
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
   ci:

@@ -75,7 +75,7 @@ fn each_commit_chooses_one_part_and_its_message_can_add_others() {
     }
     assert_eq!(Vec::from_iter(chosen), ["1\n", "2\n", "3\n", "4\n"]);
 
-    project.commit("Change\n\nTest-part: 1 2 always\nTest-part: 3 4");
+    project.commit("Change\n\nA reason.\nTest-part: 1 2 always\nTest-part: 3 4");
     assert_eq!(project.parts("choose").as_deref(), Ok("1\n2\n3\n4\n"));
     project.commit("Change\n\nTest-part: 5");
     assert!(project.parts("choose").expect_err("it is refused").contains("no part '5'"));
