@@ -124,9 +124,7 @@ async fn with_pod<T>(
     };
 
     let uid = pod["metadata"]["uid"].as_str().expect("a uid");
-    for view in runtime.list(Some(uid)).await.expect("lists") {
-        runtime.remove_sandbox(&view.id).await.expect("removes");
-    }
+    remove_sandboxes(&*runtime).await;
     let volumes = Directory::new(fixture.dir());
     volumes.remove(uid).and_then(|()| volumes.release()).expect("unmounts");
     result
@@ -150,7 +148,9 @@ async fn files_of_the_downward_api_follow_the_pods_labels() {
         },
     });
     let first_version = pod.clone();
-    let shown = with_pod(&fixture, &first_version, async |sender, _| {
+    let shown = with_pod(&fixture, &first_version, async |sender, receiver| {
+        // The volume comes before the sandbox, whose creation must not outlast the test.
+        assert!(reports_missing_image(receiver, 60).await);
         let labels = fixture
             .dir()
             .join("kubelet/pods/labels-1/volumes/kubernetes.io~downward-api/info/labels");
@@ -281,9 +281,7 @@ async fn a_pod_without_the_pull_secret_cannot_use_a_private_image_of_the_node() 
     let member = pin!(member);
     let agent = pin!(agent.run());
     let ended = rt::timeout(Duration::from_secs(120), select(member, agent)).await;
-    for view in runtime.list(None).await.expect("lists") {
-        runtime.remove_sandbox(&view.id).await.expect("removes");
-    }
+    remove_sandboxes(&*runtime).await;
     assert!(matches!(ended, Some(Either::Left(_))), "a pod has no event about its image");
 }
 
@@ -297,28 +295,38 @@ async fn a_new_session_gets_no_status_before_it_has_sent_all_pods() {
             "name": "c", "image": "localhost/none:1", "imagePullPolicy": "Never",
         }]},
     });
-    let has_status = async |receiver: &mut Receiver, seconds| {
-        let reading = async {
-            loop {
-                if let Some(FromNode::Status { status, .. }) = receiver.json().await.expect("reads")
-                    && status.get().contains("ErrImageNeverPull")
-                {
-                    return;
-                }
-            }
-        };
-        rt::timeout(Duration::from_secs(seconds), reading).await.is_some()
-    };
     let seen = with_pod(&fixture, &pod, async |sender, receiver| {
-        let first = has_status(receiver, 60).await;
+        let first = reports_missing_image(receiver, 60).await;
         for message in [welcome(), set("pods", &pod)] {
             sender.json(&message).await.expect("sends");
         }
-        let early = has_status(receiver, 2).await;
+        let early = reports_missing_image(receiver, 2).await;
         sender.json(&ToNode::Through { revision: 2, position: None }).await.expect("sends");
-        (first, early, early || has_status(receiver, 60).await)
+        (first, early, early || reports_missing_image(receiver, 60).await)
     });
     assert_eq!(seen.await, (true, false, true));
+}
+
+/// Whether the agent sends the status `ErrImageNeverPull` in time. The pod then has its sandbox.
+async fn reports_missing_image(receiver: &mut Receiver, seconds: u64) -> bool {
+    let reading = async {
+        loop {
+            if let Some(FromNode::Status { status, .. }) = receiver.json().await.expect("reads")
+                && status.get().contains("ErrImageNeverPull")
+            {
+                return;
+            }
+        }
+    };
+    rt::timeout(Duration::from_secs(seconds), reading).await.is_some()
+}
+
+/// Removes all sandboxes. An action that the agent has begun can still add a file to one.
+async fn remove_sandboxes(runtime: &dyn Runtime) {
+    for view in runtime.list(None).await.expect("lists") {
+        testing::eventually_async("the sandbox is removed", || runtime.remove_sandbox(&view.id))
+            .await;
+    }
 }
 
 /// Whether the file has this text within about 50 s.
