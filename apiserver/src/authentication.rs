@@ -25,6 +25,7 @@ use crate::authorization;
 use crate::http::request::Request;
 use api::status::Status;
 use api::user::UserInfo;
+use authenticator::TokenError;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use union::TokenAuthenticators;
@@ -55,7 +56,7 @@ pub(crate) async fn authenticate(
 /// Returns the user of the bearer token; `None` if the request has no token.
 ///
 /// # Errors
-/// 401 for an invalid token.
+/// 401 for an invalid token, and 503 if this member cannot tell.
 pub(crate) async fn authenticate_token(
     authenticators: &TokenAuthenticators,
     headers: &HeaderMap,
@@ -64,6 +65,8 @@ pub(crate) async fn authenticate_token(
     match authenticators.authenticate(&token, &[]).await {
         Ok(Some(info)) => Ok(Some(info.user)),
         Ok(None) => Err(unauthorized()),
+        // After a 401, clients discard their token, or ask their user to log in again.
+        Err(TokenError::Unavailable(error)) => Err(Status::unavailable(error.to_string())),
         Err(error) => {
             // The reason could leak information, so the client does not get it.
             tracing::debug!(%error, "rejected a bearer token");

@@ -1,4 +1,5 @@
 //! Filters that a request passes before it reaches its handler.
+pub(crate) mod confirmation;
 pub mod holder;
 pub mod impersonation;
 pub mod priority_and_fairness;

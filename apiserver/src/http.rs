@@ -22,6 +22,7 @@ use crate::limits::{
 use crate::server::ApiServer;
 use api::user::UserInfo;
 use bytes::Bytes;
+use consensus::Freshness;
 use futures::future::{BoxFuture, Either, select};
 use https::body::Share;
 use hyper::StatusCode;
@@ -306,12 +307,20 @@ async fn serve_http(stream: Box<dyn Duplex>, client: Client, api: &ApiServer) {
         let open = (counted.open(), client.slot.busy());
         let unread = (!request.body().is_end_stream()).then(|| unread_bodies.add());
         let unread_bodies = unread_bodies.clone();
+        let activity = counted.clone();
         // hyper reserves memory for this future for the life of the connection or stream. A box is
         // freed with the response.
         Box::pin(async move {
             let response = serve(&api, client, request, unread).await;
             if response.status() == StatusCode::SWITCHING_PROTOCOLS {
                 unread_bodies.note_upgrade();
+            }
+            // Clients keep a connection for as long as it works. Only a new one can reach another
+            // member through a load balancer or the Service `kubernetes`.
+            if response.status() == StatusCode::SERVICE_UNAVAILABLE
+                && matches!(api.state().member().freshness(), Freshness::Stale(_))
+            {
+                activity.must_close.notify_one();
             }
             Ok::<_, Infallible>(response.map(|content| TrackedBody { content, open }))
         })
@@ -326,7 +335,7 @@ async fn serve_http(stream: Box<dyn Duplex>, client: Client, api: &ApiServer) {
     builder.http2().max_header_list_size(u32::try_from(HEADER_BYTES_MAX).unwrap_or(u32::MAX));
     let mut serving =
         std::pin::pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
-    let stopped = std::pin::pin!(api.state().stopped());
+    let stopped = std::pin::pin!(rt::race(api.state().stopped(), activity.must_close.notified()));
     let idle = std::pin::pin!(activity.idle());
     let mut done = match select(serving.as_mut(), select(stopped, idle)).await {
         Either::Left((done, _)) => Some(done),
@@ -352,6 +361,8 @@ async fn serve_http(stream: Box<dyn Duplex>, client: Client, api: &ApiServer) {
 struct ConnectionActivity {
     requests: AtomicU64,
     open: Arc<()>,
+    /// Closes the connection after its open requests.
+    must_close: Notify,
 }
 
 impl ConnectionActivity {

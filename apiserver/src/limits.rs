@@ -68,6 +68,9 @@ pub const CONTINUE_MILLIS_MAX: u64 = 5 * 60 * 1_000;
 pub const UNRESTRICTED_HISTORY: Duration = Duration::from_secs(60 * 60);
 /// How long the values of a Secret are shown after it was changed or deleted, as in Kubernetes.
 pub const SECRET_HISTORY: Duration = Duration::from_secs(5 * 60);
+/// How long a request waits for a majority at a member that has had none for many seconds. That
+/// covers the two round trips of a follower's read between regions.
+pub const STALE_WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long a read waits for a revision that this member has not seen yet.
 pub const REVISION_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Objects that deletecollection deletes in one command.

@@ -2,6 +2,7 @@
 //! (Kubernetes: the kubelet's delegated authentication and authorization). It also admits the
 //! objects that a node creates.
 use crate::admission::question;
+use crate::authentication::authenticator::TokenError;
 use crate::authorization;
 use crate::server::ApiServer;
 use crate::state::ServerState;
@@ -27,9 +28,12 @@ impl NodeAccess {
     /// # Errors
     /// 503 if the server has stopped or its member is unhealthy.
     pub async fn authenticate(&self, token: &str) -> Result<Option<UserInfo>, Status> {
-        let found = self.state()?.authenticators.authenticate(token, &[]).await;
-        // The reason for a rejection could leak information.
-        Ok(found.ok().flatten().map(|info| info.user))
+        match self.state()?.authenticators.authenticate(token, &[]).await {
+            Ok(found) => Ok(found.map(|info| info.user)),
+            Err(TokenError::Unavailable(error)) => Err(Status::unavailable(error.to_string())),
+            // The reason for a rejection could leak information.
+            Err(_) => Ok(None),
+        }
     }
 
     /// Whether `user` may get one of these subresources of the Node `name`.

@@ -4,7 +4,8 @@
 //!
 //! 1. `handle_on`: the tracing span and panic recovery; on the way back indentation, metrics,
 //!    flow control headers and the audit event.
-//! 2. `serve`: authentication, impersonation, parsing of path and query.
+//! 2. `serve`: parsing of path and query, the confirmation of the member's view, authentication and
+//!    impersonation.
 //! 3. `serve_resource`: the choice of the handler (`request::handler`), timeout.
 //! 4. `filter`: audit, the member's health, authorization, priority and fairness; then the past
 //!    view, the body if the handler uses it, and the kind.
@@ -20,6 +21,7 @@ use crate::authorization::{self, attributes, history};
 use crate::encoding::{object, pretty};
 use crate::extension::aggregation::forward::{self, Forwarded};
 use crate::extension::aggregation::routes::RemoteApi;
+use crate::filters::confirmation::{self, RequestHead};
 use crate::filters::holder::Holder;
 use crate::filters::seat::Seat;
 use crate::filters::{impersonation, timeout};
@@ -242,10 +244,46 @@ async fn serve(
 ) -> Result<Response, Status> {
     let full_path = http.uri.path().to_owned();
     let (as_of, path) = info::split_as_of(&full_path)?;
+    // An error of these two is reported only to a client that has authenticated.
+    let route = info::parse(path);
+    let query = Parameters::parse(http.uri.query());
 
-    let authenticated = context
-        .user
-        .insert(authentication::authenticate(&state.authenticators, &http, path).await?);
+    let head = route.as_ref().zip(query.as_ref().ok()).map(|(route, query)| {
+        let is_forwarded = remote_api(state, route).is_some();
+        RequestHead { http: &http, path, as_of: as_of.as_ref(), route, query, is_forwarded }
+    });
+    let confirmation = match confirmation::begin(state, head).await {
+        Ok(confirmation) => confirmation,
+        Err(status) => {
+            // The audit log can still name the holder of a certificate.
+            context.user = http.user;
+            return Err(status);
+        }
+    };
+
+    let answer = async {
+        let user = identify(state, context, connection, &http, path).await?;
+        if let Some(response) = impersonation::reject_without_user(&http) {
+            return Ok(response);
+        }
+        let route = route.ok_or_else(|| no_path(path))?;
+        let request = ParsedRequest { http, user, path, query: query?, as_of };
+        serve_route(state, context, request, route, body).await
+    }
+    .await;
+    confirmation.finish(state, context, answer).await
+}
+
+/// Authenticates the client, and returns the user whose permissions apply.
+async fn identify(
+    state: &Arc<ServerState>,
+    context: &mut RequestContext,
+    connection: Option<&Slot<Holder>>,
+    http: &Request,
+    path: &str,
+) -> Result<UserInfo, Status> {
+    let authenticated =
+        context.user.insert(authentication::authenticate(&state.authenticators, http, path).await?);
     if let Some(agent) = Agent::of(authenticated) {
         Box::pin(agent.check(state.member())).await?;
     }
@@ -256,25 +294,31 @@ async fn serve(
     {
         connection.reassign(holder);
     }
-    context.impersonated = impersonation::impersonated_user(state, authenticated, &http).await?;
+    context.impersonated = impersonation::impersonated_user(state, authenticated, http).await?;
     let user = context.impersonated.as_ref().unwrap_or(authenticated).clone();
     context.span.record("user", &*user.name);
-    if let Some(response) = impersonation::reject_without_user(&http) {
-        return Ok(response);
-    }
+    Ok(user)
+}
 
-    let no_path = || Status::new(404, "NotFound", format!("no such path: {path}"));
-    let route = info::parse(path).ok_or_else(no_path)?;
-    let query = Parameters::parse(http.uri.query())?;
-    if as_of.is_some() {
-        history::check_read_only(&http.method, &route)?;
+fn no_path(path: &str) -> Status {
+    Status::new(404, "NotFound", format!("no such path: {path}"))
+}
+
+async fn serve_route(
+    state: &Arc<ServerState>,
+    context: &mut RequestContext,
+    request: ParsedRequest<'_>,
+    route: Route,
+    body: PendingBody<'_>,
+) -> Result<Response, Status> {
+    if request.as_of.is_some() {
+        history::check_read_only(&request.http.method, &route)?;
     }
-    let request = ParsedRequest { http, user, path, query, as_of };
     if let Some(api) = remote_api(state, &route) {
         return Box::pin(serve_aggregated(state, context, request, route, api, body)).await;
     }
     match route {
-        Route::Resource(target) if !target.is_local_path() => Err(no_path()),
+        Route::Resource(target) if !target.is_local_path() => Err(no_path(request.path)),
         Route::Resource(target) => {
             serve_resource(state, context, request, Arc::new(target), body).await
         }

@@ -147,8 +147,7 @@ async fn create_object(
 /// A view in which the namespace of the new `object` is active.
 async fn view_for_create(request: &ResourceRequest, object: &Value) -> Result<Arc<View>, Status> {
     let view = request.view_for_write().await?;
-    namespace_lifecycle::check_namespace_active(request, &view, metadata::text(object, "name"))
-        .await?;
+    namespace_lifecycle::check_namespace_active(request, &view, metadata::text(object, "name"))?;
     Ok(view)
 }
 
@@ -434,19 +433,13 @@ async fn delete_object(
     Err(request.conflict(MODIFIED))
 }
 
-/// Reads the object of the URL. A retry and a 404 always rest on a linearizable read.
+/// Reads the object of the URL.
 async fn read_current(
     request: &ResourceRequest,
     attempt: usize,
 ) -> Result<(Arc<View>, Arc<Object>), Status> {
     let key = request.key(&request.target.name);
-    if attempt == 1 {
-        let view = request.view_for_write().await?;
-        if let Some(current) = view.get_key(&key).cloned() {
-            return Ok((view, current));
-        }
-    }
-    let view = request.newest_view().await?;
+    let view = request.view_for_attempt(attempt).await?;
     let current = view.get_key(&key).cloned().ok_or_else(|| request.not_found())?;
     Ok((view, current))
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
 mod client;
+mod cut_off;
 mod evidence;
 mod random_kills;
 mod sequence;

@@ -32,6 +32,7 @@ pub use member::{Leader, LeadershipWatch, Member};
 pub use membership::{ChangeError, MembershipEntry, decode_members};
 pub use raft::types::MemberInfo;
 pub use state::clock::ClockReading;
+pub use state::freshness::Freshness;
 pub use state::sizes::priority::NOTICE_ACTOR;
 
 pub use backup::recovery::{Damage, Extent, Moment, Recovery, RecoveryError};

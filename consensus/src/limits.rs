@@ -56,6 +56,13 @@ pub(crate) const SPLIT_VOTE_SPREAD_MAX: Duration = Duration::from_millis(1_600);
 /// How often a member tries a consistent read, and how long the leader trusts its success.
 pub(crate) const SERVICE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) const SERVICE_REPORT_DURATION: Duration = Duration::from_secs(15);
+/// How long a view counts as recent after its confirmation. With one interval of the check, that is
+/// less than the ten seconds after which a member without a majority must refuse its clients.
+pub(crate) const UNCONFIRMED_MAX: Duration = Duration::from_secs(9);
+pub(crate) const FRESHNESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The same time in election timeouts, if that is longer. An election begins up to 3.6 timeouts
+/// after the last heartbeat, and a split vote adds 1.8.
+pub(crate) const UNCONFIRMED_ELECTIONS_MAX: u32 = 6;
 /// How long a member's requests fail, or a leader is not heard, before it counts as down.
 pub(crate) const PEER_SILENCE: Duration = Duration::from_secs(2);
 /// How long one sync of the log takes before it is reported as a problem.

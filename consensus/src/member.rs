@@ -1,5 +1,6 @@
 //! `Member` is the handle through which other crates submit commands, read views and watch changes.
 mod disk_alarm;
+mod freshness_check;
 mod leader;
 pub(crate) mod raft_node;
 mod service_check;
@@ -19,6 +20,7 @@ use crate::read_index::Unavailable;
 use crate::rpc::codec::MembershipChange;
 use crate::snapshot::LogEnd;
 use crate::state::clock::ClockReading;
+use crate::state::freshness::Freshness;
 use crate::state::{Health, Leadership, MemberState};
 use crate::submit::{SubmitError, timestamps};
 use bytes::Bytes;
@@ -242,6 +244,23 @@ impl Member {
         match &self.kind {
             Backend::Raft(node) => node.reader.linearizable().await,
             Backend::Standalone(_) => Ok(self.view()),
+        }
+    }
+
+    /// Says whether a majority has confirmed the view in the last seconds.
+    #[must_use]
+    pub fn freshness(&self) -> Freshness {
+        match &self.kind {
+            Backend::Raft(node) => node.reader.freshness.get(),
+            Backend::Standalone(_) => Freshness::Recent,
+        }
+    }
+
+    /// Waits until `freshness` is `Stale`, and returns the time since the last confirmation.
+    pub async fn stale(&self) -> std::time::Duration {
+        match &self.kind {
+            Backend::Raft(node) => node.reader.freshness.stale().await,
+            Backend::Standalone(_) => std::future::pending().await,
         }
     }
 

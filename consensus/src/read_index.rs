@@ -6,6 +6,7 @@ use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
 use crate::rpc::codec::{Request, Response};
 use crate::state::MemberState;
+use crate::state::freshness::FreshnessTracker;
 use model::injected_bugs::{Bug, injected};
 use openraft::ReadPolicy;
 use openraft_rt::WatchReceiver;
@@ -25,13 +26,20 @@ type PendingRead = oneshot::Sender<Result<u64, String>>;
 pub(crate) struct ReadIndexClient {
     shared: Arc<MemberState>,
     queue: mpsc::UnboundedSender<PendingRead>,
+    pub(crate) freshness: Arc<FreshnessTracker>,
 }
 
 impl ReadIndexClient {
-    pub(crate) fn start(me: u64, shared: Arc<MemberState>, raft: Raft, peers: Peers) -> Self {
+    pub(crate) fn start(
+        me: u64,
+        shared: Arc<MemberState>,
+        raft: Raft,
+        peers: Peers,
+        freshness: Arc<FreshnessTracker>,
+    ) -> Self {
         let (queue, receiver) = mpsc::unbounded_channel();
         rt::spawn("reads", rounds(me, shared.clone(), raft, peers, receiver));
-        Self { shared, queue }
+        Self { shared, queue, freshness }
     }
 
     /// The newest view, once it holds everything that was acknowledged before the call.
@@ -47,6 +55,7 @@ impl ReadIndexClient {
             }
             // A change of leader during this attempt must end the pause below at once.
             leaderships.borrow_and_update();
+            let asked = rt::now();
             let error = match rt::timeout(deadline.since(rt::now()), self.index()).await {
                 None => "no leader confirmed in time".to_owned(),
                 Some(Err(error)) => error,
@@ -58,7 +67,10 @@ impl ReadIndexClient {
                     )
                     .await
                     {
-                        Some(()) => Ok(self.shared.published.view()),
+                        Some(()) => {
+                            self.freshness.confirm(asked);
+                            Ok(self.shared.published.view())
+                        }
                         None => Err(Unavailable(format!(
                             "this member has not reached log index {index}"
                         ))),

@@ -2,6 +2,7 @@
 //! the member's health.
 pub(crate) mod clock;
 pub(crate) mod disk_alarms;
+pub(crate) mod freshness;
 mod service;
 pub(crate) mod sizes;
 pub(crate) mod watermark;
@@ -23,6 +24,7 @@ use openraft_rt::{WatchReceiver as _, WatchSender as _};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use store::disk::Disk;
 use store::history::History;
 use store::log::Log;
@@ -102,6 +104,8 @@ pub(crate) struct MemberState {
     pub(crate) applied: Watermark,
     /// The term of the entry at that index.
     pub(crate) applied_term: WatchSender<u64>,
+    /// The highest commit index that this member has sent to a follower.
+    pub(crate) announced_commit: AtomicU64,
     /// The revision that the view has reached.
     pub(crate) revision: Watermark,
     pub(crate) pending: PendingCommands,
@@ -133,6 +137,7 @@ impl Default for MemberState {
             hub: Hub::default(),
             applied: Watermark::default(),
             applied_term: watch_channel(0).0,
+            announced_commit: AtomicU64::new(0),
             revision: Watermark::default(),
             pending: PendingCommands::default(),
             hashes: Mutex::default(),

@@ -160,6 +160,16 @@ pub struct HeardNode {
     pub until: Revision,
 }
 
+/// A member served a request although its view was too old.
+#[derive(Clone, Debug)]
+pub struct StaleService {
+    pub member: String,
+    pub path: String,
+    /// The revision that another member had published `seconds` earlier.
+    pub missing: Revision,
+    pub seconds: u64,
+}
+
 /// The input of the log invariants.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
@@ -170,6 +180,11 @@ pub struct Evidence {
     /// Some member has short retention or damaged history, or started from a snapshot, so a watch
     /// may expire.
     pub watches_may_expire: bool,
+    /// A fault has moved a clock, so the log's time may go back.
+    pub clocks_were_wrong: bool,
+    /// A fault has moved a clock, or has replaced the key that signs tokens.
+    pub tokens_may_expire: bool,
+    pub stale_services: Vec<StaleService>,
     /// The answered API calls, ordered by the time of the response.
     pub api_calls: Vec<ApiCall>,
     pub lives: Vec<ContainerRun>,

@@ -19,6 +19,7 @@ mod webhook;
 use super::scenario::size::Size;
 use super::scenario::units::millis;
 use crate::world::random::RandomStream;
+pub(crate) use certificates::ROTATE_AUTHORITY;
 pub(crate) use clocks::WRONG_CLOCKS;
 pub(crate) use disk::DAMAGED_HISTORY;
 pub use disk::IGNORED_FSYNC_UNREPLACED;
@@ -30,6 +31,10 @@ pub(crate) use node_network::TAKEN_PORT;
 pub(crate) use process::SUSPEND;
 use serde::{Deserialize, Serialize};
 pub(crate) use versions::ROLLING_UPGRADE;
+
+/// The faults that move a wall clock.
+pub(crate) const MOVE_CLOCKS: [&Fault; 3] =
+    [&WRONG_CLOCKS, &process::CLOCK_JUMP, &certificates::LONG_POWER_OFF];
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
 pub const ALL: [&Fault; 67] = [

@@ -22,6 +22,7 @@ mod recording;
 mod recovery;
 pub(crate) mod service;
 mod shutdown;
+mod staleness;
 mod storage;
 mod versions;
 pub(crate) mod watch_client;
@@ -135,6 +136,7 @@ struct HarnessState {
     shutdowns: BTreeMap<Node, tokio::sync::oneshot::Sender<()>>,
     failed: BTreeMap<Node, String>,
     diverged: Vec<String>,
+    stale_services: Arc<Mutex<Vec<crate::evidence::StaleService>>>,
     process_events: Vec<ProcessEvent>,
     /// Every committed record, from the first member that applied it. At the end, possibly no
     /// member retains them all.
@@ -449,7 +451,8 @@ impl Harness {
         }
         if !self.scenario.size.members_only() {
             let endpoint = Endpoint::new(&self.addresses, node, peer, Some(&api(node).to_string()));
-            rt::spawn("api", serve(endpoint, wired.api.clone()));
+            let staleness = self.measure_staleness(node, &wired.member);
+            rt::spawn("api", serve(endpoint, wired.api.clone(), staleness));
             wired.begin(api(node), Vec::new());
         }
         let mut inner = self.lock();
@@ -685,6 +688,12 @@ impl Harness {
     /// The leader's current view.
     pub(crate) fn view(&self) -> Option<Arc<View>> {
         Some(self.leader()?.view())
+    }
+
+    /// The newest view of any running member.
+    pub(crate) fn newest_view(&self) -> Arc<View> {
+        let views = self.members().into_iter().filter_map(|node| Some(self.member(node)?.view()));
+        views.max_by_key(|view| view.index()).unwrap_or_default()
     }
 
     /// Kills the process, with a power loss if `power` is set.

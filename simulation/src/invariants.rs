@@ -1,6 +1,7 @@
 //! The properties that every run must have. Each is a file with a check, its source, and a test
 //! that violates it.
-pub mod api_linearizable;
+mod api_fresh;
+mod api_linearizable;
 mod api_watch;
 mod authorization;
 mod autoscaler_bounds;
@@ -175,6 +176,10 @@ pub const ALL: &[Invariant] = &[
         api_watch,
         "an API watch receives every matching event after its start revision once, in order"
     ),
+    invariant!(
+        api_fresh,
+        "a member whose view is ten seconds old has no open watch, and serves no present state"
+    ),
     invariant!(container_runs_once, "at most one instance of a pod's container runs at a time"),
     invariant!(
         pod_stays_ended,
@@ -186,7 +191,10 @@ pub const ALL: &[Invariant] = &[
         "no update is lost or repeated: counters rise by one, and a Lease has one successor at a \
          time"
     ),
-    invariant!(api_linearizable, "all API responses are consistent with the order of the log"),
+    invariant!(
+        api_linearizable,
+        "each API response, also a refusal, is right for one moment between request and response"
+    ),
     invariant!(
         webhook_admission,
         "a pod has the sidecar of its webhook exactly once, and its quota is charged for it"

@@ -184,12 +184,16 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
     };
     let lives = harness.machines().values().flat_map(|machine| machine.lives()).collect();
     let count = |number: &AtomicU64| number.load(Ordering::Relaxed);
+    let clocks_were_wrong = faults::MOVE_CLOCKS.iter().any(|fault| scenario.has_fault(fault));
     let evidence = Evidence {
         members,
         watches: watches.with(std::mem::take),
         watches_may_expire: scenario.keep_bytes.is_some()
             || harness.replaced()
             || harness.damages_history(),
+        clocks_were_wrong,
+        tokens_may_expire: clocks_were_wrong || scenario.has_fault(&faults::ROTATE_AUTHORITY),
+        stale_services: harness.stale_services(),
         storage: world.enter(|| harness.storage_evidence()),
         api_calls: harness.api_calls.take(),
         lives,

@@ -29,6 +29,7 @@ mod priorities;
 mod quotas;
 mod recording;
 mod rollouts;
+mod second_opinions;
 pub(crate) mod secrets;
 mod stateful_sets;
 pub(crate) mod timers;
@@ -41,6 +42,7 @@ mod worker;
 
 pub(crate) use hostile::HOSTILE;
 pub(crate) use hostile_templates::FORGED_NAMESPACE;
+pub(crate) use second_opinions::ACCOUNT_PARAMETER;
 pub(crate) use verbs::{DRY, MANAGERS, VERBS_NAMESPACE};
 pub use worker::COUNTER;
 pub(crate) use worker::LEASE;
@@ -48,7 +50,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 35] = [
+pub const ALL: [&Workload; 36] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -84,6 +86,7 @@ pub const ALL: [&Workload; 35] = [
     &incidents::WORKLOAD,
     &recording::WORKLOAD,
     &hostile_templates::WORKLOAD,
+    &second_opinions::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.

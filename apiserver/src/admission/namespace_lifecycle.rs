@@ -24,12 +24,11 @@ fn validate(
 }
 
 /// Checks that the namespace of a new object exists and is not terminating. This runs before the
-/// plug-ins, because it may need a linearizable read: the namespace may just have been created
-/// through another member.
+/// plug-ins, and again after a webhook has answered.
 ///
 /// # Errors
 /// 404 if the namespace does not exist, 403 if it is terminating.
-pub async fn check_namespace_active(
+pub fn check_namespace_active(
     request: &ResourceRequest,
     view: &View,
     name: &str,
@@ -38,10 +37,7 @@ pub async fn check_namespace_active(
     if namespace.is_empty() {
         return Ok(());
     }
-    let found = match view.get("namespaces", "", namespace) {
-        Some(found) => Some(found.clone()),
-        None => request.newest_view().await?.get("namespaces", "", namespace).cloned(),
-    };
+    let found = view.get("namespaces", "", namespace);
     let found = found.ok_or_else(|| Status::not_found("", "namespaces", namespace))?;
     if found.facet.deleting.is_none() {
         return Ok(());

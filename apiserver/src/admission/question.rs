@@ -228,7 +228,14 @@ fn request(
         query: Default::default(),
         format: ResponseFormat::Json,
         past: None,
-        origin: RequestOrigin { audit_id, from: None, rule, impersonator: None, admission },
+        origin: RequestOrigin {
+            audit_id,
+            from: None,
+            rule,
+            impersonator: None,
+            admission,
+            is_logged: Arc::default(),
+        },
         draft: None,
     })
 }

@@ -87,6 +87,8 @@ impl TokenAuthenticators {
                     }
                 }
                 Ok(None) => {}
+                // The token may be valid, so this must not look like a rejection.
+                Err(error @ TokenError::Unavailable(_)) => return Err(error),
                 Err(error) => errors.push(error),
             }
         }

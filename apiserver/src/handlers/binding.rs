@@ -6,7 +6,6 @@ use crate::limits::WRITE_ATTEMPTS;
 use crate::request::metadata;
 use crate::request::options::write_options;
 use crate::request::resource::{MODIFIED, ResourceRequest};
-use crate::state::consistency;
 use crate::write::submit::submit;
 use api::admission::pod_topology_labels;
 use api::kinds::core::pod::conditions::mark_scheduled;
@@ -43,11 +42,7 @@ pub async fn bind(request: &ResourceRequest) -> Result<Response, Status> {
     let conflict = |reason: &str| Status::conflict("", "pods/binding", name, reason);
     let key = model::object::key::Key::new("pods", &request.target.namespace, name);
     for attempt in 1..=WRITE_ATTEMPTS {
-        let view = if attempt == 1 {
-            consistency::for_write(&request.state).await?
-        } else {
-            consistency::newest(&request.state).await?
-        };
+        let view = request.view_for_attempt(attempt).await?;
         let current =
             view.get_key(&key).cloned().ok_or_else(|| Status::not_found("", "pods", name))?;
         let mut pod = current.value();

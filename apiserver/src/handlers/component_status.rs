@@ -6,7 +6,6 @@ use crate::read::list;
 use crate::read::selection::Selection;
 use crate::request::options::list_options;
 use crate::request::resource::ResourceRequest;
-use crate::state::consistency;
 use api::status::Status;
 use model::object::facet::Facet;
 use model::object::{Object, Uid};
@@ -20,9 +19,8 @@ const COMPONENTS: [&str; 3] = ["controller-manager", "etcd-0", "scheduler"];
 /// Answers with one ComponentStatus.
 ///
 /// # Errors
-/// 404 for an unknown component, 503 without a quorum.
-pub async fn get(request: &ResourceRequest) -> Result<Response, Status> {
-    consistency::newest(&request.state).await?;
+/// 404 for an unknown component.
+pub fn get(request: &ResourceRequest) -> Result<Response, Status> {
     let name = COMPONENTS.into_iter().find(|name| *name == request.target.name);
     object::respond(request, 200, &component(request, name.ok_or_else(|| request.not_found())?))
 }
@@ -30,10 +28,10 @@ pub async fn get(request: &ResourceRequest) -> Result<Response, Status> {
 /// Lists the ComponentStatuses. The selector applies, because a role may allow only one name.
 ///
 /// # Errors
-/// 400 for an invalid selector, 503 without a quorum.
+/// 400 for an invalid selector.
 pub async fn list(request: &ResourceRequest) -> Result<Response, Status> {
     let selection = Selection::new(request, &list_options(&request.query, false)?)?;
-    let view = consistency::newest(&request.state).await?;
+    let view = request.view();
     let meta = json!({"resourceVersion": view.revision().to_string()});
     let components = COMPONENTS.into_iter().map(|name| component(request, name));
     list::respond(request, meta, components.filter(|found| selection.matches(found)).collect())

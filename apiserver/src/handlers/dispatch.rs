@@ -96,7 +96,7 @@ fn source(request: &ResourceRequest) -> Source {
 async fn get_object(request: &ResourceRequest) -> Result<Response, Status> {
     match source(request) {
         Source::Store => get::get(request).await,
-        Source::ComponentStatus => Box::pin(component_status::get(request)).await,
+        Source::ComponentStatus => component_status::get(request),
         Source::Metrics => Box::pin(resource_metrics::get(request)).await,
         Source::History => Box::pin(history::changes::get(request)).await,
     }

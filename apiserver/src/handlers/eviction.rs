@@ -8,7 +8,6 @@ use crate::http::request::Response;
 use crate::limits::WRITE_ATTEMPTS;
 use crate::request::options::{DeleteOptions, delete_options, write_options};
 use crate::request::resource::{MODIFIED, ResourceRequest};
-use crate::state::consistency;
 use crate::write::deletion::{self, DeleteOutcome};
 use crate::write::submit::submit;
 use api::kinds::core::pod::eviction::{consume_budget, set_disruption_target};
@@ -35,8 +34,8 @@ pub async fn evict(request: &ResourceRequest) -> Result<Response, Status> {
     admission::admit_body(request, dry_run, &mut eviction).await?;
     let options = delete_options(&request.query, eviction.get("deleteOptions"))?;
     let options = DeleteOptions { dry_run, ..options };
-    for _ in 0..WRITE_ATTEMPTS {
-        let view = consistency::newest(&request.state).await?;
+    for attempt in 1..=WRITE_ATTEMPTS {
+        let view = request.view_for_attempt(attempt).await?;
         let pod = view
             .get_key(&request.key(&request.target.name))
             .cloned()

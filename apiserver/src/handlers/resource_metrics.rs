@@ -8,7 +8,6 @@ use crate::read::list;
 use crate::read::selection::Selection;
 use crate::request::options::list_options;
 use crate::request::resource::{ResourceRequest, no_resource};
-use crate::state::consistency;
 use api::kind::Kind;
 use api::status::Status;
 use api::usage::GROUP;
@@ -31,7 +30,7 @@ pub fn serves(kind: &Kind) -> bool {
 /// # Errors
 /// 404 for an object without a recent sample, 400 for a read of the past, 503 without a leader.
 pub async fn get(request: &ResourceRequest) -> Result<Response, Status> {
-    let view = present_view(request).await?;
+    let view = present_view(request)?;
     let found = view.get(&request.kind.plural, &request.target.namespace, &request.target.name);
     let metrics =
         measure(request, found.as_slice()).await?.pop().ok_or_else(|| request.not_found())?;
@@ -43,7 +42,7 @@ pub async fn get(request: &ResourceRequest) -> Result<Response, Status> {
 /// # Errors
 /// 400 for an invalid selector or a read of the past, 503 without a leader.
 pub async fn list(request: &ResourceRequest) -> Result<Response, Status> {
-    let view = present_view(request).await?;
+    let view = present_view(request)?;
     let selection = Selection::new(request, &list_options(&request.query, false)?)?;
     let selected: Vec<_> = view
         .list(&request.kind.plural, selection.namespace())
@@ -52,13 +51,13 @@ pub async fn list(request: &ResourceRequest) -> Result<Response, Status> {
     list::respond(request, json!({}), measure(request, &selected).await?).await
 }
 
-async fn present_view(request: &ResourceRequest) -> Result<Arc<View>, Status> {
+fn present_view(request: &ResourceRequest) -> Result<Arc<View>, Status> {
     if request.past.is_some() {
         return Err(Status::bad_request(
             "past usage is not recorded; read metrics.k8s.io without /asof/",
         ));
     }
-    consistency::newest(&request.state).await
+    Ok(request.view())
 }
 
 /// Returns the metrics of those `objects` that have a sample.

@@ -3,6 +3,7 @@ mod access;
 mod rules;
 
 use crate::admission;
+use crate::authentication::authenticator::TokenError;
 use crate::encoding::{decode, object};
 use crate::http::request::Response;
 use crate::request::resource::ResourceRequest;
@@ -22,7 +23,7 @@ pub async fn review(request: &ResourceRequest) -> Result<Response, Status> {
         "SelfSubjectAccessReview" | "SubjectAccessReview" | "LocalSubjectAccessReview" => {
             access::evaluate(request, &mut review).await?
         }
-        "SelfSubjectRulesReview" => rules::evaluate(request, &review["spec"]).await?,
+        "SelfSubjectRulesReview" => rules::evaluate(request, &review["spec"])?,
         "SelfSubjectReview" => json!({"userInfo": request.user.to_value()}),
         "TokenReview" => review_token(request, &review["spec"]).await?,
         _ => return Err(crate::request::resource::not_allowed()),
@@ -53,6 +54,7 @@ async fn review_token(request: &ResourceRequest, spec: &Value) -> Result<Value, 
             })
         }
         Ok(None) => json!({"user": {}, "error": "invalid bearer token"}),
+        Err(TokenError::Unavailable(error)) => return Err(Status::unavailable(error.to_string())),
         Err(reason) => json!({"user": {}, "error": reason.to_string()}),
     })
 }

@@ -7,7 +7,6 @@ use crate::http::request::Response;
 use crate::request::metadata;
 use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
-use crate::state::consistency;
 use crate::write::commit::Written;
 use crate::write::patch::{self, Reads};
 use crate::write::{self, Warnings};
@@ -43,7 +42,7 @@ pub async fn patch(request: &ResourceRequest) -> Result<Response, Status> {
 pub async fn get(request: &ResourceRequest) -> Result<Response, Status> {
     let view = match &request.past {
         Some(past) => past.clone(),
-        None => consistency::newest(&request.state).await?,
+        None => request.view(),
     };
     let object =
         view.get_key(&request.key(&request.target.name)).ok_or_else(|| request.not_found())?;

@@ -8,7 +8,6 @@ use crate::limits::TOKEN_SECONDS;
 use crate::request::metadata;
 use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
-use crate::state::consistency;
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
 use serde_json::{Value, json};
@@ -32,7 +31,7 @@ pub async fn issue(request: &ResourceRequest) -> Result<Response, Status> {
     admission::admit_body(request, options.dry_run, &mut body).await?;
     let ResourceRequest { target, state, .. } = request;
     let spec = token_request::parse_spec(&body, &target.namespace, &target.name)?;
-    let view = consistency::for_write(state).await?;
+    let view = request.view();
     if let Some(node) = node_restriction::restricted_node(&request.user) {
         let may = |attributes: &AuthorizationAttributes<'_>| {
             authorization::authorize_at(state, &view, &request.user, attributes).is_ok()

@@ -283,7 +283,7 @@ impl ContinueToken {
     /// current data.
     async fn view(&self, request: &ResourceRequest) -> Result<Arc<View>, Status> {
         let revision = self.revision.filter(|_| !injected(Bug::ListRevisionIgnored));
-        let Some(revision) = revision else { return consistency::newest(&request.state).await };
+        let Some(revision) = revision else { return Ok(request.view()) };
         let fresh = rt::wall().0.saturating_sub(self.issued) <= CONTINUE_MILLIS_MAX;
         let view = if fresh { history::exact_view(request, revision).await? } else { None };
         view.ok_or_else(|| {

@@ -78,6 +78,7 @@ pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Re
         alarms: FuturesUnordered::from_iter([
             timer(deadline, options.bookmarks),
             stopped(state.clone(), guard.slot.clone()),
+            stale(state.clone()),
             ended(definition),
         ]),
         waiting: Vec::new().into_iter(),
@@ -249,6 +250,8 @@ enum WakeReason {
     Ended(Revision),
     Timer,
     Stopped,
+    /// No majority has confirmed the member's view for this time.
+    Stale(Duration),
 }
 
 impl WatchStream {
@@ -296,6 +299,11 @@ impl WatchStream {
                     // A last bookmark lets the client resume on another member.
                     self.finished = true;
                     return self.bookmark(chunk);
+                }
+                WakeReason::Stale(age) => {
+                    self.finished = true;
+                    self.encoder.error(chunk.buffer(), &consistency::stale(age));
+                    return Some(chunk.bytes());
                 }
                 WakeReason::Ended(revision) => self.last = Some(revision),
                 WakeReason::Batch(Ok(batch)) => self.receive(batch.events),
@@ -432,6 +440,11 @@ fn timer(deadline: rt::Instant, bookmarks: bool) -> BoxFuture<'static, WakeReaso
 fn stopped(state: Arc<ServerState>, slot: Slot<Holder>) -> BoxFuture<'static, WakeReason> {
     async move { rt::race(state.stopped(), slot.evicted()).map(|()| WakeReason::Stopped).await }
         .boxed()
+}
+
+/// Without this alarm, the client of a member that is cut off would take silence for "no changes".
+fn stale(state: Arc<ServerState>) -> BoxFuture<'static, WakeReason> {
+    async move { WakeReason::Stale(state.member().stale().await) }.boxed()
 }
 
 fn ended(mut definition: DefinitionWatch) -> BoxFuture<'static, WakeReason> {

@@ -16,6 +16,7 @@ use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT};
 use model::note::{Note, RequestNote};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use tracing::Span;
 use tracing::field::Empty;
 
@@ -32,6 +33,8 @@ pub struct RequestOrigin {
     /// The authenticated user, if the request uses impersonation.
     pub impersonator: Option<Box<str>>,
     pub admission: AdmissionRecord,
+    /// As `RequestContext::is_logged`.
+    pub is_logged: Arc<AtomicBool>,
 }
 
 impl RequestOrigin {
@@ -77,6 +80,8 @@ pub struct RequestContext {
     pub flow_uids: Option<Arc<[String; 2]>>,
     pub dry_run: bool,
     pub admission: AdmissionRecord,
+    /// The log has returned the outcome of a command of this request.
+    pub is_logged: Arc<AtomicBool>,
     /// Enabled at the level `debug`. It has neither query nor headers, which may contain secrets.
     pub span: Span,
 }
@@ -107,6 +112,7 @@ impl RequestContext {
             flow_uids: None,
             dry_run: request.uri.query().is_some_and(|query| query.contains("dryRun=")),
             admission: AdmissionRecord::default(),
+            is_logged: Arc::default(),
             span: tracing::debug_span!(
                 "request",
                 method = %request.method,
@@ -160,6 +166,7 @@ impl RequestContext {
             from: self.from,
             rule: self.describe_rule(),
             admission: self.admission.clone(),
+            is_logged: self.is_logged.clone(),
             impersonator: self
                 .impersonated
                 .as_ref()

@@ -45,20 +45,36 @@ impl ResourceRequest {
         Key::new(&self.kind.resource, &self.target.namespace, name)
     }
 
-    /// As `consistency::for_write`, or the view of the draft.
+    /// The member's view, which is as new as this request needs (`filters::confirmation`).
+    pub(crate) fn view(&self) -> Arc<View> {
+        self.state.member().view()
+    }
+
+    /// As `view`, or the view of the draft.
+    ///
+    /// # Errors
+    /// 503 if the request has waited for a webhook, and a follower cannot catch up with that time.
     pub(crate) async fn view_for_write(&self) -> Result<Arc<View>, Status> {
         match &self.draft {
             Some(draft) => Ok(draft.view()),
-            None => consistency::for_write(&self.state).await,
+            None if self.origin.admission.webhook_called() => {
+                consistency::for_write(&self.state).await
+            }
+            None => Ok(self.view()),
         }
     }
 
-    /// As `consistency::newest`, or the view of the draft.
+    /// The view for another attempt after a conflict: a linearizable one, or that of the draft.
     pub(crate) async fn newest_view(&self) -> Result<Arc<View>, Status> {
         match &self.draft {
             Some(draft) => Ok(draft.view()),
             None => consistency::newest(&self.state).await,
         }
+    }
+
+    /// The view for the attempt with this number, counted from 1.
+    pub(crate) async fn view_for_attempt(&self, number: usize) -> Result<Arc<View>, Status> {
+        if number == 1 { self.view_for_write().await } else { self.newest_view().await }
     }
 
     /// The view that gives the user's rights during a write on `view`. The roles of a draft give

@@ -1,5 +1,7 @@
-//! Chooses the view for a read: linearizable, possibly stale, at a given revision, or at a past
-//! time.
+//! Chooses the view for a read: the present, a given revision, or a past time.
+//!
+//! `filters::confirmation` has already made the member's view as new as the request needs. So a
+//! revision that the view lacks did not exist when the request began.
 use crate::limits::REVISION_WAIT_MAX;
 use crate::request::options::ResourceVersionMatch;
 use crate::state::ServerState;
@@ -7,20 +9,20 @@ use api::as_of::AsOf;
 use api::status::{Cause, Status};
 use model::revision::{Millis, Revision};
 use std::sync::Arc;
+use std::time::Duration;
 use store::history::query::{Point, Scope};
 use store::view::View;
 
 /// Returns the view that a read with this consistency must see.
 ///
 /// # Errors
-/// 503 without a quorum, 504 for a future revision, 410 for one that is no longer retained.
+/// 504 for a future revision, 410 for one that is no longer retained.
 pub async fn view(
     state: &ServerState,
     freshness: ResourceVersionMatch,
 ) -> Result<Arc<View>, Status> {
     match freshness {
-        ResourceVersionMatch::Newest => newest(state).await,
-        ResourceVersionMatch::Any => Ok(state.member().view()),
+        ResourceVersionMatch::Newest | ResourceVersionMatch::Any => Ok(state.member().view()),
         ResourceVersionMatch::NotBefore(revision) => not_before(state, revision).await,
         ResourceVersionMatch::Exactly(revision) => {
             let view = not_before(state, revision).await?;
@@ -38,11 +40,21 @@ pub async fn view(
 /// # Errors
 /// 503 without a quorum.
 pub async fn newest(state: &ServerState) -> Result<Arc<View>, Status> {
-    state.member().linearizable().await.map_err(|error| Status::unavailable(error.0))
+    state.member().linearizable().await.map_err(|error| Status::unavailable(error.to_string()))
 }
 
-/// The view on which a write is based. The leader's local view is enough, because the write's
-/// conditions detect stale data.
+/// 503 from a member whose view no majority has confirmed for `age`.
+#[must_use]
+pub fn stale(age: Duration) -> Status {
+    Status::unavailable(format!(
+        "no majority of the members has confirmed this member's view for {} s, so it may be out of \
+         date: use another member, or run `rutter status`",
+        age.as_secs()
+    ))
+}
+
+/// A new view on which to base a command. The leader's own view is enough, because the command's
+/// conditions detect stale data. It is not enough for an answer.
 ///
 /// # Errors
 /// 503 without a quorum.
@@ -62,15 +74,11 @@ pub async fn past(
     let now = state.member().now();
     let time = match *moment {
         AsOf::Revision(revision) => {
-            // This member may lag, so catch up first. Do not wait for a revision that does not
-            // exist yet.
-            if state.member().view().revision().0 < revision {
-                let newest = newest(state).await?.revision();
-                if newest.0 < revision {
-                    let message =
-                        format!("revision {revision} is in the future: the newest is {newest}");
-                    return Err(Status::bad_request(message));
-                }
+            let newest = state.member().view().revision();
+            if newest.0 < revision {
+                let message =
+                    format!("revision {revision} is in the future: the newest is {newest}");
+                return Err(Status::bad_request(message));
             }
             let found = scoped(state, Point::Revision(Revision(revision)), scopes).await?;
             let found = found.filter(|_| revision > 0);
@@ -154,11 +162,7 @@ async fn not_before(state: &ServerState, revision: Revision) -> Result<Arc<View>
         return Ok(view);
     }
     // The leader has every acknowledged write, so waiting would not help.
-    let wait = if state.member().leading().is_some() {
-        std::time::Duration::ZERO
-    } else {
-        REVISION_WAIT_MAX
-    };
+    let wait = if state.member().leading().is_some() { Duration::ZERO } else { REVISION_WAIT_MAX };
     let reached = rt::timeout(wait, state.member().reached(revision)).await;
     reached.ok_or_else(|| too_large(revision, state.member().view().revision()))
 }

@@ -1,7 +1,6 @@
 //! Finds the pod and container of a streaming request, and opens a stream to the pod's node.
 use crate::http::request::Duplex;
 use crate::request::resource::ResourceRequest;
-use crate::state::consistency;
 use crate::state::nodes::Nodes;
 use api::status::Status;
 use messages::{PodStream, StreamKind};
@@ -11,7 +10,7 @@ use std::sync::Arc;
 
 /// The requested pod, as stored and decoded.
 pub(super) async fn pod(request: &ResourceRequest) -> Result<(Arc<Object>, Value), Status> {
-    let view = consistency::newest(&request.state).await?;
+    let view = request.view();
     let object = view
         .get_key(&request.key(&request.target.name))
         .cloned()

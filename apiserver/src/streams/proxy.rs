@@ -11,7 +11,6 @@ use crate::http::request::{Chunks, Content, Duplex, Response, TEXT};
 use crate::limits::PROXY_RESPONSE_TIMEOUT;
 use crate::request::info;
 use crate::request::resource::ResourceRequest;
-use crate::state::consistency;
 use api::status::Status;
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -42,7 +41,7 @@ pub(super) async fn proxy(request: ResourceRequest) -> Result<Response, Status> 
         let response = Response::new(301, TEXT, Content::Whole(Bytes::new()));
         return Ok(response.with(header::LOCATION, &format!("{path}/{query}")));
     }
-    let view = consistency::newest(&request.state).await?;
+    let view = request.view();
     let (use_tls, name, port) = parse_name(&request.target.name)?;
     let (pod, port) = match request.target.resource.as_str() {
         "pods" => pod_backend(&request, &view, name, port, use_tls)?,

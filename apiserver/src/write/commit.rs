@@ -80,16 +80,9 @@ pub(super) async fn create(
 ) -> Result<Option<Arc<Object>>, Status> {
     let NewObject { ref value, identity, allocations, draws } = new;
     let strategy = kinds::strategy(&request.kind);
-    let mut linearizable = false;
     let mut quota_conflicts = 0;
     loop {
         let charges = match quota::charges(request, &view, None, value) {
-            Err(_) if !linearizable => {
-                // This view may be stale: check the quota again on a linearizable read.
-                view = request.newest_view().await?;
-                linearizable = true;
-                continue;
-            }
             Err(_)
                 if quota_conflicts < QUOTA_ATTEMPTS && quota::recount(request, &view).await? =>
             {
@@ -136,7 +129,6 @@ pub(super) async fn create(
             None if quota_conflicts < QUOTA_ATTEMPTS => {
                 quota_conflicts += 1;
                 view = request.newest_view().await?;
-                linearizable = true;
             }
             None => return Err(quota::contended()),
         }
@@ -170,11 +162,7 @@ pub(super) async fn update(
 ) -> Result<Option<Written>, Status> {
     let UpdateAttempt { number, conditional, dry_run, view, current, old, remainder, allocations } =
         attempt;
-    let charges = match quota::charges(request, view, Some(old), &new) {
-        // The first view may be stale: check the quota again on a linearizable read.
-        Err(_) if number == 1 => return Ok(None),
-        charges => charges?,
-    };
+    let charges = quota::charges(request, view, Some(old), &new)?;
     let removes = metadata::can_be_removed(&request.kind, &new);
     let storable = if removes { None } else { conversion::to_storage(request, &new).await? };
     if dry_run {

@@ -13,6 +13,7 @@ use model::object::Object;
 use model::revision::Revision;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The write whose condition failed, by its index in the command. The command changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +63,9 @@ pub async fn submit_draft(
     size::check(request, &writes)?;
     let note = request.origin.note(Some(transaction));
     let command = Command { note, ..command(request, draft.base.revision(), writes) };
-    Ok(await_outcome(&request.state, command).await?.ok().map(|done| done.revisions))
+    let outcome = await_outcome(&request.state, command).await?;
+    request.origin.is_logged.store(true, Ordering::Relaxed);
+    Ok(outcome.ok().map(|done| done.revisions))
 }
 
 /// Seals the Secrets, again if the key changes meanwhile, and opens the results.
@@ -88,7 +91,9 @@ async fn submit_unchanged(
     writes: Vec<Write>,
 ) -> Result<Result<Vec<Arc<Object>>, RefusedWrite>, Status> {
     size::check(request, &writes)?;
-    submit_command(&request.state, command(request, read, writes)).await
+    let outcome = submit_command(&request.state, command(request, read, writes)).await?;
+    request.origin.is_logged.store(true, Ordering::Relaxed);
+    Ok(outcome)
 }
 
 fn command(request: &ResourceRequest, read: Revision, writes: Vec<Write>) -> Command {

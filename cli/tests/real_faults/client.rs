@@ -5,7 +5,7 @@ use cli::client::{ApiClient, Connection};
 use http_body_util::BodyExt as _;
 use hyper::Method;
 use serde_json::Value;
-use simulation::evidence::api_calls::{ApiCall, ApiCalls};
+use simulation::evidence::api_calls::{ApiCall, ApiCalls, Preconditions};
 use simulation::evidence::{ApiWatch, ApiWatches, ReceivedEvent};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -104,6 +104,7 @@ impl Client {
             method,
             path,
             name,
+            preconditions: Preconditions::of(&body),
             by,
             code,
             answer: answered,

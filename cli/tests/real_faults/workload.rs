@@ -62,6 +62,9 @@ pub(crate) async fn run_clients(members: Arc<[ApiClient]>, record: Arc<Recording
     for number in 5..7 {
         tasks.push(rt::spawn("lister", repeat(client(number), list)));
     }
+    for number in 9..12 {
+        tasks.push(rt::spawn("second opinions", repeat(client(number), ask_next_member)));
+    }
     tasks.push(rt::spawn("scaler", repeat(client(7), scale)));
     for task in tasks {
         task.await.expect("a client ends");
@@ -129,6 +132,31 @@ async fn list(client: &mut Client, turn: u64) {
     if let Some(token) = first["metadata"]["continue"].as_str() {
         client.ask("GET", &format!("{path}?limit={PAGE}&continue={token}"), Value::Null).await;
     }
+}
+
+/// Creates or changes an object through one member, and asks the next member about it at once.
+async fn ask_next_member(client: &mut Client, turn: u64) {
+    let name = format!("opinion{}", client.number);
+    let path = format!("{CONFIG_MAPS}/{name}");
+    let body = json!({"metadata": {"name": name}, "data": {"turn": turn.to_string()}});
+    let mut written = client.ask("PUT", &path, body.clone()).await;
+    if matches!(written, Some((404, _))) {
+        written = client.ask("POST", CONFIG_MAPS, body).await;
+    }
+    let Some((200 | 201, object)) = written else { return };
+    let first_page = format!("{CONFIG_MAPS}?limit=1");
+    let Some((200, page)) = client.ask("GET", &first_page, Value::Null).await else { return };
+    let token = page["metadata"]["continue"].as_str().expect("the counter is a second object");
+    let same_version = json!({"resourceVersion": object["metadata"]["resourceVersion"]});
+    let now = rt::wall().rfc3339_micro();
+
+    client.switch_member();
+    match turn % 4 {
+        0 => client.ask("PUT", &path, object).await,
+        1 => client.ask("DELETE", &path, json!({"preconditions": same_version})).await,
+        2 => client.ask("GET", &format!("{first_page}&continue={token}"), Value::Null).await,
+        _ => client.ask("GET", &format!("/asof/{now}{first_page}"), Value::Null).await,
+    };
 }
 
 async fn scale(client: &mut Client, turn: u64) {

@@ -7,7 +7,8 @@ use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::time::Duration;
 use store::view::View;
 use store::watch::{RevisionTooOld, WatchFilter};
 
@@ -29,6 +30,18 @@ impl Leader {
     pub async fn confirm(&self) -> Option<Arc<View>> {
         let view = self.member.linearizable().await.ok()?;
         self.is_current().then_some(view)
+    }
+
+    /// Waits until no follower has a newer view, and returns false if that takes over `wait_max`.
+    ///
+    /// A follower can apply an entry and acknowledge its writes before the leader has applied it.
+    /// After this call, the view has all acknowledged writes unless another leader was elected.
+    /// The call sends no message, and usually does not wait.
+    pub async fn catch_up(&self, wait_max: Duration) -> bool {
+        let shared = &self.member.shared;
+        let announced = shared.announced_commit.load(SeqCst);
+        shared.applied.reached() >= announced
+            || rt::timeout(wait_max, shared.applied.wait(announced)).await.is_some()
     }
 
     /// See `Member::view`.

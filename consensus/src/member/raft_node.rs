@@ -192,13 +192,8 @@ impl RaftNode {
     }
 
     pub(crate) fn majority_answered_within(&self, time: Duration) -> bool {
-        if !self.shared.leadership().here || self.shared.unhealthy_reason().is_some() {
-            return false;
-        }
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let is_only_voter = metrics.membership_config.voter_ids().eq([self.info.id]);
-        is_only_voter || metrics.last_quorum_acked.is_some_and(|sent| sent.elapsed() < time)
+        super::freshness_check::majority_silence(&self.shared, &self.raft)
+            .is_some_and(|silence| silence < time)
     }
 
     /// The other members that have reported their service, and still answer heartbeats.

@@ -8,7 +8,7 @@ use crate::history::maintenance::{Maintenance, Schedule};
 use crate::limits::{APPEND_ENTRIES_MAX, HEARTBEAT_MS, LEADER_LEASE_MIN, SNAPSHOT_CHUNK_WAIT_MAX};
 use crate::member::disk_alarm::AlarmTask;
 use crate::member::raft_node::RaftNode;
-use crate::member::service_check;
+use crate::member::{freshness_check, service_check};
 use crate::raft::elections::Elections;
 use crate::raft::log_storage::LogStorage;
 use crate::raft::network::Peers;
@@ -21,6 +21,7 @@ use crate::rpc::server::RpcServer;
 use crate::rpc::transport::Transport;
 use crate::snapshot::checkpoint::{CheckpointStore, Checkpoints};
 use crate::snapshot::rebuild::io_error;
+use crate::state::freshness::FreshnessTracker;
 use crate::state::{Health, Leadership, MemberState};
 use crate::submit::Submitter;
 use futures::FutureExt as _;
@@ -104,6 +105,22 @@ pub(crate) fn config(tuning: &Tuning) -> Config {
     }
 }
 
+/// Starts the linearizable reads, and the tasks that check with them whether the member serves.
+fn start_reads(
+    shared: &Arc<MemberState>,
+    raft: &Raft,
+    peers: &Peers,
+    tuning: &Tuning,
+) -> ReadIndexClient {
+    let freshness = Arc::new(FreshnessTracker::new(tuning.election_timeout));
+    rt::spawn("freshness", freshness_check::run(shared.clone(), raft.clone(), freshness.clone()));
+    let reader =
+        ReadIndexClient::start(shared.me, shared.clone(), raft.clone(), peers.clone(), freshness);
+    let checking = service_check::run(shared.clone(), reader.clone(), peers.clone(), raft.clone());
+    rt::spawn("service", checking);
+    reader
+}
+
 impl RaftNode {
     pub(crate) async fn start(options: Options) -> Result<Self, StartError> {
         let Options { info, log, disk, checkpoints, index, transport, raft_tasks, tuning } =
@@ -137,7 +154,7 @@ impl RaftNode {
         // afterwards.
         raft.is_initialized().await.map_err(|error| StartError::Raft(error.to_string()))?;
         let submitter = Submitter::start(info.id, shared.clone(), raft.clone(), peers.clone());
-        let reader = ReadIndexClient::start(info.id, shared.clone(), raft.clone(), peers.clone());
+        let reader = start_reads(&shared, &raft, &peers, &tuning);
         let role = role::watch(&raft, &raft_tasks);
         rt::spawn(
             "leadership",
@@ -145,10 +162,6 @@ impl RaftNode {
         );
         let elections = Elections::new(raft.clone(), role.clone(), tuning.election_timeout);
         raft_tasks.spawn("elections", elections.clone().run());
-        rt::spawn(
-            "service",
-            service_check::run(shared.clone(), reader.clone(), peers.clone(), raft.clone()),
-        );
         rt::spawn("health", stop_when_unhealthy(shared.clone(), raft.clone()));
         let comparing = divergence::run(info.id, shared.clone(), raft.clone(), peers.clone());
         rt::spawn("compare states", comparing);

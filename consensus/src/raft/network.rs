@@ -114,6 +114,9 @@ impl Peers {
         request: &Request,
         limit: Duration,
     ) -> impl Future<Output = Result<Response, PeerError>> + Send + use<> {
+        if let Request::Append(AppendRequest { committed: Some(committed), .. }) = request {
+            self.shared.announced_commit.fetch_max(committed.index, Ordering::SeqCst);
+        }
         let call = self.transport.call(to, class, encode_request(request));
         let shared = self.shared.clone();
         async move {

@@ -144,6 +144,10 @@ bugs! {
         "a controller's pod is charged to its quota before webhooks have added to it",
     ControllerSkipsValidation "controller-skips-validation"
         "the objects that controllers create are not validated",
+    AnswerNotConfirmed "answer-not-confirmed"
+        "a leader refuses a write, or finds that it changes nothing, without confirming its view",
+    LostMajorityIgnored "lost-majority-ignored"
+        "a member that has lost its majority keeps its watches open, and serves its old view",
 }
 
 thread_local! {

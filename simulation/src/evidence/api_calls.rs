@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::sync::Arc;
 
 /// One request and its response.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ApiCall {
     pub begin: Nanos,
     pub end: Nanos,
@@ -15,10 +15,30 @@ pub struct ApiCall {
     pub path: String,
     /// The name in the body of a POST.
     pub name: Option<String>,
+    pub preconditions: Preconditions,
     /// The user, if its permissions are limited. Empty for an administrator.
     pub by: String,
     pub code: u16,
     pub answer: Value,
+}
+
+/// The object that a write expects to find.
+#[derive(Clone, Debug, Default)]
+pub struct Preconditions {
+    pub uid: Option<String>,
+    pub revision: Option<u64>,
+}
+
+impl Preconditions {
+    /// Reads them from the body of a request: an object, a merge patch or DeleteOptions.
+    #[must_use]
+    pub fn of(body: &Value) -> Self {
+        let fields = body.get("preconditions").unwrap_or(&body["metadata"]);
+        Self {
+            uid: fields["uid"].as_str().map(str::to_owned),
+            revision: fields["resourceVersion"].as_str().and_then(|text| text.parse().ok()),
+        }
+    }
 }
 
 impl ApiCall {

@@ -28,7 +28,7 @@ pub(super) const LONG_POWER_OFF: Fault = Fault {
     },
 };
 
-pub(super) const ROTATE_AUTHORITY: Fault = Fault {
+pub(crate) const ROTATE_AUTHORITY: Fault = Fault {
     name: "rotate-authority",
     description: "an operator rotates the certificate authority, and finishes as soon as possible",
     rate: 50,

@@ -1,7 +1,8 @@
 //! Carries API requests over simulated sessions to a member's `ApiServer`, in place of HTTP. The
 //! client sends one JSON frame. The server returns a frame with the status code, then the body.
+use super::staleness::Staleness;
 use crate::adapters::sessions::{Addresses, Endpoint};
-use crate::evidence::api_calls::{ApiCall, ApiCalls};
+use crate::evidence::api_calls::{ApiCall, ApiCalls, PathTarget, Preconditions, parse_path};
 use crate::world::trace::Node;
 use api::user::UserInfo;
 use apiserver::http::request::{Content, Request};
@@ -16,6 +17,7 @@ use link::sessions::Sessions as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The default user of simulated clients.
@@ -80,16 +82,18 @@ pub(crate) enum ApiResponse {
 }
 
 /// Serves a member's API until the member stops.
-pub(crate) async fn serve(endpoint: Endpoint, api: ApiServer) {
+pub(crate) async fn serve(endpoint: Endpoint, api: ApiServer, staleness: Arc<Staleness>) {
     while let Some(incoming) = endpoint.accept().await {
         let api = api.clone();
+        let staleness = staleness.clone();
         rt::spawn("api session", async move {
             let Ok(session) = incoming.await else { return };
             while let Ok((sender, receiver)) = session.accept().await {
                 let api = api.clone();
+                let staleness = staleness.clone();
                 let session = session.clone();
                 rt::spawn("request", async move {
-                    let answering = pin!(respond(&api, sender, receiver));
+                    let answering = pin!(respond(&api, &staleness, sender, receiver));
                     // As with a real server, a request ends with its connection.
                     select(answering, pin!(session.closed())).await;
                 });
@@ -98,17 +102,30 @@ pub(crate) async fn serve(endpoint: Endpoint, api: ApiServer) {
     }
 }
 
-async fn respond(api: &ApiServer, mut sender: Sender, mut receiver: Receiver) {
+async fn respond(
+    api: &ApiServer,
+    staleness: &Staleness,
+    mut sender: Sender,
+    mut receiver: Receiver,
+) {
     let Ok(Some(request)) = receiver.json::<ApiRequest>().await else { return };
+    let path = request.path.clone();
+    // An administrator may read a past revision during an outage.
+    let is_about_present = parse_path(&path) != PathTarget::Other && !path.contains("=Exact");
+    let was_stale = staleness.is_exceeded();
     let Some(request) = build_request(request) else { return };
     let response = api.handle(request).await;
+    if is_about_present && was_stale && response.code.is_success() {
+        staleness.note_service(&path);
+    }
     if sender.json(&response.code.as_u16()).await.is_err() {
         return;
     }
     match response.content {
         Content::Whole(body) => _ = sender.frame(&body).await,
         Content::Chunks(mut pieces) => {
-            while let Some(piece) = pieces.next().await {
+            while let Some(piece) = rt::race(pieces.next(), staleness.note_open_watch(&path)).await
+            {
                 if sender.frame(&piece).await.is_err() {
                     return;
                 }
@@ -162,7 +179,7 @@ fn decode_body(body: &[u8]) -> Value {
 
 /// An API client. It uses one member at a time, and switches to the next after a failure.
 pub(crate) struct ApiClient {
-    endpoint: Endpoint,
+    endpoint: Arc<Endpoint>,
     members: Vec<String>,
     turn: usize,
     session: Option<Session>,
@@ -179,12 +196,27 @@ impl ApiClient {
         let endpoint =
             Endpoint::new(addresses, node, Peer::Member(format!("client {}", node.0)), None);
         Self {
-            endpoint,
+            endpoint: Arc::new(endpoint),
             members: members.to_vec(),
             turn: usize::from(node.0),
             session: None,
             api_calls: api_calls.clone(),
         }
+    }
+
+    pub(crate) fn member_count(&self) -> usize {
+        self.members.len()
+    }
+
+    /// One new client for each member, on the machine of this one.
+    pub(crate) fn for_each_member(&self) -> impl Iterator<Item = Self> {
+        (0..self.members.len()).map(|turn| Self {
+            endpoint: self.endpoint.clone(),
+            members: self.members.clone(),
+            turn,
+            session: None,
+            api_calls: self.api_calls.clone(),
+        })
     }
 
     /// Uses the next member for later requests.
@@ -201,6 +233,7 @@ impl ApiClient {
     /// Sends a request without retries, and records the call if a response arrives.
     pub(crate) async fn send(&mut self, request: ApiRequest) -> ApiResponse {
         let name = request.body["metadata"]["name"].as_str().map(str::to_owned);
+        let preconditions = Preconditions::of(&request.body);
         let begin = rt::now();
         let Some((code, body)) = self.bytes(&request).await else {
             self.turn();
@@ -215,6 +248,7 @@ impl ApiClient {
             method,
             path,
             name,
+            preconditions,
             by,
             code,
             answer: answer.clone(),

@@ -1,13 +1,15 @@
 //! Collects the evidence about the members: their logs, states and processes.
 use super::Harness;
+use super::staleness::Staleness;
 use crate::evidence::log::{FinalState, MemberLog};
 use crate::evidence::log_calls::ObservedState;
 use crate::evidence::member_logs::{between, committed};
-use crate::evidence::{ProcessEvent, Transition};
+use crate::evidence::{ProcessEvent, StaleService, Transition};
 use crate::faults::FaultTarget;
 use crate::harness::addresses::name;
 use crate::world::trace::Node;
 use consensus::{Health, Member};
+use std::sync::Arc;
 
 impl Harness {
     /// Records the member's current state, role and newly committed records.
@@ -34,6 +36,20 @@ impl Harness {
         if led != leads {
             self.record_event(node, leads.map_or(Transition::Follows, Transition::Leads));
         }
+    }
+
+    /// Starts to measure the member's lag. The caller must run in the member's process.
+    pub(super) fn measure_staleness(&self, node: Node, member: &Member) -> Arc<Staleness> {
+        let election_timeout = self.scenario.election_timeout(node.0);
+        let records = self.lock().stale_services.clone();
+        let staleness = Arc::new(Staleness::new(node, member.clone(), election_timeout, records));
+        let harness = self.clone();
+        rt::spawn("staleness", staleness.clone().measure(move || harness.newest_view().revision()));
+        staleness
+    }
+
+    pub(crate) fn stale_services(&self) -> Vec<StaleService> {
+        self.lock().stale_services.lock().clone()
     }
 
     /// Records that a process has started, stopped or changed its role.

@@ -17,9 +17,7 @@ use node::service_proxy::table::TrafficPolicy;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
-use std::sync::Arc;
 use std::time::Duration;
-use store::view::View;
 
 const CLIENT: Node = Node(298);
 const NAMESPACE: &str = "/api/v1/namespaces/default";
@@ -39,7 +37,7 @@ pub(crate) async fn observe(harness: &Harness) -> ServiceEvidence {
         return ServiceEvidence::default();
     };
     let probe = Probe { harness, faults };
-    let mut from = probe.view().revision();
+    let mut from = harness.newest_view().revision();
     rt::sleep(last_change(&scenario.plan)).await;
     let mut rates = scenario.failure_rates.without_failures();
     rates.pull_millis = rates.pull_millis.min(PULL_MILLIS_MAX);
@@ -52,7 +50,7 @@ pub(crate) async fn observe(harness: &Harness) -> ServiceEvidence {
     }
     // A fault that has ended may have hit a node that is healthy now.
     if scenario.plan.iter().any(|step| !step.is_permanent) {
-        from = probe.view().revision();
+        from = harness.newest_view().revision();
     }
     let pods = try_join_all(probe.healthy_agents().map(|agent| probe.run_pod(agent)));
     let checks = futures::future::try_join(probe.check_rounds(), pods);
@@ -89,12 +87,6 @@ impl Probe<'_> {
         self.harness.members().into_iter().filter_map(|node| self.harness.member(node))
     }
 
-    /// The newest view of any member.
-    fn view(&self) -> Arc<View> {
-        let views = self.running().map(|member| member.view());
-        views.max_by_key(|view| view.index()).unwrap_or_default()
-    }
-
     async fn check_rounds(&self) -> Result<(), String> {
         let term = || self.running().filter_map(|member| member.leading()).max();
         let first_term = term();
@@ -120,7 +112,11 @@ impl Probe<'_> {
 
     /// The members that a pod of this node reaches through the Service `kubernetes`.
     fn api_endpoints(&self, agent: Node) -> Result<Vec<Process>, String> {
-        let service = self.view().get("services", "default", "kubernetes").map(|one| one.value());
+        let service = self
+            .harness
+            .newest_view()
+            .get("services", "default", "kubernetes")
+            .map(|one| one.value());
         let ip = service.and_then(|service| service["spec"]["clusterIP"].as_str()?.parse().ok());
         let ip = ip.ok_or("there is no Service kubernetes")?;
         let proxy = &self.harness.hosts[&agent].services;
@@ -142,7 +138,7 @@ impl Probe<'_> {
         let rules = self.harness.hosts[&agent].services.applied();
         let endpoints = rules.iter().flat_map(|rule| rule.endpoints_for(TrafficPolicy::Cluster));
         let addresses: BTreeSet<String> = endpoints.map(|one| one.ip.to_string()).collect();
-        let view = self.view();
+        let view = self.harness.newest_view();
         for dead in self.agents().filter(|agent| self.faults.is_powered_off(*agent)) {
             let name = self.harness.node_name(dead.node());
             for pod in view.list("pods", None) {
@@ -210,7 +206,8 @@ impl Probe<'_> {
         self.ask(member, "POST", &format!("{NAMESPACE}/pods"), pod).await?;
 
         let runs = || {
-            let pod = self.view().get("pods", "default", &name).map(|pod| pod.value());
+            let pod =
+                self.harness.newest_view().get("pods", "default", &name).map(|pod| pod.value());
             match pod.unwrap_or_default()["status"].take() {
                 status if status["phase"] == "Running" => Ok(()),
                 status => Err(format!("a new pod does not run on {node}: {status}")),

@@ -76,7 +76,12 @@ pub(crate) async fn follow(
     let seconds = seconds.map(|seconds| format!("&timeoutSeconds={seconds}")).unwrap_or_default();
     let path =
         format!("{path}?watch=1&allowWatchBookmarks=true&resourceVersion={at}{selector}{seconds}");
-    let Some((200, mut receiver)) = client.stream(&path).await else { return true };
+    let Some((code, mut receiver)) = client.stream(&path).await else { return true };
+    if code != 200 {
+        // A member without a majority closes the connection after its refusal.
+        client.turn();
+        return true;
+    }
     watches.with(|all| all[number].connections += 1);
     let mut text = Vec::new();
     // The server of an idle connection may be dead (client-go sends a ping after 30 seconds).

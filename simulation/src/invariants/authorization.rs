@@ -216,7 +216,7 @@ mod tests {
                 name: None,
                 by,
                 code,
-                answer: Value::Null,
+                ..ApiCall::default()
             }];
             check(&Evidence { api_calls, ..builder().build() })
         };

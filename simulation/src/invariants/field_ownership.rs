@@ -145,10 +145,8 @@ mod tests {
             let by = format!("?fieldManager={by}&force={force}");
             let path = format!("/api/v1/namespaces/{VERBS_NAMESPACE}/configmaps/m{by}");
             let answer = json!({"metadata": {"resourceVersion": "2"}});
-            let name = None;
-            let by = String::new();
             evidence.api_calls =
-                vec![ApiCall { begin: 0, end: 1, method, path, name, by, code: 200, answer }];
+                vec![ApiCall { end: 1, method, path, code: 200, answer, ..ApiCall::default() }];
             check(&evidence)
         };
         assert_eq!(taken("ben", true), Ok(()));

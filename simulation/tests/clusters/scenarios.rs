@@ -30,6 +30,7 @@ scenarios! {
     cloud,
     cloud_late_calls,
     custom_resources,
+    cut_off_members,
     damaged_history,
     damaged_history_alone,
     damaged_only_member,

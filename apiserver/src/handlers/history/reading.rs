@@ -4,7 +4,7 @@ use crate::authorization::history;
 use crate::filters::holder::Holder;
 use crate::request::info::RequestInfo;
 use crate::request::resource::ResourceRequest;
-use crate::state::{ServerState, consistency};
+use crate::state::ServerState;
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
 use api::user::UserInfo;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// Calls `answer` on a blocking thread, with the newest view and the caller's rights.
 ///
 /// # Errors
-/// 403 if the caller may not read the past of the request's namespace, 503 without a quorum, or the
+/// 403 if the caller may not read the past of the request's namespace, 503 without history, or the
 /// error of `answer`.
 pub async fn with_past<T: Send + 'static>(
     request: &ResourceRequest,
@@ -31,7 +31,7 @@ pub async fn with_past<T: Send + 'static>(
 /// Returns the revision of the mark that `target` names, among the marks that `user` may read.
 ///
 /// # Errors
-/// As `moment::resolve`; 503 without a quorum.
+/// As `moment::resolve`.
 pub async fn resolve_mark(
     state: &Arc<ServerState>,
     user: &UserInfo,
@@ -51,7 +51,7 @@ async fn read<T: Send + 'static>(
     let queue = state.debugger_queue(Holder::of(Some(user), None));
     let permit = queue.acquire_owned().await.expect("the semaphore is never closed");
 
-    let present = consistency::newest(state).await?;
+    let present = state.member().view();
     let member = state.member();
     let kinds = state.kinds(&present);
     let now = member.now();

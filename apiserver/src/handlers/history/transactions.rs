@@ -9,7 +9,6 @@ use crate::request::draft::Draft;
 use crate::request::metadata;
 use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
-use crate::state::consistency;
 use api::format::shell::Command;
 use api::status::{Cause, Status};
 use debugger::undo::messages::{
@@ -44,7 +43,7 @@ pub async fn create_transaction(request: &ResourceRequest) -> Result<Response, S
 
     let plan = async || {
         let Some(undo) = spec.undo.clone() else {
-            let view = consistency::newest(&request.state).await?;
+            let view = request.view();
             return Ok((Plan::apply(&request.state.kinds(&view), spec.apply.clone())?, view));
         };
         let user = request.user.name.clone();
@@ -80,7 +79,7 @@ pub(super) async fn draft_for_forecast(
     request: &ResourceRequest,
     objects: Vec<Value>,
 ) -> Result<Arc<Draft>, Status> {
-    let view = consistency::newest(&request.state).await?;
+    let view = request.view();
     let plan = Plan::apply(&request.state.kinds(&view), objects)?;
     let draft = Arc::new(Draft::for_forecast(view));
     let options = Options { is_dry_run: true, force: true, ..options(request)? };
@@ -190,7 +189,7 @@ async fn complete(
     }
 
     for _ in 0..TRANSACTION_ATTEMPTS {
-        let view = consistency::newest(&request.state).await?;
+        let view = request.view();
         let mut steps = Vec::new();
         for (key, links) in &by_key {
             let Some(object) = view.get_key(key) else { continue };

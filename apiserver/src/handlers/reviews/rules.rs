@@ -2,7 +2,6 @@
 //! depend on pods and are not listed.
 use crate::authorization::history;
 use crate::request::resource::ResourceRequest;
-use crate::state::consistency;
 use api::rbac::rule::Rule;
 use api::status::Status;
 use serde_json::{Value, json};
@@ -10,13 +9,13 @@ use serde_json::{Value, json};
 /// The status of a SelfSubjectRulesReview.
 ///
 /// # Errors
-/// 400 without a namespace, 503 without a majority.
-pub(super) async fn evaluate(request: &ResourceRequest, spec: &Value) -> Result<Value, Status> {
+/// 400 without a namespace.
+pub(super) fn evaluate(request: &ResourceRequest, spec: &Value) -> Result<Value, Status> {
     let namespace = spec["namespace"].as_str().unwrap_or_default();
     if namespace.is_empty() {
         return Err(Status::bad_request("no namespace on request"));
     }
-    let view = consistency::for_write(&request.state).await?;
+    let view = request.view();
     let mut effective = request.state.rbac.effective_rules(&view, &request.user, namespace);
     if request.past.is_some() {
         effective.rules = history::restrict_rules(
