@@ -67,6 +67,11 @@ impl ApiClient {
         Ok(Self { others, ..first })
     }
 
+    /// One client for each of the other members that the kubeconfig names.
+    pub fn other_members(&self) -> &[Self] {
+        &self.others
+    }
+
     /// The same server over `count` HTTP/2 connections, which all callers of `connect` share, as
     /// client-go's callers do.
     pub async fn multiplexed(mut self, count: usize) -> Result<Self, Failure> {

@@ -13,6 +13,23 @@ use testing::{Process, eventually, seen};
 
 const PASSPHRASE: (&str, &str) = ("RUTTER_BACKUP_PASSPHRASE", "correct horse");
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
+/// What the recovery of a backup at an earlier moment prints, in the form of `general`.
+const REPORT_OF_BACKUP: &str = "\
+    Cluster _ continues with m4 alone, at revision _ of _, with _ objects.\n\
+    The changes up to revision _ of _ are lost: _ objects vanish, _ go back, and _ deleted \
+    ones return.\n\
+    What the cluster wrote after the end of the backup is lost, and not listed here.\n\
+    If that includes a rotation of the authority, run `rutter authority rotate` again, and \
+    only then give the nodes new tokens.\n\
+    Repeat each lost revocation: tokens, bindings and nodes that return are valid.\n\
+    Nodes whose join is lost need a new token. Members whose join is lost are unknown \
+    here, so stop them yourself.\n\
+    Volumes do not go back: they keep their newest data, and a deleted one may be gone.\n\
+    A lost pod runs until its node reaches the recovered cluster. Another node may start a \
+    pod with its name or claim before it has stopped.\n\
+    m1, m2 and m3 can never come back: keep them stopped.\n\
+    Start m4 with --dir m4, then add members with `rutter member add`.\n\
+    Clients will list anew.\n";
 
 /// `line` has the arguments, separated by spaces.
 fn command(dir: &Path, line: &str) -> Command {
@@ -166,23 +183,14 @@ fn a_backup_follows_through_kills_and_is_recovered_at_a_new_address() {
     } else {
         std::fs::remove_dir_all(dir.join("m4")).expect("the recovery has ended");
     }
-    assert_eq!(
-        general(&run(dir, &restore, "").expect("recovers")),
-        "Cluster _ continues with m4 alone, at revision _ of _, with _ objects.\n\
-         The changes up to revision _ of _ are lost: _ objects vanish, _ go back, and _ deleted \
-         ones return.\n\
-         What the cluster wrote after the end of the backup is lost.\n\
-         If that includes a rotation of the authority, run `rutter authority rotate` again, and \
-         only then give the nodes new tokens.\n\
-         Repeat each lost revocation: tokens and bindings that return are valid.\n\
-         m1, m2 and m3 can never come back: if they run again, they are stopped.\n\
-         Start m4 with --dir m4, then add members with `rutter member add`.\n\
-         Nodes, pods and tokens stay valid. Clients will list anew.\n"
-    );
+    assert_eq!(general(&run(dir, &restore, "").expect("recovers")), REPORT_OF_BACKUP);
 
     members.start("m2");
     members.start("m3");
     members.begin("m4", &[]);
+    assert!(
+        text(&members.try_rutter("m4", &["status"]).stdout).contains("fewer than three voters")
+    );
     let names = members.names("m4");
     assert!(kept.iter().all(|name| names.contains(name)), "{names:?}");
     assert!(lost.len() == 3 && lost.iter().all(|name| !names.contains(name)), "{names:?}");
@@ -237,9 +245,7 @@ fn bad_backups_are_refused_and_a_damaged_only_member_is_recovered() {
     drop(others);
     let segment = |number: u8| dir.join(format!("backup/log/segment-{number:016}.log"));
     std::fs::copy(segment(1), segment(3)).expect("copies");
-    for line in ["backup --dir m1 --to backup", "recover --from backup --to new"] {
-        refuses(dir, line, "the log has a gap", &["backup", "new"]);
-    }
+    refuses(dir, "recover --from backup --to new", "the log has a gap", &["backup", "new"]);
 
     members.create("m1", "damaged", 1, 10);
     members.create("m1", "later", 1, 10);
@@ -356,10 +362,15 @@ fn the_cluster_of_rutter_up_is_recovered_from_a_member_and_from_a_backup() {
         general(&run(dir, "recover --dir home", "y\n").expect("recovers")),
         "Cluster _ continues with m2 alone, at revision _ of _, with _ objects.\n\
          What m1 and m3 wrote without m2 is lost.\n\
-         Repeat each lost revocation: tokens and bindings that return are valid.\n\
-         m1 and m3 can never come back: if they run again, they are stopped.\n\
+         Repeat each lost revocation: tokens, bindings and nodes that return are valid.\n\
+         Nodes whose join is lost need a new token. Members whose join is lost are unknown \
+         here, so stop them yourself.\n\
+         Volumes do not go back: they keep their newest data, and a deleted one may be gone.\n\
+         A lost pod runs until its node reaches the recovered cluster. Another node may start a \
+         pod with its name or claim before it has stopped.\n\
+         m1 and m3 can never come back: keep them stopped.\n\
          Go on? [y/N] Run `rutter up --dir home` as before.\n\
-         Nodes, pods and tokens stay valid. Clients will list anew.\n"
+         Clients will list anew.\n"
     );
     cluster.up();
     assert_eq!(cluster.members().len(), 3);
@@ -391,6 +402,36 @@ fn a_copy_of_a_backup_that_lacks_its_end_is_reported() {
         std::fs::write(path, bytes).expect("writes");
     }
     assert_eq!(json(dir, "recover --from backup --to m2 --dry-run")["truncatedFrom"], reached);
+}
+
+#[test]
+fn a_damaged_backup_fails_a_dry_run_and_repairs_itself_at_its_start_and_while_it_follows() {
+    let mut members = Machines::new(21_290, &[]);
+    members.begin("m1", &["--found"]);
+    let dir = &members.dir.path().to_owned();
+    members.create("m1", "needle", 1, 10);
+    eventually("a backup begins", || run(dir, "backup --dir m1 --to backup", ""));
+    let segment = dir.join("backup/log/segment-0000000000000001.log");
+    let mut bytes = std::fs::read(&segment).expect("reads");
+    let at = bytes.windows(6).position(|bytes| bytes == b"needle").expect("the write is there");
+    bytes[at] ^= 1;
+    std::fs::write(&segment, bytes).expect("writes");
+    let dry_run = "recover --from backup --to m2 --dry-run";
+    refuses(dir, dry_run, "it is not intact", &["backup"]);
+
+    let _backup = follow(dir);
+    eventually("the backup is complete", || {
+        std::fs::read(dir.join("backup.out")).is_ok_and(|printed| !printed.is_empty())
+    });
+    let revision = json(dir, dry_run)["revision"].clone();
+
+    std::fs::write(dir.join("backup/keys.json"), "damaged").expect("writes");
+    std::fs::remove_file(&segment).expect("removes");
+    eventually("the damage is reported", || {
+        run(dir, "status --dir m1", "").is_err_and(|error| error.contains("has found damage"))
+    });
+    let repaired = json(dir, &format!("{dry_run} --all-history --at {revision}"));
+    assert_eq!(repaired["revision"], revision);
 }
 
 #[test]

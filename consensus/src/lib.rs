@@ -20,8 +20,10 @@ mod state;
 mod submit;
 
 pub use backup::export::ExportError;
+pub use backup::files::find_backup_damage;
 pub use backup::import::import_log;
 pub use backup::log::{AppendError, BackupLog};
+pub use backup::verifier::{BackupVerifier, Integrity, RepairRequest};
 pub use config::{RetentionPolicy, Tuning, WriteLimits};
 pub use history::Watch;
 pub use history::entries::{LogLine, Logged};

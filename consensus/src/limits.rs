@@ -193,6 +193,12 @@ pub(crate) const BACKUP_CHECKPOINT_REVISIONS: u64 = 20_000;
 /// of the previous snapshot's size.
 pub(crate) const BACKUP_BASE_BYTES_MIN: u64 = 256 * 1024 * 1024;
 pub(crate) const BACKUP_BASE_FACTOR: u64 = 4;
+/// How often a backup reads each of its files again. Members verify theirs as often.
+pub(crate) const BACKUP_VERIFY_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
+/// How often it reads its last segment, in which damage would cost the newest writes.
+pub(crate) const BACKUP_VERIFY_LAST_EVERY: Duration = Duration::from_secs(20);
+/// How often it repeats a repair that has failed. A member with the entries may have returned.
+pub(crate) const BACKUP_REPAIR_EVERY: Duration = Duration::from_secs(10 * 60);
 /// State hashes remembered for comparison, one per entry.
 pub(crate) const HASHES_KEPT: usize = 4_096;
 /// How often the leader compares state hashes with the other members.

@@ -1,8 +1,8 @@
 //! Backups of the log, recoveries from them, and a member that starts from an older copy.
 use crate::net::{Network, Setup, done, leader, put};
 use consensus::{
-    BackupLog, ExportError, Extent, Health, LogEnd, Member, Moment, Recovery, RecoveryError,
-    RetentionPolicy, Tuning,
+    BackupLog, BackupVerifier, ExportError, Extent, Health, Integrity, LogEnd, Member, Moment,
+    Recovery, RecoveryError, RepairRequest, RetentionPolicy, Tuning, find_backup_damage,
 };
 use model::cluster::{Cluster, Format};
 use model::command::{Command, CommandId, Condition, Entry};
@@ -159,6 +159,116 @@ async fn a_backup_begins_at_a_base_snapshot_and_refuses_a_gap() {
     assert_eq!(read(&late, None).expect("reads").view().hash(), member.view().hash());
     let too_early = read(&late, Some(Moment::Revision(Revision(2)))).err();
     assert!(matches!(too_early, Some(RecoveryError::TooEarly(_))), "{too_early:?}");
+}
+
+/// Verifies all files, and repairs them from `member`.
+fn repair(member: &Member, disk: &MemoryDisk, mut log: Option<BackupLog>) -> Integrity {
+    let options = Options { segment_bytes: 2 << 10, ..Options::default() };
+    let mut verifier = BackupVerifier::new(Arc::new(disk.clone()), options);
+    while verifier.step(disk, log.as_mut()).expect("the disk works") {
+        while let Some(request) = verifier.wanted() {
+            let answer = match request {
+                RepairRequest::Base => member.export_base(),
+                RepairRequest::Entries(end) => member.export_entries(end, member.view().index()),
+            };
+            match answer {
+                Ok(bytes) => verifier.receive(bytes),
+                Err(error) => verifier.give_up(&error.to_string()),
+            }
+        }
+    }
+    verifier.integrity()
+}
+
+/// Returns a member with 20 revisions, and its backup in four segments.
+async fn member_with_backup() -> (Member, MemoryDisk) {
+    let member = alone(&Setup::default()).await;
+    let disk = MemoryDisk::default();
+    for step in 0..4 {
+        write(&member, step * 5..step * 5 + 5).await;
+        back_up(&member, &disk).expect("continues");
+    }
+    assert_eq!(disk.contents().len(), 4);
+    (member, disk)
+}
+
+fn flip_middle(disk: &MemoryDisk, name: &str) {
+    let mut bytes = disk.contents()[name].clone();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    disk.overwrite(name, &bytes).expect("writes");
+}
+
+#[tokio::test]
+async fn every_combination_of_damaged_segments_is_repaired() {
+    let (member, intact) = member_with_backup().await;
+    let faults: [fn(&MemoryDisk, &str); 4] = [
+        |_, _| {},
+        flip_middle,
+        |disk, name| disk.truncate(name, 700).expect("cuts"),
+        |disk, name| disk.remove(name).expect("removes"),
+    ];
+    // Two bits of the number choose the fault of each segment.
+    for combination in 1..256 {
+        for is_following in [true, false] {
+            let disk = MemoryDisk::from(intact.contents());
+            let log = is_following.then(|| back_up(&member, &disk).expect("opens"));
+            for (position, name) in intact.contents().keys().enumerate() {
+                faults[(combination >> (2 * position)) % 4](&disk, name);
+            }
+
+            let case = format!("{combination:08b}, following: {is_following}");
+            assert_eq!(repair(&member, &disk, log), Integrity::Intact, "{case}");
+            if !is_following {
+                // A lost end looks like a shorter backup, which is simply continued.
+                back_up(&member, &disk).expect(&case);
+            }
+            let extent = Extent { all_history: true, ..Extent::default() };
+            let recovery = Recovery::of_backup(&(Arc::new(disk) as _), None, extent).expect(&case);
+            assert_eq!(recovery.view().hash(), member.view().hash(), "{case}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_segment_is_not_replaced_by_another_history_and_the_newest_state_survives() {
+    let (member, disk) = member_with_backup().await;
+    let earlier = read(&disk, Some(Moment::Revision(Revision(19)))).expect("reads");
+    let recovered = start_recovered(&earlier).await;
+    write(&recovered, 30..32).await;
+
+    let log = back_up(&member, &disk).expect("opens");
+    let (last, _) = disk.contents().pop_last().expect("a segment");
+    flip_middle(&disk, &last);
+    let damaged = disk.contents()[&last].clone();
+
+    assert_eq!(repair(&recovered, &disk, Some(log)), Integrity::Damaged);
+    assert_eq!(disk.contents()[&last], damaged);
+    assert_eq!(find_backup_damage(&disk).expect("reads").len(), 1);
+    assert_eq!(read(&disk, None).expect("reads").view().hash(), member.view().hash());
+}
+
+#[tokio::test]
+async fn damaged_snapshots_are_replaced() {
+    // A cluster that is recovered from a damaged log begins with a base snapshot.
+    let (_, first) = member_with_backup().await;
+    flip_middle(&first, &first.contents().pop_last().expect("a segment").0);
+    let member = start_recovered(&read(&first, None).expect("reads")).await;
+    write(&member, 30..32).await;
+
+    let disk = MemoryDisk::default();
+    // The repair of the first file writes the checkpoint.
+    for prefix in ["base-", "checkpoint-", "segment-"] {
+        let log = back_up(&member, &disk).expect("opens");
+        let name = disk.contents().into_keys().find(|name| name.starts_with(prefix)).expect(prefix);
+        flip_middle(&disk, &name);
+        let damaged = disk.contents()[&name].clone();
+        assert_eq!(repair(&member, &disk, Some(log)), Integrity::Intact, "{name}");
+        assert_ne!(disk.contents().get(&name), Some(&damaged), "{name}");
+    }
+    let earlier = Revision(member.view().revision().0 - 1);
+    let recovery = read(&disk, Some(Moment::Revision(earlier))).expect("reads");
+    assert_eq!(recovery.view().revision(), earlier);
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ use crate::directory::Directory;
 use crate::directory::recovery::{KeyFiles, log_options, with_authority_of};
 use crate::error::{ControlError, PathError};
 use bytes::Bytes;
-use consensus::{AppendError, BackupLog, LogEnd, RecoveryError};
+use consensus::{AppendError, BackupLog, BackupVerifier, LogEnd, RecoveryError};
 use futures::FutureExt as _;
 use keys::{SealedKeys, SealingKey};
 use serde::{Deserialize, Serialize};
@@ -25,8 +25,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::disk::real::RealDisk;
 use store::disk::{Disk, DiskError};
-use store::log::{Log, Options, salvage};
+use store::log::{Log, Options};
 
+pub use consensus::{Integrity, RepairRequest};
 pub use record::BackupCompletion;
 pub use source::Header;
 
@@ -98,6 +99,14 @@ pub(crate) struct Description {
     pub(crate) revision: u64,
 }
 
+/// Whether a reader keeps `rutter backup` from changing the directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    Locked,
+    /// The reader sees the backup as a crash at that moment would have left it.
+    Concurrent,
+}
+
 /// A backup's files, opened for reading.
 pub(crate) struct Stored {
     pub(crate) description: Description,
@@ -107,22 +116,23 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
-    /// Returns `None` for a missing or empty directory. Refuses a log with a gap.
-    pub(crate) fn read(path: &Path) -> Result<Option<Self>, BackupError> {
+    /// Returns `None` for a missing or empty directory.
+    pub(crate) fn read(path: &Path, access: Access) -> Result<Option<Self>, BackupError> {
         let directory = Directory::at(path);
         let foreign = || BackupError::NotABackup(path.to_owned());
         let Some(text) = directory.read(DESCRIPTION)? else {
             return if directory.is_empty()? { Ok(None) } else { Err(foreign()) };
         };
         let description = serde_json::from_str(&text).map_err(|_| foreign())?;
-        let disk: Option<Arc<dyn Disk>> = match RealDisk::open_read_only(&directory.log()) {
+        let opened = match access {
+            Access::Locked => RealDisk::open_read_only(&directory.log()),
+            Access::Concurrent => RealDisk::open_unlocked(&directory.log()),
+        };
+        let disk: Option<Arc<dyn Disk>> = match opened {
             Ok(disk) => Some(Arc::new(disk)),
             Err(DiskError::Missing(_)) => None,
             Err(error) => return Err(disk_failed(path, error)),
         };
-        if let Some(disk) = &disk {
-            salvage::check_complete(&**disk).map_err(RecoveryError::from)?;
-        }
         Ok(Some(Self { description, disk, keys: Self::keys(path)? }))
     }
 
@@ -150,8 +160,8 @@ pub struct Progress {
     pub bytes: u64,
 }
 
-/// A backup that is being written. Its calls block. No file changes before a response of the right
-/// cluster has been accepted.
+/// A backup that is being written. Its calls block. No intact file changes before a response of the
+/// right cluster has been accepted.
 pub struct Backup {
     path: PathBuf,
     description: Option<Description>,
@@ -162,7 +172,14 @@ pub struct Backup {
     stored_keys: Option<(String, KeyFiles)>,
     /// Files that differ from those, with their digest.
     received_keys: Option<(String, KeyFiles)>,
+    /// The text that `keys.json` must have.
+    keys_text: Option<String>,
+    /// The directory of the log, once it is locked for writing.
+    disk: Option<Arc<dyn Disk>>,
     log: Option<BackupLog>,
+    verifier: Option<BackupVerifier>,
+    /// The log cannot be opened until its damage is repaired.
+    must_repair_first: bool,
     saving: Option<rt::JoinHandle<()>>,
     /// When this process last saved the revision in the description.
     described_at: Option<rt::Instant>,
@@ -172,20 +189,27 @@ impl Backup {
     /// Reads an existing backup, or prepares a new one. Without a passphrase it has no keys.
     ///
     /// # Errors
-    /// If the directory is no backup, has a gap, or does not fit the passphrase.
+    /// If the directory is no backup, or does not fit the passphrase.
     pub fn open(path: &Path, passphrase: Option<&str>) -> Result<Self, BackupError> {
         let mut description = None;
         let mut end = LogEnd::default();
         let mut sealed = None;
-        if let Some(stored) = Stored::read(path)? {
+        let mut must_repair_first = false;
+        if let Some(stored) = Stored::read(path, Access::Locked)? {
             if let Some(disk) = stored.disk {
                 let options = log_options(&stored.description.cluster);
                 let log = Log::open(disk, Options { read_only: true, ..options });
-                end = log.and_then(|log| LogEnd::of(&log)).map_err(RecoveryError::from)?;
+                match log.and_then(|log| LogEnd::of(&log)) {
+                    Ok(found) => end = found,
+                    // The verification finds this damage again, and logs it.
+                    Err(error) if error.lost() => must_repair_first = true,
+                    Err(error) => return Err(RecoveryError::from(error).into()),
+                }
             }
             description = Some(stored.description);
             sealed = stored.keys;
         }
+        let keys_text = sealed.as_ref().map(json);
         let (sealing_key, stored_keys) = match (passphrase, sealed) {
             (None, None) => (None, None),
             (None, Some(_)) => return Err(BackupError::HasKeys),
@@ -202,7 +226,11 @@ impl Backup {
             sealing_key,
             stored_keys,
             received_keys: None,
+            keys_text,
+            disk: None,
             log: None,
+            verifier: None,
+            must_repair_first,
             saving: None,
             described_at: None,
         })
@@ -223,7 +251,12 @@ impl Backup {
     /// The path and query of the request for the next entries.
     #[must_use]
     pub fn entries_request(&self) -> String {
-        let LogEnd { next, chain } = self.end;
+        self.request_after(self.end)
+    }
+
+    /// The path and query of the request for the entries after that end.
+    #[must_use]
+    pub fn request_after(&self, LogEnd { next, chain }: LogEnd) -> String {
         let cluster = self.description.as_ref().map_or("", |description| &description.cluster);
         format!("/rutter/v1/backup/entries?cluster={cluster}&next={next}&chain={chain}")
     }
@@ -281,7 +314,17 @@ impl Backup {
     /// # Errors
     /// If they are invalid, or the disk fails.
     pub fn store_entries(&mut self, header: &Header, entries: Bytes) -> Result<bool, BackupError> {
-        let log = self.writable(header)?;
+        let has_tried_repair = self.verifier.is_some();
+        let log = match self.writable(header) {
+            // The verification finds this damage again, and logs it.
+            Err(BackupError::Log(RecoveryError::Damaged(_) | RecoveryError::Gap(_)))
+                if !has_tried_repair =>
+            {
+                self.must_repair_first = true;
+                return Ok(false);
+            }
+            opened => opened?,
+        };
         log.append(entries)?;
         self.end = log.end();
 
@@ -342,10 +385,57 @@ impl Backup {
             return Ok(());
         };
         log.flush()?;
-        let sealed = key.seal(&header.cluster, self.end.next, &files);
-        Directory::at(&self.path).write(KEYS, &json(&sealed))?;
+        let text = json(&key.seal(&header.cluster, self.end.next, &files));
+        Directory::at(&self.path).write(KEYS, &text)?;
+        self.keys_text = Some(text);
         self.stored_keys = Some((digest, files));
         Ok(())
+    }
+
+    /// Whether `verify_next` must finish its work before any entries can be stored.
+    #[must_use]
+    pub fn must_repair_first(&self) -> bool {
+        self.must_repair_first
+    }
+
+    /// The results of `verify_next`, and the repair that it has begun. `None` before its first
+    /// call.
+    pub fn verifier(&mut self) -> Option<&mut BackupVerifier> {
+        self.verifier.as_mut()
+    }
+
+    /// Verifies the next file that is due, and returns whether there was one. Call it when the
+    /// backup is complete, or must be repaired first. It does nothing while a snapshot is being
+    /// written.
+    ///
+    /// # Errors
+    /// If the disk fails, or the log cannot be opened even after its repair.
+    pub fn verify_next(&mut self) -> Result<bool, BackupError> {
+        if self.saving.is_some() {
+            return Ok(false);
+        }
+        let disk = self.locked_disk()?;
+        let description = self.description.as_ref().expect("a backup with a log has a description");
+        let options = log_options(&description.cluster);
+        let directory = Directory::at(&self.path);
+        let reading = RealDisk::open_unlocked(&directory.log());
+        let reading = reading.map_err(|error| disk_failed(&self.path, error))?;
+
+        let verifier =
+            self.verifier.get_or_insert_with(|| BackupVerifier::new(disk.clone(), options));
+        if verifier.step(&reading, self.log.as_mut())? {
+            // These files are small, so they are verified with each file of the log.
+            restore_text(&directory, DESCRIPTION, &json(description))?;
+            if let Some(text) = &self.keys_text {
+                restore_text(&directory, KEYS, text)?;
+            }
+            return Ok(true);
+        }
+
+        if std::mem::take(&mut self.must_repair_first) {
+            self.end = self.log.insert(BackupLog::open(disk, options)?).end();
+        }
+        Ok(false)
     }
 
     /// `None` before the first response.
@@ -363,11 +453,20 @@ impl Backup {
     }
 
     /// Waits until a snapshot that is being written is complete.
-    pub async fn close(self) {
-        if let Some(saving) = self.saving {
+    pub async fn finish_snapshot(&mut self) {
+        if let Some(saving) = self.saving.take() {
             // A backup is complete without the snapshot.
             let _ = saving.await;
         }
+    }
+
+    fn locked_disk(&mut self) -> Result<Arc<dyn Disk>, BackupError> {
+        if let Some(disk) = &self.disk {
+            return Ok(disk.clone());
+        }
+        let disk = RealDisk::open(&Directory::at(&self.path).log());
+        let disk = disk.map_err(|error| disk_failed(&self.path, error))?;
+        Ok(self.disk.insert(Arc::new(disk)).clone())
     }
 
     /// Saves the description, and opens the log for writing.
@@ -382,14 +481,24 @@ impl Backup {
         if let Some(log) = self.log.take() {
             return Ok(self.log.insert(log));
         }
-        let disk = RealDisk::open(&Directory::at(&self.path).log());
-        let disk = disk.map_err(|error| disk_failed(&self.path, error))?;
-        let log = BackupLog::open(Arc::new(disk), log_options(&header.cluster))?;
+        let log = BackupLog::open(self.locked_disk()?, log_options(&header.cluster))?;
         if log.end() != self.end {
             return Err(BackupError::InUse(self.path.clone()));
         }
         Ok(self.log.insert(log))
     }
+}
+
+/// Writes the file again unless it has the text.
+fn restore_text(directory: &Directory, name: &str, text: &str) -> Result<(), ControlError> {
+    let damage = match directory.read(name) {
+        Ok(Some(found)) if found == text => return Ok(()),
+        Ok(Some(_)) => "its content has changed".to_owned(),
+        Ok(None) => "it is missing".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    tracing::warn!(file = name, damage, "a file of the backup is damaged; writing it again");
+    directory.write(name, text)
 }
 
 fn json(value: &impl Serialize) -> String {

@@ -103,13 +103,14 @@ impl ControlError {
     pub fn next(&self, name: &str) -> String {
         match self {
             Self::Lost(_) => format!(
-                "replace this member: run `rutter member replace {name}` at another member, and \
-                 keep this directory for diagnosis; without a majority of other members, run \
-                 `rutter recover`"
+                "replace this member: move this directory away and keep it for diagnosis, then use \
+                 the command that `rutter member replace {name}` prints at another member; without \
+                 a majority of other members, leave it in place and run `rutter recover`"
             ),
             Self::Ahead { .. } => format!(
                 "to keep those writes, stop the other members and run `rutter recover --dir` here; \
-                 to drop them, run `rutter member replace {name}` at another member"
+                 to drop them, move this directory away and run `rutter member replace {name}` at \
+                 another member"
             ),
             Self::Recovering { .. } => "wait for that command, or run it again".to_owned(),
             Self::Disputed(_) => {
@@ -147,8 +148,8 @@ impl ControlError {
             }
             Self::Network(_) => "correct or remove the flag".to_owned(),
             Self::Foreign { .. } => format!(
-                "choose another directory; if this one is damaged, run `rutter member replace \
-                 {name}` at another member"
+                "choose another directory; if this one is damaged, move it away and run \
+                 `rutter member replace {name}` at another member"
             ),
             _ => "when that is fixed, start the member again".to_owned(),
         }

@@ -8,6 +8,7 @@ pub mod corrections;
 pub mod directory;
 pub mod fork;
 pub(crate) mod former_members;
+pub mod moved_pods;
 pub mod secret_keys;
 
 use crate::limits::{
@@ -162,6 +163,7 @@ pub struct Report {
 
 /// The changes after the moment that was asked for.
 #[derive(Clone, Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub struct LeftOut {
     /// The log's last revision, and its time.
     pub revision: u64,
@@ -172,6 +174,7 @@ pub struct LeftOut {
     pub deleted: u64,
     /// The nodes that joined since then. They need a new token.
     pub nodes: Vec<String>,
+    pub moved_pods: Vec<moved_pods::MovedPod>,
     #[serde(flatten)]
     pub corrections: Corrections,
 }
@@ -219,6 +222,7 @@ impl LeftOut {
         let nodes = newest.list(Node::RESOURCE, None).filter(is_new);
         let mut left_out = Self {
             corrections: Corrections::new(view, newest),
+            moved_pods: moved_pods::find(view, newest),
             revision: newest.revision().0,
             time: newest.time().rfc3339(),
             nodes: nodes.map(|node| node.key.name.to_string()).collect(),

@@ -81,6 +81,22 @@ pub const REVISION_HISTORY_BYTES: usize = 2_000;
 pub const MISSING_NODE_MILLIS: u64 = 40_000;
 /// The interval for checking evictions that are paused because no node is ready.
 pub const PAUSED_EVICTION_MILLIS: u64 = 60_000;
+/// How long a node is lost before it can get its `NoExecute` taint, so that nodes which fail
+/// together are judged together (kube-controller-manager: `--node-monitor-period`).
+pub const TAINT_DELAY: Duration = Duration::from_secs(5);
+/// The time between two such taints in one zone (`--node-eviction-rate`).
+pub const TAINT_INTERVAL: Duration = Duration::from_secs(10);
+/// A zone is disrupted if it has lost at least this number and this share of its nodes
+/// (`--unhealthy-zone-threshold`).
+pub const DISRUPTED_NODES_MIN: usize = 3;
+pub const DISRUPTED_PERCENT_MIN: usize = 55;
+/// A disrupted zone of at most this size gets no taints (`--large-cluster-size-threshold`).
+pub const SMALL_ZONE_NODES_MAX: usize = 50;
+/// The time between two taints in a larger disrupted zone (`--secondary-node-eviction-rate`).
+pub const DISRUPTED_TAINT_INTERVAL: Duration = Duration::from_secs(100);
+/// The nodes whose taints one decision removes when all nodes are lost. It bounds the time for
+/// which that decision delays others.
+pub const UNTAINTED_NODES_AT_ONCE: usize = 256;
 /// The minimum age at which an object in a missing namespace is deleted. Bootstrap creates objects
 /// and namespaces concurrently.
 pub const MISSING_NAMESPACE_MILLIS: u64 = 60_000;

@@ -1,7 +1,11 @@
 //! Taints nodes by their conditions, marks the pods of unready nodes as not ready, and evicts pods
 //! whose tolerations expire (upstream: `nodelifecycle`, `tainteviction`).
 //!
-//! It does not detect node failures; `control` does that and writes the conditions.
+//! It does not detect node failures; `control` does that and writes the conditions. Each node is a
+//! key. One more key decides when lost nodes get their `NoExecute` taints: see `zones`.
+mod lost;
+mod zones;
+
 use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::objects::or_warning;
@@ -10,9 +14,10 @@ use crate::limits::{EVICTION_SECONDS, PAUSED_EVICTION_MILLIS};
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{StatusCondition, find, is_true, put};
 use api::kinds::core::pod::conditions::{CONTAINERS_READY, POD_READY, mark_disrupted};
+use api::typed::PodPhase;
 use api::typed::TaintEffect::{self, NoExecute, NoSchedule};
-use api::typed::core_v1::{Node, NodeCondition, Pod, PodCondition, Taint, Toleration};
-use api::typed::{ConditionStatus, PodPhase};
+use api::typed::core_v1::{Node, Pod, PodCondition, Taint, Toleration};
+use lost::{NOT_READY, NodeReadiness, UNREACHABLE, is_eviction_taint, is_lost};
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
@@ -25,8 +30,6 @@ use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
-const NOT_READY: &str = "node.kubernetes.io/not-ready";
-const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 /// The reason of a pod's `Ready` condition while its node is not ready.
 const NODE_NOT_READY: &str = "NodeNotReady";
 
@@ -62,10 +65,12 @@ pub fn shows_lost_node(object: &Object) -> bool {
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
-        Node::RESOURCE if event.event_type != EventType::Deleted => vec![object.key.clone()],
+        Node::RESOURCE => {
+            let own = (event.event_type != EventType::Deleted).then(|| object.key.clone());
+            own.into_iter().chain(zones::is_affected_by(event).then(zones::key)).collect()
+        }
         Pod::RESOURCE if event.event_type != EventType::Deleted => {
-            // Only a newly bound pod has not been checked yet. An unready node has a `NoExecute`
-            // taint, or soon gets one.
+            // Only a newly bound pod has not been checked yet.
             let before = event.before.as_ref().and_then(|pod| pod.facet.field("spec.nodeName"));
             // A pod that is evicted at once is still ready.
             let begins_deletion = object.facet.deleting.is_some()
@@ -75,7 +80,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
                 .field("spec.nodeName")
                 .filter(|name| before != Some(name) || begins_deletion);
             let node = name.and_then(|name| view.get(Node::RESOURCE, "", name));
-            node.filter(|node| has_no_execute_taint(node))
+            node.filter(|node| affects_its_pods(node))
                 .map(|node| node.key.clone())
                 .into_iter()
                 .collect()
@@ -84,19 +89,28 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     }
 }
 
-fn has_no_execute_taint(node: &Object) -> bool {
-    node.mentions(&Node::FIELD.spec().taints(), NoExecute.as_str())
+/// Whether the node is lost or has a `NoExecute` taint. This runs for each bind, so it searches the
+/// text. A node that has just been lost is queued anyway, and then gets its taint.
+fn affects_its_pods(node: &Object) -> bool {
+    let Some(taints) = raw::get(&node.bytes, &Node::FIELD.spec().taints()) else { return false };
+    let taints = String::from_utf8_lossy(taints);
+    [NoExecute.as_str(), NOT_READY, UNREACHABLE].iter().any(|word| taints.contains(word))
 }
 
 fn all(view: &View) -> Vec<Key> {
-    view.list(Node::RESOURCE, None).map(|object| object.key.clone()).collect()
+    let nodes = view.list(Node::RESOURCE, None).map(|object| object.key.clone());
+    [zones::key()].into_iter().chain(nodes).collect()
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
+    if *key == zones::key() {
+        return zones::decide(view, now);
+    }
     let Some(object) = view.get_key(key) else { return Decision::idle() };
     let before = object.value();
     let mut node = before.clone();
-    update_taints(&mut node, now);
+    let readiness = NodeReadiness::of(object);
+    update_taints(&mut node, readiness, now);
     let mut decision = Decision::default();
     let mut writes: Vec<_> = or_warning(view, now, replace(object, &node)).into_iter().collect();
     // A new Node has such a taint from its creation, and has never been ready.
@@ -120,13 +134,14 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         if phase.is_terminal() {
             continue;
         }
-        if execute.is_empty() && !pod.mentions(&Pod::FIELD.status().conditions(), NODE_NOT_READY) {
+        let is_healthy_node = readiness.is_ready() && execute.is_empty();
+        if is_healthy_node && !pod.mentions(&Pod::FIELD.status().conditions(), NODE_NOT_READY) {
             continue;
         }
         let value = pod.value();
         if pod.facet.deleting.is_some() {
             // A Service without other endpoints uses terminating pods that are still ready.
-            mark_ready(view, pod, value, is_true(&node, "Ready"), now, &mut decision);
+            mark_ready(view, pod, value, readiness.is_ready(), now, &mut decision);
             continue;
         }
         match eviction_time(view, Pod::new(&value), &execute) {
@@ -136,7 +151,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
                     let paused = Millis(now.0.saturating_add(PAUSED_EVICTION_MILLIS));
                     decision.wake(if due <= now { paused } else { due });
                 }
-                mark_ready(view, pod, value, is_true(&node, "Ready"), now, &mut decision);
+                mark_ready(view, pod, value, readiness.is_ready(), now, &mut decision);
             }
         }
     }
@@ -146,11 +161,6 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
 fn is(taint: &Value, key: &str, effect: TaintEffect) -> bool {
     let taint = Taint::new(taint);
     taint.key() == key && taint.effect() == effect
-}
-
-/// Whether the taint says that its node is not ready or unreachable.
-fn is_lost(taint: Taint<'_>) -> bool {
-    matches!(taint.key(), NOT_READY | UNREACHABLE)
 }
 
 fn has_lost_taint(node: Node<'_>) -> bool {
@@ -168,21 +178,28 @@ fn is_managed(taint: Taint<'_>) -> bool {
 }
 
 /// Updates the taints that derive from conditions, and keeps all others.
-fn update_taints(node: &mut Value, now: Millis) {
-    let lost = match find(node, "Ready").map(|condition| NodeCondition::new(condition).status()) {
-        Some(ConditionStatus::True) => None,
-        Some(ConditionStatus::Unknown) => Some(UNREACHABLE),
-        _ => Some(NOT_READY),
-    };
+fn update_taints(node: &mut Value, readiness: NodeReadiness, now: Millis) {
+    let mut taints = Node::new(node).spec().taints().as_slice().to_vec();
     let mut wanted: Vec<(&str, TaintEffect)> = Vec::new();
-    wanted.extend(lost.iter().flat_map(|key| [(*key, NoSchedule), (*key, NoExecute)]));
+    if let Some(key) = readiness.taint_key {
+        wanted.push((key, NoSchedule));
+        // Only `zones` adds the eviction taint. Here it follows the condition and keeps its time,
+        // or a node that alternates between not ready and unreachable would keep its pods for ever.
+        let has_key = taints.iter().any(|taint| is(taint, key, NoExecute));
+        if let Some(taint) = taints.iter_mut().find(|taint| is_eviction_taint(Taint::new(taint))) {
+            wanted.push((key, NoExecute));
+            if !has_key {
+                Taint::FIELD.key().set(taint, key);
+            }
+        }
+    }
     wanted.extend(
         PRESSURES.iter().filter(|(kind, _)| is_true(node, kind)).map(|(_, key)| (*key, NoSchedule)),
     );
     if Node::new(node).spec().unschedulable() {
         wanted.push((CORDONED, NoSchedule));
     }
-    let mut taints = Node::new(node).spec().taints().as_slice().to_vec();
+
     taints.retain(|taint| {
         injected(Bug::TaintsNotRemoved)
             || !is_managed(Taint::new(taint))
@@ -207,11 +224,25 @@ fn update_taints(node: &mut Value, now: Millis) {
 /// limit.
 fn eviction_time(view: &View, pod: Pod<'_>, taints: &[Taint<'_>]) -> Option<Millis> {
     let due = |taint: &Taint<'_>| {
-        let since = view.timer_start(taint.time_added().millis().unwrap_or(Millis(0)));
+        let since = toleration_start(view, pod, *taint);
         let seconds = u64::try_from(toleration_seconds(pod, *taint)?).unwrap_or(0);
         Some(Millis(since.0.saturating_add(seconds.saturating_mul(1_000))))
     };
     taints.iter().filter_map(due).min()
+}
+
+/// Returns the time from which the pod's toleration of the taint counts.
+fn toleration_start(view: &View, pod: Pod<'_>, taint: Taint<'_>) -> Millis {
+    let start = |time: Option<Millis>| view.timer_start(time.unwrap_or(Millis::EPOCH));
+    // A pod that comes to a tainted node gets its whole toleration too.
+    let created = start(pod.metadata().creation_timestamp().millis());
+    let since = start(taint.time_added().millis()).max(created);
+    if !is_lost(taint) {
+        return since;
+    }
+    // A recovery can bring back the taint of a node that has long returned, and that node needs
+    // time to connect. The generation is the time of the last recovery.
+    since.max(view.timer_start(Millis(view.cluster().generation)))
 }
 
 /// Returns how long the pod tolerates a `NoExecute` taint, or `None` if there is no limit.
@@ -222,27 +253,19 @@ fn toleration_seconds(pod: Pod<'_>, taint: Taint<'_>) -> Option<i64> {
             && matches!(toleration.effect(), TaintEffect::Unset | NoExecute)
             && (exists || toleration.value() == taint.value())
     };
-    let mut tolerations = pod.spec().tolerations().iter().filter(tolerates).peekable();
-    if tolerations.peek().is_none() {
+    // As in Kubernetes, only the first toleration that matches counts.
+    match pod.spec().tolerations().iter().find(tolerates) {
+        Some(toleration) => toleration.toleration_seconds(),
         // Use the default that the admission plug-in `DefaultTolerationSeconds` adds.
-        return Some(if is_lost(taint) { EVICTION_SECONDS } else { 0 });
+        None if is_lost(taint) => Some(EVICTION_SECONDS),
+        None => Some(0),
     }
-    tolerations.filter_map(Toleration::toleration_seconds).min()
 }
 
-/// Pauses evictions from unready nodes while no node is ready, because the fault is then probably
-/// in the control plane.
+/// Pauses evictions from lost nodes while all nodes are lost. `zones` then removes their taints,
+/// but a node's own key may be decided first.
 fn may_evict(view: &View, taints: &[Taint<'_>]) -> bool {
-    !taints.iter().copied().all(is_lost)
-        || view.list(Node::RESOURCE, None).any(|node| is_ready(node))
-}
-
-fn is_ready(node: &Object) -> bool {
-    let conditions = raw::get(&node.bytes, &Node::FIELD.status().conditions());
-    raw::items(conditions.unwrap_or_default()).any(|condition| {
-        raw::get(condition, &NodeCondition::FIELD.r#type()) == Some(br#""Ready""#)
-            && raw::get(condition, &NodeCondition::FIELD.status()) == Some(br#""True""#)
-    })
+    !taints.iter().copied().all(is_lost) || !zones::are_all_lost(view)
 }
 
 fn evict(view: &View, pod: &Arc<Object>, value: &Value, now: Millis, decision: &mut Decision) {

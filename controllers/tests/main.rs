@@ -28,6 +28,7 @@ mod jobs;
 mod largest_objects;
 mod lifecycle;
 mod load_balancers;
+mod lost_nodes;
 mod oversized_objects;
 mod questions;
 mod quotas;

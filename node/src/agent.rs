@@ -30,6 +30,7 @@ mod pod_manager;
 mod pod_state;
 mod pod_worker;
 mod policy_sync;
+mod predecessors;
 pub mod pressure;
 mod pull_records;
 mod registration;

@@ -12,6 +12,8 @@ pub const PULL_WAIT_MAX: Duration = Duration::from_secs(300);
 /// The first and the longest back-off after any other failed action, report or network update.
 pub const MAKE_WAIT_FIRST: Duration = Duration::from_secs(1);
 pub const MAKE_WAIT_MAX: Duration = Duration::from_secs(60);
+/// The time between two searches for orphans while pods may be waiting for the result.
+pub(crate) const ORPHAN_SEARCH_SOON: Duration = Duration::from_secs(1);
 /// The default termination grace period.
 pub const GRACE_PERIOD_DEFAULT: Duration = Duration::from_secs(30);
 /// The minimum time between a container's stop signal and SIGKILL (kubelet:

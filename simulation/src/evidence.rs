@@ -120,6 +120,8 @@ pub struct RecoveryEvidence {
     pub revisions_lost: u64,
     /// The watches that began at a revision from before the recovery.
     pub old_watches: Vec<ApiWatch>,
+    /// The container runs that lost changes may have caused. They are not in `Evidence::lives`.
+    pub lost_runs: Vec<ContainerRun>,
     /// The generations that each node had saved, in the order in which they were observed.
     pub saved_generations: Vec<(String, Vec<u64>)>,
     /// The former members that were told of their removal, and those that still run.

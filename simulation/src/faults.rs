@@ -37,7 +37,7 @@ pub(crate) const MOVE_CLOCKS: [&Fault; 3] =
     [&WRONG_CLOCKS, &process::CLOCK_JUMP, &certificates::LONG_POWER_OFF];
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 67] = [
+pub const ALL: [&Fault; 68] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -105,6 +105,7 @@ pub const ALL: [&Fault; 67] = [
     &process::STARVE,
     &disk::DELETED_FILE,
     &recovery::OLD_BACKUP,
+    &recovery::DAMAGED_BACKUP,
 ];
 
 /// The name of the workload that gives the cluster a cloud provider.
@@ -141,6 +142,21 @@ pub fn draw(random: &mut RandomStream, size: Size, kinds: &[&'static Fault]) -> 
         .collect();
     plan.sort_by_key(|step| step.at);
     plan
+}
+
+/// Draws an outage of all nodes that begins with the end of the fault phase. It outlasts the pods'
+/// default toleration of five minutes, and each node returns at another time.
+pub(crate) fn draw_long_outage(random: &mut RandomStream, size: Size) -> Plan {
+    let fault = *random.pick(&[&network::ISOLATE, &node::REBOOT]);
+    let outage_of = |number| PlannedFault {
+        at: size.fault_phase_millis,
+        lasts: random.between(360, 540) * 1_000,
+        is_permanent: false,
+        fault,
+        targets: vec![Process::Agent(number)],
+        amount: 0,
+    };
+    (1..=size.nodes).map(outage_of).collect()
 }
 
 impl PlannedFault {
@@ -322,6 +338,6 @@ mod tests {
                 assert!(step.targets.len() < 2 || step.targets[0] != step.targets[1], "{step}");
             }
         }
-        assert_eq!(kinds.len(), 32, "{kinds:?}");
+        assert_eq!(kinds.len(), 33, "{kinds:?}");
     }
 }

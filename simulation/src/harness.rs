@@ -9,6 +9,7 @@ mod certificates;
 mod cloud;
 mod cluster_api;
 pub(crate) mod convergence;
+mod damaged_backup;
 mod fault_target;
 pub(crate) mod ingress;
 mod keys;

@@ -9,6 +9,7 @@ mod autoscaler_bounds;
 mod autoscaler_example;
 mod autoscaler_stability;
 mod availability;
+mod backup_repaired;
 mod clocks_heal;
 mod cloud_live_machine;
 mod cloud_node_scaling;
@@ -41,9 +42,11 @@ mod node_heard;
 pub(crate) mod node_termination;
 mod node_view_monotonic;
 mod objects_valid;
+mod outage_evicts_nothing;
 mod pod_bound_once;
 mod pod_group;
 mod pod_stays_ended;
+mod predecessor_stopped;
 mod preemption;
 mod record_version;
 mod recovery;
@@ -283,6 +286,18 @@ pub const ALL: &[Invariant] = &[
     ),
     invariant!(isolated_at_start, "no container starts before its NetworkPolicies isolate its pod"),
     invariant!(node_heard, "a node that a member of the majority hears is not marked as Unknown"),
+    invariant!(
+        outage_evicts_nothing,
+        "after all nodes were lost for long, each pod has its whole toleration again"
+    ),
+    invariant!(
+        predecessor_stopped,
+        "a machine stops a pod before it starts another with its name, or a lost pod's claim"
+    ),
+    invariant!(
+        backup_repaired,
+        "a damaged backup repairs itself, or says that the members cannot help"
+    ),
     invariant!(node_view_monotonic, "no node receives an older view than it had"),
     invariant!(pod_group, "a gang is bound together or not at all, and a gated pod is not bound"),
     invariant!(

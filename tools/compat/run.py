@@ -33,6 +33,7 @@ SUITES = {
     "kube-apiserver": [PYTHON, str(HERE / "kube-apiserver/run.py")],
     "access": [PYTHON, str(HERE / "kube-apiserver/access.py")],
     "behaviour": [PYTHON, str(HERE / "kube-apiserver/behaviour.py")],
+    "lost-nodes": [PYTHON, str(HERE / "kube-apiserver/lost_nodes.py")],
     "aggregated": [PYTHON, str(HERE / "kube-apiserver/aggregated.py")],
     "record": [PYTHON, str(HERE / "kube-apiserver/recording.py")],
     "test-command": [sys.executable, str(HERE / "test-command/run.py")],
@@ -65,7 +66,7 @@ def run(name, kubeconfig, known):
         "PYTHONUNBUFFERED": "1",
         "PYTHONDONTWRITEBYTECODE": "1",
     }
-    timeout = LONG_TIMEOUT if name in ("console", "record") else SUITE_TIMEOUT
+    timeout = LONG_TIMEOUT if name in ("console", "record", "lost-nodes") else SUITE_TIMEOUT
     line = ["timeout", str(timeout), *SUITES[name]]
     process = subprocess.Popen(
         line,

@@ -10,7 +10,7 @@ use crate::{kubeconfig, output};
 use bytes::Bytes;
 use client::KubeconfigFiles;
 use completion::Reporter;
-use control::backup::{Backup, BackupError, Header, Progress};
+use control::backup::{Backup, BackupError, Header, Integrity, Progress, RepairRequest};
 use control::operator::request::OperatorRequest;
 use hyper::Method;
 use model::backoff::doubling;
@@ -91,7 +91,7 @@ pub(crate) async fn run(flags: &BackupFlags, output: Output) -> Result<(), Failu
         Err(Failure::new("the backup is incomplete", "run the same command to continue it"))
     };
     let result = rt::race(stopped, client.copy(flags.follow, Some(&mut printer))).await;
-    client.backup.close().await;
+    client.backup.finish_snapshot().await;
     result
 }
 
@@ -99,7 +99,7 @@ pub(crate) async fn run(flags: &BackupFlags, output: Output) -> Result<(), Failu
 pub(crate) async fn copy_log(cluster: &ClusterFlags, to: &Path) -> Result<(), Failure> {
     let mut client = Client::open(cluster, to, None)?;
     let result = client.copy(false, None).await;
-    client.backup.close().await;
+    client.backup.finish_snapshot().await;
     result
 }
 
@@ -144,7 +144,7 @@ impl Client {
         let mut succeeded = rt::now();
         loop {
             let asked = rt::now();
-            let setback = match self.step().await {
+            let setback = match self.step(follow).await {
                 Ok(complete) => {
                     let behind = complete.then(|| rt::now().since(asked));
                     if let Some(printer) = &mut printer {
@@ -155,7 +155,7 @@ impl Client {
                     succeeded = rt::now();
                     match (complete, follow) {
                         (false, _) => {}
-                        (true, false) => return Ok(()),
+                        (true, false) => return self.require_intact(),
                         (true, true) => rt::sleep(FOLLOW_PAUSE).await,
                     }
                     continue;
@@ -205,7 +205,10 @@ impl Client {
     }
 
     /// Stores the next entries. Returns whether the backup is then complete.
-    async fn step(&mut self) -> Result<bool, Setback> {
+    async fn step(&mut self, follow: bool) -> Result<bool, Setback> {
+        while self.backup.must_repair_first() {
+            self.verify_next().await?;
+        }
         if self.backup.is_empty() {
             let (header, base) =
                 self.fetch(&OperatorRequest::BackupBase.path(), BASE_TIMEOUT).await?;
@@ -217,8 +220,22 @@ impl Client {
         }
 
         self.timeouts = 0;
+        if follow {
+            // One file at a time, so that new entries do not wait for the whole backup to be read.
+            self.verify_next().await?;
+        } else {
+            self.backup.finish_snapshot().await;
+            while self.verify_next().await? {}
+        }
+
+        // A failed repair has closed the connection, and its result must be reported.
+        if self.connection.is_none() {
+            return Ok(false);
+        }
+        let integrity =
+            self.backup.verifier().map_or(Integrity::Unknown, |verifier| verifier.integrity());
         if let (Some(reporter), Some(connection)) = (&mut self.reporter, &self.connection)
-            && reporter.report(connection.target(), &self.kubeconfig, &header).await
+            && reporter.report(connection.target(), &self.kubeconfig, &header, integrity).await
         {
             // The report is an entry too, and the kubeconfig may have a new certificate.
             self.connection = None;
@@ -226,6 +243,57 @@ impl Client {
             return self.copy_entries().await.map(|(_, complete)| complete);
         }
         Ok(true)
+    }
+
+    /// Verifies the next file that is due, and repairs it if it is damaged. Returns whether a file
+    /// was due.
+    async fn verify_next(&mut self) -> Result<bool, Setback> {
+        let was_due = self.backup.verify_next()?;
+        while let Some(request) = self.backup.verifier().and_then(|verifier| verifier.wanted()) {
+            let answer = self.ask_each_member(request).await;
+            let verifier = self.backup.verifier().expect("the verifier has made the request");
+            match answer {
+                Ok(bytes) => verifier.receive(bytes),
+                Err(failure) => verifier.give_up(&failure.what),
+            }
+        }
+        Ok(was_due)
+    }
+
+    /// Returns the first answer, or the last failure. Members retain different parts of the
+    /// history.
+    async fn ask_each_member(&mut self, request: RepairRequest) -> Result<Bytes, Failure> {
+        let (path, limit) = match request {
+            RepairRequest::Base => (OperatorRequest::BackupBase.path(), BASE_TIMEOUT),
+            RepairRequest::Entries(end) => (self.backup.request_after(end), TIMEOUTS.1),
+        };
+        let servers = self.backup.apis().len() + 1;
+        let mut last = Failure::new("no member has the damaged part", "start a new backup");
+        for _ in 0..servers {
+            match self.fetch(&path, limit).await {
+                Ok((_, bytes)) if !bytes.is_empty() => return Ok(bytes),
+                // Another member may be further ahead.
+                Ok(_) | Err(Setback::NoQuorum) => {}
+                Err(
+                    Setback::Unavailable(failure)
+                    | Setback::Refused(failure)
+                    | Setback::Final(failure),
+                ) => last = failure,
+            }
+            self.connection = None;
+            self.turn = (self.turn + 1) % servers;
+        }
+        Err(last)
+    }
+
+    fn require_intact(&mut self) -> Result<(), Failure> {
+        let Some(damage) = self.backup.verifier().and_then(|verifier| verifier.damage()) else {
+            return Ok(());
+        };
+        Err(Failure::new(
+            format!("the newest entries were copied, but a repair has failed: {damage}"),
+            "keep this backup, and start a new one in another directory",
+        ))
     }
 
     async fn copy_entries(&mut self) -> Result<(Header, bool), Setback> {
@@ -272,6 +340,7 @@ impl Client {
             return Ok(body);
         }
 
+        // A proxy may answer with something other than a Status. The code then stands for it.
         let status: Value = serde_json::from_slice(&body).unwrap_or_default();
         let message = status["message"].as_str();
         let what = message.map_or_else(|| format!("HTTP status {code}"), str::to_owned);

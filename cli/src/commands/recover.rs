@@ -10,12 +10,24 @@ use crate::flags::when::When;
 use crate::output;
 use api::as_of::AsOf;
 use api::format::shell;
+use control::backup::Access;
 use control::recovery::directory::{Prepared, RecoverError, check_target};
+use control::recovery::moved_pods::MovedPod;
 use control::recovery::{Extent, LeftOut, Moment, Report};
 use local_cluster::LocalCluster;
 use model::revision::{Millis, Revision};
 use serde_json::json;
 use std::path::{Path, PathBuf};
+
+/// The consequences of lost writes that the log does not have, so that no object can be named.
+const UNKNOWN_LOSSES: [&str; 4] = [
+    "Repeat each lost revocation: tokens, bindings and nodes that return are valid.",
+    "Nodes whose join is lost need a new token. Members whose join is lost are unknown \
+     here, so stop them yourself.",
+    "Volumes do not go back: they keep their newest data, and a deleted one may be gone.",
+    "A lost pod runs until its node reaches the recovered cluster. Another node may start a \
+     pod with its name or claim before it has stopped.",
+];
 
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("source").required(true).args(["dir", "from"]))]
@@ -79,7 +91,7 @@ pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> 
     }
     if flags.consent.dry_run {
         output::print(output, &json!(report), |_| format!("{losses}Nothing was changed.\n"));
-        return Ok(());
+        return verify_backup(&prepared);
     }
 
     prepared.check_peers().await?;
@@ -111,10 +123,18 @@ pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> 
     result["dir"] = json!(target.dir);
     result["generation"] = plan.founder.id.into();
     result["floor"] = plan.floor.0.into();
-    output::print(output, &result, |_| {
-        format!("{start}.\nNodes, pods and tokens stay valid. Clients will list anew.\n")
-    });
+    output::print(output, &result, |_| format!("{start}.\nClients will list anew.\n"));
     Ok(())
+}
+
+/// A dry run is the test of a backup, so it must fail if any part of the backup is damaged.
+fn verify_backup(prepared: &Prepared) -> Result<(), Failure> {
+    let damage = prepared.find_backup_damage()?;
+    let Some(first) = damage.first() else { return Ok(()) };
+    Err(Failure::new(
+        format!("the backup can be recovered as reported, but it is not intact: {first}"),
+        "if the cluster still runs, start `rutter backup` again, which repairs it",
+    ))
 }
 
 fn progress(output: Output, dir: &Path) {
@@ -175,7 +195,8 @@ fn read_backup(
 
     progress(output, from);
     let extent = Extent { until, all_history: flags.all_history, ..Extent::default() };
-    let prepared = Prepared::of_backup(from, &passphrase, extent)?;
+    let access = if flags.consent.dry_run { Access::Concurrent } else { Access::Locked };
+    let prepared = Prepared::of_backup(from, &passphrase, extent, access)?;
     let members = prepared.members();
     let was_local = members.iter().all(|one| is_member_of_up(&one.name, &one.api, &one.link));
     if local.is_none() && was_local && flags.name.is_none() && !to.join("recovering").exists() {
@@ -231,7 +252,10 @@ fn describe(report: &Report, is_backup: bool) -> String {
         _ => report.former_members.concat(),
     };
     if is_backup {
-        lines.push("What the cluster wrote after the end of the backup is lost.".into());
+        lines.push(
+            "What the cluster wrote after the end of the backup is lost, and not listed here."
+                .into(),
+        );
         lines.push(
             "If that includes a rotation of the authority, run `rutter authority rotate` again, \
              and only then give the nodes new tokens."
@@ -240,12 +264,11 @@ fn describe(report: &Report, is_backup: bool) -> String {
     } else if !former.is_empty() {
         lines.push(format!("What {former} wrote without {member} is lost."));
     }
-    if is_backup || !former.is_empty() {
-        lines
-            .push("Repeat each lost revocation: tokens and bindings that return are valid.".into());
+    if is_backup || !former.is_empty() || report.damage.is_some() {
+        lines.extend(UNKNOWN_LOSSES.map(str::to_owned));
     }
     if !former.is_empty() {
-        lines.push(format!("{former} can never come back: if they run again, they are stopped."));
+        lines.push(format!("{former} can never come back: keep them stopped."));
     }
     lines.join("\n") + "\n"
 }
@@ -275,6 +298,13 @@ fn describe_left_out(later: &LeftOut) -> Vec<String> {
         if !names.is_empty() {
             lines.push(format!("{text}: {}.", names.join(", ")));
         }
+    }
+    for MovedPod { namespace, name, node, later_name, later_node } in &later.moved_pods {
+        let node = node.as_deref().unwrap_or("any node");
+        lines.push(format!(
+            "Pod {namespace}/{name} may start on {node} while {later_name} still runs on \
+             {later_node} with its name or claim. To prevent that, shut {later_node} down first."
+        ));
     }
     if corrections.secrets > 0 {
         lines.push(format!(

@@ -1,17 +1,48 @@
 //! `rutter status`: the leader, the health and state hash of each member, the sessions of the
 //! nodes, the parts, and the problems. It fails if there is a problem.
+use crate::client::ApiClient;
 use crate::failure::{EXIT_DEGRADED, Failure, Output};
 use crate::flags::cluster::ClusterFlags;
 use crate::{operator, output};
 use control::member_protocol::{ClusterStatus, ProblemLine};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use serde_json::json;
+use std::time::Duration;
+
+/// How long the other members may take. Each of them waits for the member that is cut off.
+const OTHER_MEMBERS_WAIT_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run(cluster: &ClusterFlags, output: Output) -> Result<(), Failure> {
-    let status = operator::status(&cluster.target()?).await?;
+    let status = status_of_majority(&cluster.target()?).await?;
     output::print(output, &json!(status), |_| status_text(&status));
     let Some(first) = status.problems.first() else { return Ok(()) };
     let what = format!("the cluster is degraded: {}", problem_text(first));
     Err(Failure::new(what, &first.remedy).with_code(EXIT_DEGRADED))
+}
+
+/// A member that is cut off cannot tell whether the others work, and a needless recovery would lose
+/// their writes. So its status counts only if no other member of the kubeconfig has a leader.
+async fn status_of_majority(target: &ApiClient) -> Result<ClusterStatus, Failure> {
+    let first = operator::status(target).await?;
+    if first.leader.is_some() {
+        return Ok(first);
+    }
+
+    let ask = |member| rt::timeout(OTHER_MEMBERS_WAIT_MAX, operator::status(member));
+    let mut answers: FuturesUnordered<_> = target.other_members().iter().map(ask).collect();
+    while let Some(answer) = answers.next().await {
+        // The first status already reports the members that fail or do not answer.
+        if let Some(Ok(mut status)) = answer
+            && status.leader.is_some()
+        {
+            let notice = "the first member that was asked has no leader, so this status is from \
+                another member";
+            status.notices.push(notice.to_owned());
+            return Ok(status);
+        }
+    }
+    Ok(first)
 }
 
 fn problem_text(problem: &ProblemLine) -> String {

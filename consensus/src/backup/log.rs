@@ -130,6 +130,18 @@ impl BackupLog {
         self.flush()
     }
 
+    /// Begins a new segment, so that the log can be opened whatever happens to the earlier ones.
+    pub(super) fn seal(&self) -> Result<(), LogError> {
+        self.log.seal()?;
+        self.log.flush()
+    }
+
+    /// Saves the newest state at once. The conditions of `snapshot_due` apply.
+    pub(super) fn save_checkpoint(&mut self) -> std::io::Result<()> {
+        self.saved = self.view().revision();
+        self.checkpoints.write(&self.newest)
+    }
+
     /// Returns the work of saving the state, if that is due. Call it after `commit`, and only when
     /// the previous work has ended. Entries may be appended meanwhile.
     pub fn snapshot_due(&mut self) -> Option<impl FnOnce() -> std::io::Result<()> + Send + use<>> {

@@ -537,6 +537,11 @@ impl RaftStateMachine<Types> for StateMachine {
             Ok(())
         };
         self.run_blocking(restore).await?;
+        tracing::info!(
+            index = self.state.view().index(),
+            revision = self.state.view().revision().0,
+            "installed a snapshot from the leader; continuing with the entries after it"
+        );
         // The snapshot skipped entries. Callers that wait for their commands get the outcomes that
         // the state has stored.
         let known = self.shared.pending.ids().into_iter();

@@ -55,7 +55,7 @@ fn name(index: u64) -> String {
     format!("checkpoint-{index:020}")
 }
 
-fn index_of(name: &str) -> Option<u64> {
+pub(crate) fn index_of(name: &str) -> Option<u64> {
     name.strip_prefix("checkpoint-")?.parse().ok()
 }
 

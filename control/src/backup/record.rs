@@ -25,6 +25,9 @@ pub struct BackupCompletion {
     pub max_age_seconds: Option<u64>,
     /// For a backup that follows the cluster: the step of the CA that its credential fits.
     pub authority_step: Option<u64>,
+    /// `None` while the backup has not verified all its files, which keeps the last result.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub is_damaged: Option<bool>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -35,11 +38,13 @@ pub(crate) struct BackupRecord {
     max_age_seconds: u64,
     /// The last `BackupCompletion::authority_step`, and its time.
     follower: Option<(u64, u64)>,
+    is_damaged: bool,
 }
 
 impl BackupRecord {
     /// `None` if there was no backup.
     pub(crate) fn read(view: &View) -> Option<Self> {
+        // Only `write` makes this object, and unknown or missing fields are no error.
         serde_json::from_slice(&view.cluster_object(NAME)?.bytes).ok()
     }
 
@@ -64,6 +69,7 @@ pub(crate) async fn write(
             time,
             max_age_seconds: completion.max_age_seconds.unwrap_or(old.max_age_seconds),
             follower: completion.authority_step.map(|step| (step, time)).or(old.follower),
+            is_damaged: completion.is_damaged.unwrap_or(old.is_damaged),
         };
 
         let write = cluster::write(NAME, serde_json::json!(record), view.cluster_object(NAME));
@@ -79,8 +85,17 @@ pub(crate) async fn write(
 }
 
 pub(crate) fn report(view: &View, now: Millis, report: &mut Report) {
-    let BackupRecord { time, max_age_seconds, .. } = BackupRecord::read(view).unwrap_or_default();
+    let BackupRecord { time, max_age_seconds, is_damaged, .. } =
+        BackupRecord::read(view).unwrap_or_default();
     report.count(&COMPLETED, &[], time / 1_000);
+    if is_damaged {
+        report.problem(
+            "backup-damaged",
+            "the backup has found damage in its files",
+            "see the output of `rutter backup`, and check its disk; if it cannot repair the \
+             damage, keep that backup and start a new one in another directory",
+        );
+    }
     if max_age_seconds > 0 && now.since(Millis(time)).as_secs() >= max_age_seconds {
         report.problem(
             "backup-stopped",

@@ -33,6 +33,9 @@ pub struct Header {
     /// The trusted CAs (PEM), the newest first, and the step of their rotation.
     #[serde(default)]
     pub authority: Option<(String, u64)>,
+    /// The member knows `BackupCompletion::is_damaged`. Version 0.1.0 refuses a report that has it.
+    #[serde(default)]
+    pub records_damage: bool,
 }
 
 /// Serves backups. Clones share their state.
@@ -110,6 +113,7 @@ impl BackupSource {
             apis: self.member.members().iter().map(|entry| api_address(&entry.info)).collect(),
             applied,
             current,
+            records_damage: true,
             keys: digest(&self.keys().await?),
         };
         let header = format!("{}\n", serde_json::json!(header));

@@ -27,7 +27,10 @@ pub(super) fn problems(answers: &[Answer<'_>]) -> Vec<ProblemLine> {
     if up <= all / 2 {
         problems.push(ProblemLine::new(
             "no-quorum",
-            format!("only {up} of {all} voters are healthy, so the cluster accepts no writes"),
+            format!(
+                "the member that was asked reaches only {up} healthy voters of {all}, so it \
+                 accepts no writes"
+            ),
             "start the other members, or mend the network to them; if their disks are lost, run \
              `rutter recover` on a member that is left",
         ));
@@ -60,9 +63,17 @@ pub(super) fn problems(answers: &[Answer<'_>]) -> Vec<ProblemLine> {
     problems
 }
 
-/// The members' notices, each one once.
+/// A notice if there are too few voters, followed by the members' notices, each one once.
 pub(super) fn notices(answers: &[Answer<'_>]) -> Vec<String> {
     let mut notices = Vec::new();
+    // The majority of two voters is both of them.
+    if answers.iter().filter(|(entry, _)| entry.voter).count() < 3 {
+        notices.push(
+            "the cluster has fewer than three voters, so it accepts no writes if one of them \
+             fails; add members with `rutter member add`"
+                .to_owned(),
+        );
+    }
     for notice in answers.iter().filter_map(healthy).flat_map(|status| &status.notices) {
         if !notices.contains(notice) {
             notices.push(notice.clone());

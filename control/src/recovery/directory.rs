@@ -3,7 +3,7 @@
 //! The file `recovering` exists from the first change to the last. No member starts beside it, and
 //! the same command can be run again.
 use super::{Plan, Report};
-use crate::backup::{BackupError, Stored};
+use crate::backup::{Access, BackupError, Stored};
 use crate::directory::recovery::{KeyFiles, authority_of, log_options};
 use crate::directory::wait_for_release::retry_while_in_use;
 use crate::directory::{Credentials, Directory, MemberIdentity};
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use store::disk::real::RealDisk;
 use store::disk::{Disk, DiskError};
-use store::log::Log;
+use store::log::{Log, salvage};
 
 /// The texts of the file `recovering`.
 const IN_PLACE: &str = "rutter recover --dir";
@@ -133,18 +133,39 @@ impl Prepared {
     ///
     /// # Errors
     /// If it has a gap or no keys, or the passphrase is wrong.
-    pub fn of_backup(path: &Path, passphrase: &str, extent: Extent) -> Result<Self, RecoverError> {
-        let stored = Stored::read(path)?.ok_or_else(|| BackupError::NotABackup(path.to_owned()))?;
+    pub fn of_backup(
+        path: &Path,
+        passphrase: &str,
+        extent: Extent,
+        access: Access,
+    ) -> Result<Self, RecoverError> {
+        let stored =
+            Stored::read(path, access)?.ok_or_else(|| BackupError::NotABackup(path.to_owned()))?;
         let sealed = stored.keys.ok_or(BackupError::NoKeys)?;
         let (_, files) = sealed.open(passphrase).ok_or(BackupError::Passphrase)?;
         let authority = Arc::new(authority_of(&files)?);
         let disk = stored.disk.ok_or(BackupError::Log(RecoveryError::Empty))?;
+        salvage::check_complete(&*disk).map_err(|error| BackupError::Log(error.into()))?;
         let cluster = sealed.cluster;
         let extent = Extent { next_min: sealed.next, ..extent };
         let recovery = Recovery::of_backup(&disk, log_options(&cluster).cluster, extent);
         let recovery = recovery.map_err(BackupError::Log)?;
         let reached = stored.description.revision;
         Ok(Self { recovery, cluster, authority, origin: Origin::Backup(files), reached, disk })
+    }
+
+    /// Describes the damage of a backup, also in the files that this recovery does not need. A
+    /// member verifies its own files, so the result is empty for it.
+    ///
+    /// # Errors
+    /// If the disk fails in another way than by losing data.
+    pub fn find_backup_damage(&self) -> Result<Vec<String>, RecoverError> {
+        if matches!(self.origin, Origin::Member { .. }) {
+            return Ok(Vec::new());
+        }
+        let mut found = consensus::find_backup_damage(&*self.disk).map_err(BackupError::Log)?;
+        found.extend(self.recovery.damage().map(|damage| damage.error.clone()));
+        Ok(found)
     }
 
     #[must_use]

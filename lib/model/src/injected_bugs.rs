@@ -148,6 +148,12 @@ bugs! {
         "a leader refuses a write, or finds that it changes nothing, without confirming its view",
     LostMajorityIgnored "lost-majority-ignored"
         "a member that has lost its majority keeps its watches open, and serves its old view",
+    TaintsKeptInOutage "taints-kept-in-outage"
+        "the time until pods are evicted runs on while all nodes are lost",
+    PredecessorNotAwaited "predecessor-not-awaited"
+        "an agent starts a pod while it still stops another with that name or claim",
+    BackupNotVerified "backup-not-verified"
+        "a backup never reads its own files again, so it does not notice their damage",
 }
 
 thread_local! {

@@ -55,6 +55,15 @@ pub struct PodInterfaces {
     pub logs: PathBuf,
 }
 
+/// Pods by uid, each with its name if one of its containers has not ended.
+pub(crate) type UnknownPods = BTreeMap<String, Option<RunningPod>>;
+
+#[derive(Clone, Debug)]
+pub(crate) struct RunningPod {
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+}
+
 impl PodInterfaces {
     /// Stops and removes all pods with their volumes, and returns their names as `namespace/name`.
     ///
@@ -84,14 +93,19 @@ impl PodInterfaces {
         Ok(pods.into_values().collect())
     }
 
-    /// The uids of the pods that have a sandbox or volumes on this node and are not `known`.
-    pub(crate) async fn unknown_pods(
-        &self,
-        known: &[String],
-    ) -> Result<BTreeSet<String>, RuntimeError> {
+    /// The pods that have a sandbox or volumes on this node and are not `known`.
+    pub(crate) async fn unknown_pods(&self, known: &[String]) -> Result<UnknownPods, RuntimeError> {
         let views = health::with_timeout(self.runtime.list(None)).await?;
-        let uids = views.into_iter().map(|view| view.uid).chain(self.pods_with_volumes());
-        Ok(uids.filter(|uid| !known.contains(uid)).collect())
+        let mut pods: UnknownPods =
+            self.pods_with_volumes().into_iter().map(|uid| (uid, None)).collect();
+        for view in views {
+            let running = pods.entry(view.uid).or_default();
+            if view.containers.iter().any(|container| container.end.is_none()) {
+                *running = Some(RunningPod { namespace: view.namespace, name: view.name });
+            }
+        }
+        pods.retain(|uid, _| !known.contains(uid));
+        Ok(pods)
     }
 
     /// The uids of the pods that have volumes or devices, perhaps with repetitions. May block.

@@ -1,5 +1,5 @@
 //! The events of the sync loop, and the tasks whose results they carry.
-use super::actions::{ActionResult, RemoveError};
+use super::actions::{ActionResult, RemoveError, UnknownPods};
 use super::consumption::EvictionEvent;
 use super::events::Event;
 use super::health::HealthUpdate;
@@ -14,7 +14,6 @@ use futures::FutureExt as _;
 use messages::{CsiNodeDriver, ToNode};
 use serde_json::Value;
 use std::any::Any;
-use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -51,7 +50,7 @@ pub(crate) enum LoopEvent {
     /// The machine shuts down.
     ShutDown,
     /// The pods that have a sandbox or volumes here and were unknown when the search began.
-    OrphansListed(Result<BTreeSet<String>, RuntimeError>),
+    OrphansListed(Result<UnknownPods, RuntimeError>),
     OrphanRemoved(String, Result<(), RemoveError>),
 }
 

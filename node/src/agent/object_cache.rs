@@ -150,6 +150,11 @@ impl ObjectCache {
         }
     }
 
+    /// Whether the object is from an earlier session, and the member has not sent it again yet.
+    pub(crate) fn is_unconfirmed(&self, key: &ObjectKey) -> bool {
+        self.unconfirmed.contains(key)
+    }
+
     /// Adds the saved objects that no member has sent, and returns their keys. The next
     /// [`Self::advance`] removes them unless a member has sent them by then.
     pub(crate) fn restore(&mut self, saved: Vec<(String, Arc<str>)>) -> Vec<ObjectKey> {

@@ -5,7 +5,7 @@ use super::orphans::Orphans;
 use super::pod_manager::PodManager;
 use super::{actions, clock};
 use crate::runtime::RuntimeError;
-use std::collections::BTreeSet;
+use model::injected_bugs::{Bug, injected};
 
 pub(super) fn list(pods: &PodManager, context: &NodeContext) {
     let interfaces = context.interfaces.clone();
@@ -18,11 +18,12 @@ pub(super) fn list(pods: &PodManager, context: &NodeContext) {
 /// Removes the listed pods that have not been bound to this node meanwhile.
 pub(super) fn remove(
     orphans: &mut Orphans,
-    listing: Result<BTreeSet<String>, RuntimeError>,
+    listing: Result<actions::UnknownPods, RuntimeError>,
     pods: &PodManager,
     context: &NodeContext,
 ) {
-    for uid in orphans.finish_search(listing, |uid| pods.get(uid).is_some(), clock::now()) {
+    let is_bound = |uid: &str| pods.get(uid).is_some() || injected(Bug::OrphansNotRemoved);
+    for uid in orphans.finish_search(listing, is_bound, clock::now()) {
         let interfaces = context.interfaces.clone();
         context.tasks.spawn("orphan removal", async move {
             let result = actions::remove(&interfaces, &uid, None).await;

@@ -1,7 +1,7 @@
 //! Schedules the removal of orphans: pods that have a sandbox or volumes on this node but are not
 //! bound to it (kubelet: `HandlePodCleanups`). Pure.
-use super::actions::RemoveError;
-use crate::limits::RELIST_EVERY;
+use super::actions::{RemoveError, RunningPod, UnknownPods};
+use crate::limits::{ORPHAN_SEARCH_SOON, RELIST_EVERY};
 use crate::runtime::RuntimeError;
 use model::revision::Millis;
 use std::collections::BTreeSet;
@@ -13,6 +13,8 @@ pub(crate) struct Orphans {
     /// The uids whose removal is running, or finished after the last search began.
     removing: BTreeSet<String>,
     finished: Vec<String>,
+    /// `None` until a search has succeeded.
+    running: Option<Vec<RunningPod>>,
 }
 
 impl Orphans {
@@ -42,20 +44,39 @@ impl Orphans {
     /// the search.
     pub(crate) fn finish_search(
         &mut self,
-        found: Result<BTreeSet<String>, RuntimeError>,
+        found: Result<UnknownPods, RuntimeError>,
         is_bound: impl Fn(&str) -> bool,
         now: Millis,
     ) -> Vec<String> {
         self.searching = false;
-        if let Err(error) = &found {
-            tracing::warn!(%error, "listing pods to find orphans failed; will retry");
-            self.schedule_search(now + RELIST_EVERY);
+        let mut found = match found {
+            Ok(found) => found,
+            Err(error) => {
+                tracing::warn!(%error, "listing pods to find orphans failed; will retry");
+                let pause = if self.has_searched() { RELIST_EVERY } else { ORPHAN_SEARCH_SOON };
+                self.schedule_search(now + pause);
+                return Vec::new();
+            }
+        };
+        found.retain(|uid, _| !is_bound(uid));
+
+        // A removal can hang on a volume after the containers have ended, so only another search
+        // tells when the successors of these pods may start.
+        self.running = Some(found.values().flatten().cloned().collect());
+        if self.running().next().is_some() {
+            self.schedule_search(now + ORPHAN_SEARCH_SOON);
         }
-        found
-            .into_iter()
-            .flatten()
-            .filter(|uid| !is_bound(uid) && self.removing.insert(uid.clone()))
-            .collect()
+        found.into_keys().filter(|uid| self.removing.insert(uid.clone())).collect()
+    }
+
+    /// Whether a search has succeeded since the agent's start.
+    pub(crate) fn has_searched(&self) -> bool {
+        self.running.is_some()
+    }
+
+    /// The orphans that had a running container in the last successful search.
+    pub(crate) fn running(&self) -> impl Iterator<Item = &RunningPod> {
+        self.running.iter().flatten()
     }
 
     pub(crate) fn finish_removal(
@@ -87,7 +108,8 @@ mod tests {
     fn only_unbound_pods_are_removed_and_failures_are_retried() {
         let search = |orphans: &mut Orphans, now| {
             assert!(orphans.begin_search(now));
-            orphans.finish_search(Ok(["new".into(), "old".into()].into()), |uid| uid == "new", now)
+            let found = [("new".into(), None), ("old".into(), None)];
+            orphans.finish_search(Ok(found.into()), |uid| uid == "new", now)
         };
         let mut orphans = Orphans::default();
         orphans.schedule_search(Millis(0));

@@ -3,8 +3,10 @@
 use super::context::NodeContext;
 use super::events::Event;
 use super::object_cache::ObjectKey;
+use super::orphans::Orphans;
 use super::pod_state::PodState;
 use super::policy_sync::PolicySync;
+use super::predecessors::{Wait, reason_to_wait};
 use super::volume_requests::{self, Unavailable, VolumeRequests};
 use super::{claims, clock, pod_worker};
 use crate::limits::ATTACH_WAIT_SILENT;
@@ -21,6 +23,12 @@ use std::sync::Arc;
 pub(super) struct PodManager {
     /// By uid.
     pods: BTreeMap<String, PodState>,
+    /// The pods that get no sandbox yet, by uid.
+    waiting: BTreeMap<String, Wait>,
+    /// The cluster's generation; `None` before the first session.
+    generation: Option<u64>,
+    /// The generation has grown, and the member has not sent all pods since.
+    is_after_recovery: bool,
 }
 
 impl PodManager {
@@ -57,6 +65,48 @@ impl PodManager {
 
     pub(super) fn remove(&mut self, uid: &str) {
         self.pods.remove(uid);
+        self.waiting.remove(uid);
+    }
+
+    /// A member of this generation begins to send all pods.
+    pub(super) fn begin_session(&mut self, generation: u64) {
+        self.is_after_recovery |= self.generation.is_some_and(|known| known < generation);
+        self.generation = self.generation.max(Some(generation));
+    }
+
+    /// The member has sent all pods. One that vanishes from now on was deleted.
+    pub(super) fn finish_resync(&mut self) {
+        self.is_after_recovery = false;
+    }
+
+    /// Syncs the waiting pods whose reason to wait has ended or changed.
+    pub(super) fn wake_successors(&mut self, orphans: &Orphans, context: &NodeContext) {
+        let pods = &mut self.pods;
+        self.waiting.retain(|uid, known| {
+            let current = reason_to_wait(&pods[uid], pods.values(), orphans, &context.cache);
+            let is_unchanged = current.as_ref() == Some(known);
+            if !is_unchanged && let Some(state) = pods.get_mut(uid) {
+                pod_worker::request_sync(state, context);
+            }
+            is_unchanged
+        });
+    }
+
+    /// Returns whether the pod must wait for another to stop, and records that.
+    fn hold_back(&mut self, uid: &str, orphans: &Orphans, context: &mut NodeContext) -> bool {
+        let state = &self.pods[uid];
+        let Some(wait) = reason_to_wait(state, self.iter(), orphans, &context.cache) else {
+            return false;
+        };
+        if let Wait::Predecessor(name) = &wait
+            && self.waiting.get(uid) != Some(&wait)
+        {
+            let message = format!("Waiting until the earlier pod {name} has stopped on this node");
+            let event = Event::warning("PredecessorRunning", "", message);
+            context.outbox.record_pod_event(state, &event);
+        }
+        self.waiting.insert(uid.to_owned(), wait);
+        true
     }
 
     /// Applies the change of the Pod object `key`. Other pods of that name count as deleted.
@@ -70,7 +120,12 @@ impl PodManager {
         let uid = object.map_or("", |pod| pod.metadata().uid());
         for other in self.pods.values_mut() {
             if other.namespace == key.namespace && other.name == key.name && other.uid != uid {
-                other.mark_deleted(rt::wall());
+                // A change of its successor must not shorten the grace period of a lost pod.
+                if self.is_after_recovery || (other.deleted && object.is_some()) {
+                    other.mark_lost(rt::wall());
+                } else {
+                    other.mark_deleted(rt::wall());
+                }
                 pod_worker::request_sync(other, context);
             }
         }
@@ -143,6 +198,7 @@ impl PodManager {
         &mut self,
         pod: &Arc<Pod>,
         policies: &mut PolicySync,
+        orphans: &Orphans,
         context: &mut NodeContext,
         now: Millis,
     ) {
@@ -155,6 +211,11 @@ impl PodManager {
         let mut plan = plan(pod, &state.observed, now);
         if let Some(wake_at) = plan.wake_at {
             state.sync_at = state.sync_at.min(wake_at);
+        }
+
+        let is_sandbox = |action: &Action| matches!(action, Action::RunSandbox { .. });
+        if plan.actions.iter().any(is_sandbox) && self.hold_back(uid, orphans, context) {
+            plan.actions.retain(|action| !is_sandbox(action));
         }
 
         let sets_up = plan.actions.contains(&Action::Volumes);

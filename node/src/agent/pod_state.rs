@@ -216,11 +216,18 @@ impl PodState {
 
     /// Records that the Pod object was deleted. The pod is terminated without a grace period.
     pub(crate) fn mark_deleted(&mut self, now: Millis) {
+        self.mark_lost(now);
+        if let Ok(pod) = &mut self.pod {
+            Arc::make_mut(pod).metadata.deletion_grace_period_seconds = Some(0);
+        }
+    }
+
+    /// Records that a recovery has lost the Pod object. Nobody has asked for haste, so the pod is
+    /// terminated with its grace period.
+    pub(crate) fn mark_lost(&mut self, now: Millis) {
         self.deleted = true;
         if let Ok(pod) = &mut self.pod {
-            let pod = Arc::make_mut(pod);
-            pod.metadata.deletion_timestamp.get_or_insert_with(|| now.rfc3339());
-            pod.metadata.deletion_grace_period_seconds = Some(0);
+            Arc::make_mut(pod).metadata.deletion_timestamp.get_or_insert_with(|| now.rfc3339());
         }
     }
 

@@ -35,7 +35,6 @@ use api::parts::{Choice, Part};
 use api::typed::AnyObject;
 use api::typed::core_v1::{Node, Pod};
 use messages::{FromNode, IssuedToken, ToNode};
-use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
 use std::collections::BTreeSet;
 use std::panic::resume_unwind;
@@ -176,12 +175,10 @@ impl SyncLoop {
             self.follow_up(follow_up);
             network_worker::start_updates(&mut self.network, &self.pods, &mut self.context, now);
         }
-        if self.context.cache_synced
-            && self.orphans.begin_search(now)
-            && !injected(Bug::OrphansNotRemoved)
-        {
+        if self.context.cache_synced && self.orphans.begin_search(now) {
             orphan_worker::list(&self.pods, &self.context);
         }
+        self.pods.wake_successors(&self.orphans, &self.context);
         for state in self.pods.iter_mut().filter(|state| state.sync_at <= now) {
             pod_worker::request_sync(state, &self.context);
         }
@@ -275,7 +272,8 @@ impl SyncLoop {
     fn handle_message(&mut self, message: ToNode) {
         let cache = &mut self.context.cache;
         match message {
-            ToNode::Welcome { full, cluster_domain, .. } => {
+            ToNode::Welcome { full, cluster_domain, generation, .. } => {
+                self.pods.begin_session(generation);
                 cache.begin_session(full);
                 self.context.defaults.domain = cluster_domain;
                 self.new_session = true;
@@ -306,6 +304,7 @@ impl SyncLoop {
         for key in self.context.cache.advance(revision) {
             self.handle_change(&key);
         }
+        self.pods.finish_resync();
         if self.context.cache.needs_resync {
             self.context.outbox.send(FromNode::Resync);
         }
@@ -398,6 +397,7 @@ impl SyncLoop {
                     self.pods.start_actions(
                         &pod,
                         &mut self.network.policies,
+                        &self.orphans,
                         &mut self.context,
                         now,
                     );

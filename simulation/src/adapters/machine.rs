@@ -52,6 +52,8 @@ impl FailureRates {
 pub struct ContainerRun {
     pub machine: Node,
     pub uid: String,
+    /// The pod's `namespace/name`.
+    pub pod: String,
     pub container: String,
     pub from: Nanos,
     /// `None` while it is running.
@@ -331,6 +333,7 @@ impl Machine {
         state.lives.push(ContainerRun {
             machine,
             uid: uid.clone(),
+            pod: format!("{}/{}", sandbox.spec.namespace, sandbox.spec.name),
             container: name,
             from: now,
             to: None,
@@ -387,7 +390,11 @@ impl Machine {
         let here = self.clone();
         let mut state = self.lock();
         state.load.stop(state.world.time(), state.host, id);
-        let ignores_sigterm = state.random.chance(100);
+        let container =
+            state.sandboxes.get(sandbox_of(id)).and_then(|sandbox| sandbox.containers.get(id));
+        let always_ignores =
+            container.is_some_and(|container| container.spec.command == ["ignore-sigterm"]);
+        let ignores_sigterm = always_ignores || state.random.chance(100);
         let takes = if ignores_sigterm { grace } else { state.random.below(2_000.min(grace + 1)) };
         let code = if takes >= grace { 137 } else { 143 };
         let machine = state.host;

@@ -13,9 +13,10 @@ use std::collections::BTreeMap;
 
 const SECOND: Nanos = 1_000_000_000;
 
-fn count_recovery(evidence: &Evidence) -> [(&'static str, u64); 3] {
+fn count_recovery(evidence: &Evidence) -> [(&'static str, u64); 4] {
     let recovery = evidence.recovery.as_ref();
     [
+        ("backups damaged", evidence.storage.damaged_backups.len() as u64),
         ("recoveries", recovery.map_or(0, |recovery| recovery.count)),
         ("revisions lost", recovery.map_or(0, |recovery| recovery.revisions_lost)),
         ("former members removed", recovery.map_or(0, |recovery| recovery.removed)),

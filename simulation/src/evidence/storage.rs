@@ -6,6 +6,18 @@ pub struct StorageEvidence {
     pub histories: Vec<MemberHistory>,
     /// The members whose log failed because the disk was full, each with its error.
     pub full_disk_stops: Vec<String>,
+    pub damaged_backups: Vec<DamagedBackup>,
+}
+
+/// A backup whose disk was damaged, after it has verified itself.
+#[derive(Clone, Debug)]
+pub struct DamagedBackup {
+    /// Why a recovery of its whole history fails, or `None` if that yields the right state.
+    pub loss: Option<String>,
+    /// The backup says that it is still damaged.
+    pub is_reported: bool,
+    /// The member could not supply a part that the repair asked for.
+    pub was_refused: bool,
 }
 
 #[derive(Clone, Debug, Default)]

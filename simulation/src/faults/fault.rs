@@ -66,6 +66,8 @@ pub(crate) trait FaultTarget {
     fn damage_history(&self, member: Node, bits: u64);
     /// Starts or continues the backup of this number.
     fn back_up(&self, backup: u64);
+    /// Makes a new backup, damages its files, and lets it repair itself.
+    fn damage_backup(&self, step: &PlannedFault);
     /// Whether the member has completed its start.
     fn has_started(&self, member: Node) -> bool;
     /// Recovers the cluster, as `rutter recover` does.

@@ -81,3 +81,17 @@ pub(super) const OLD_BACKUP: Fault = Fault {
     undo: |cluster, step| cluster.recover(Disaster::OldBackup(step.at)),
     ..RESTORE
 };
+
+/// It leaves the cluster alone: only a copy of the backup's state is recovered.
+pub(super) const DAMAGED_BACKUP: Fault = Fault {
+    name: "damaged-backup",
+    description: "at the end a backup that follows gets AMOUNT flipped bits, zeroed sectors, or \
+        cut or deleted files",
+    rate: 30,
+    lasts: (50, 2_000),
+    amount_max: BITS_MAX,
+    sets_state: false,
+    draw: |random, _| Some((Vec::new(), random.between(1, BITS_MAX))),
+    begin: |_, _| {},
+    undo: |cluster, step| cluster.damage_backup(step),
+};

@@ -79,6 +79,13 @@ impl FaultTarget for Harness {
         self.continue_backup(backup);
     }
 
+    fn damage_backup(&self, step: &PlannedFault) {
+        let Some(leader) = self.leader() else { return };
+        let mut random = self.world.stream(&format!("damaged backup {}", step.at));
+        let result = super::damaged_backup::run(&leader, step.amount, &mut random);
+        self.lock().recovery.damaged_backups.extend(result);
+    }
+
     fn has_started(&self, member: Node) -> bool {
         self.member(member).is_some()
     }

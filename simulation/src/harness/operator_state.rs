@@ -1,6 +1,7 @@
 //! What the simulated operator remembers about recoveries and moved machines.
 use crate::adapters::state_file::SimulatedStateFile;
 use crate::evidence::RecoveryEvidence;
+use crate::evidence::storage::DamagedBackup;
 use crate::world::trace::Node;
 use consensus::Member;
 use model::revision::Revision;
@@ -40,6 +41,7 @@ pub(super) struct StoredBackup {
 #[derive(Default)]
 pub(super) struct RecoveryState {
     pub(super) backups: BTreeMap<u64, StoredBackup>,
+    pub(super) damaged_backups: Vec<DamagedBackup>,
     pub(super) roles: BTreeMap<Node, Role>,
     /// The state after the recovery's entry.
     pub(super) begun: Option<State>,

@@ -94,7 +94,9 @@ impl Harness {
     /// Call it after the members' logs were read, so that they know all their damage.
     pub(crate) fn storage_evidence(&self) -> StorageEvidence {
         let stops = std::mem::take(&mut self.lock().full_disk_stops);
+        let damaged_backups = std::mem::take(&mut self.lock().recovery.damaged_backups);
         StorageEvidence {
+            damaged_backups,
             histories: self.histories(),
             full_disk_stops: stops.into_iter().collect(),
         }

@@ -42,6 +42,7 @@ mod tests {
             is_hog: false,
             machine: Node(machine),
             uid: "u".into(),
+            pod: "d/db-0".into(),
             container: "c".into(),
             from,
             to,

@@ -74,6 +74,7 @@ mod tests {
                 is_hog: false,
                 machine: Node(1),
                 uid: uid.clone(),
+                pod: "d/a".into(),
                 container: "c".into(),
                 from: 15,
                 to: None,

@@ -57,6 +57,7 @@ mod tests {
             is_hog: false,
             machine: Node(machine),
             uid: uid.into(),
+            pod: "d/db-0".into(),
             container: "c".into(),
             from,
             to,

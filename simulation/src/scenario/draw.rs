@@ -16,6 +16,8 @@ const CUSTOM_RANGES: u64 = 250;
 const SLOW_ELECTIONS: u64 = 100;
 /// Seeds per thousand with permanent faults.
 const PERMANENT_FAULTS: u64 = 200;
+/// Seeds per thousand with an outage of several minutes.
+const LONG_OUTAGE: u64 = 20;
 /// The workloads that are drawn beside permanent faults. They leave nodes and admission alone.
 const SERVICE_WORKLOADS: [&str; 8] = [
     "rollouts",
@@ -75,6 +77,11 @@ impl Scenario {
             expected: Vec::new(),
             plan: faults::draw(&mut RandomStream::new(seed, "whole plan"), size, &kinds(None)),
         };
+        let random = &mut RandomStream::new(seed, "long outage");
+        // A file that selects some kinds of faults must get no others.
+        if settings.faults.len() == faults::ALL.len() && random.chance(LONG_OUTAGE) {
+            drawn.plan.extend(faults::draw_long_outage(random, size));
+        }
         let random = &mut RandomStream::new(seed, "permanent faults");
         if settings.draws_permanent_faults().unwrap_or(random.chance(PERMANENT_FAULTS)) {
             drawn.plan = faults::permanent::draw(random, size);

@@ -18,7 +18,7 @@ pub struct Expectation {
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTERS: [&str; 48] = [
+pub const COUNTERS: [&str; 49] = [
     "revisions",
     "requests answered",
     "requests unanswered",
@@ -56,6 +56,7 @@ pub const COUNTERS: [&str; 48] = [
     "pods preempted",
     "pod groups bound",
     "bits flipped in history",
+    "backups damaged",
     "recoveries",
     "revisions lost",
     "former members removed",

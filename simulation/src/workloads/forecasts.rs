@@ -56,7 +56,7 @@ async fn act(worker: &mut WorkloadClient) {
     rt::sleep(ROUND.saturating_sub(rt::now().since(began))).await;
     let node = worker.ask("GET", "/api/v1/nodes/n1", Value::Null).await;
     if node.is_some_and(|(_, node)| !is_true(&node, "Ready")) {
-        rt::sleep(TOLERATION).await;
+        rt::sleep(controllers::limits::TAINT_DELAY + TOLERATION).await;
         record(worker, forecast, None).await;
     }
 }

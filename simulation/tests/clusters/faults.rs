@@ -10,9 +10,10 @@ const SETTINGS: &str = "members 3\nnodes 2\nfor 5s\norder fifo\nnetwork 1ms\ndis
 const SHARES: usize = 4;
 
 /// A short run may not notice these kinds. `src/adapters/host_faults/tests/network.rs` tests the
-/// effects of the first three, and the contract test of volume plug-ins that of the last.
-const TESTED_SEPARATELY: [&str; 4] =
-    ["no-network-updates", "flush-rules", "port-taken", "lost-volume-replies"];
+/// effects of the first three, and the contract test of volume plug-ins that of the fourth. The
+/// last leaves the cluster alone, and its scenario counts its effects.
+const TESTED_SEPARATELY: [&str; 5] =
+    ["no-network-updates", "flush-rules", "port-taken", "lost-volume-replies", "damaged-backup"];
 
 /// The targets and the amount to use for a kind.
 fn arguments(kind: &str) -> &'static str {

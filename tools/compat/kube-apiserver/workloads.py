@@ -77,7 +77,9 @@ WORKLOADS = [
 
 
 @contextlib.contextmanager
-def controller_manager(server):
+def controller_manager(
+    server, flags=("--controllers=*,-namespace,-garbagecollector,-resourcequota",)
+):
     """Runs kube-controller-manager, if the server is the peer."""
     if not hasattr(server, "pids"):
         yield
@@ -94,7 +96,7 @@ def controller_manager(server):
         line = [
             servers.install(servers.PACKAGES[0]) / "kube-controller-manager",
             f"--kubeconfig={file.name}",
-            "--controllers=*,-namespace,-garbagecollector,-resourcequota",
+            *flags,
             "--feature-gates=DeploymentReplicaSetTerminatingReplicas=true",
             "--kube-api-qps=500",
             "--leader-elect=false",

@@ -3,7 +3,7 @@ use super::credential;
 use crate::client::ApiClient;
 use crate::failure::Failure;
 use client::KubeconfigFiles;
-use control::backup::{BackupCompletion, Header};
+use control::backup::{BackupCompletion, Header, Integrity};
 use control::limits::BACKUP_RECORD_INTERVAL;
 use control::operator::request::OperatorRequest;
 use model::backoff::doubling;
@@ -20,12 +20,14 @@ pub(super) struct Reporter {
     /// When the next report is due, and the step of the CA at the last one.
     next: Option<(rt::Instant, Option<u64>)>,
     failures: u32,
+    /// The state of the files at the last report.
+    reported: Integrity,
 }
 
 impl Reporter {
     pub(super) fn new(follows: bool, max_age: Option<Duration>) -> Self {
         let max_age = max_age.or(follows.then_some(INTERVALS_MAX * BACKUP_RECORD_INTERVAL));
-        Self { follows, max_age, next: None, failures: 0 }
+        Self { follows, max_age, next: None, failures: 0, reported: Integrity::Unknown }
     }
 
     /// Renews the kubeconfig and reports, if that is due. Returns whether it was. A cluster that
@@ -35,11 +37,18 @@ impl Reporter {
         member: &ApiClient,
         kubeconfig: &KubeconfigFiles,
         header: &Header,
+        integrity: Integrity,
     ) -> bool {
         let step = header.authority.as_ref().map(|(_, step)| *step);
-        if self.next.is_some_and(|(at, known)| !self.follows || rt::now() < at && known == step) {
+        let is_due =
+            self.next.is_none_or(|(at, known)| self.follows && (rt::now() >= at || known != step));
+        // Damage is reported at once. Its end waits for the next regular report, so that monitoring
+        // also sees a disk whose damage is repaired quickly.
+        let has_new_damage = integrity == Integrity::Damaged && self.reported != integrity;
+        if !is_due && !has_new_damage {
             return false;
         }
+        self.reported = integrity;
 
         let renewed = in_time(async {
             let Some((authority, _)) = &header.authority else { return Ok(()) };
@@ -47,6 +56,8 @@ impl Reporter {
         })
         .await;
         let completion = BackupCompletion {
+            is_damaged: (header.records_damage && integrity != Integrity::Unknown)
+                .then_some(integrity == Integrity::Damaged),
             max_age_seconds: self.max_age.map(|age| age.as_secs()),
             authority_step: self
                 .follows

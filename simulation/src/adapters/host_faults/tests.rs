@@ -3,6 +3,7 @@
 mod network;
 mod offline;
 mod policies;
+mod predecessors;
 mod resources;
 mod usage;
 mod volumes;

@@ -1,0 +1,81 @@
+//! A pod that a recovery brings back waits for the lost pod that has its name or its claim.
+use super::{TestCluster, simulate, sleep};
+use crate::faults::{AGENTS, Disaster, FaultTarget as _};
+use crate::world::trace::Node;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+const N1: Node = Node(AGENTS + 1);
+const GRACE_SECONDS: u64 = 20;
+
+impl TestCluster {
+    /// Starts a pod that has the claim `data`, and that ignores its stop signal.
+    async fn start_writer(&mut self, name: &str) {
+        let spec = json!({
+            "nodeSelector": {"kubernetes.io/hostname": "n1"},
+            "terminationGracePeriodSeconds": GRACE_SECONDS,
+            "containers": [{
+                "name": "c", "image": "db", "command": ["ignore-sigterm"],
+                "volumeMounts": [{"name": "data", "mountPath": "/data"}],
+            }],
+            "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
+        });
+        self.send("POST", "pods", json!({"metadata": {"name": name}, "spec": spec})).await;
+        sleep(3).await;
+        assert!(self.is_running(name));
+    }
+
+    /// Makes a backup with the pod `db`, and then replaces that pod by one with the name
+    /// `successor`.
+    async fn replace_after_backup(&mut self, successor: &str) {
+        let resources = json!({"requests": {"storage": "1Mi"}});
+        let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": resources});
+        let claim = json!({"metadata": {"name": "data"}, "spec": spec});
+        self.send("POST", "persistentvolumeclaims", claim).await;
+        self.start_writer("db").await;
+        self.harness.back_up(0);
+        self.send("DELETE", "pods/db?gracePeriodSeconds=1", Value::Null).await;
+        sleep(5).await;
+        self.start_writer(successor).await;
+    }
+
+    /// Recovers the backup and checks the order. Returns how long the lost pod has run on.
+    async fn recover_in_order(&self) -> Duration {
+        let recovered_at = self.harness.world.time();
+        self.harness.recover(Disaster::OldBackup(0));
+        sleep(GRACE_SECONDS + 30).await;
+
+        let runs = self.machine.lives();
+        let [first, lost, returned] = &runs[..] else { panic!("{runs:?}") };
+        let end = lost.to.expect("the lost pod has stopped");
+        assert!(returned.uid == first.uid && end <= returned.from, "{runs:?}");
+        Duration::from_nanos(end - recovered_at)
+    }
+}
+
+#[test]
+fn a_lost_pod_with_the_same_name_gets_its_grace_period_and_stops_first() {
+    simulate(|mut cluster| async move {
+        cluster.replace_after_backup("db").await;
+        assert!(cluster.recover_in_order().await.as_secs() >= GRACE_SECONDS);
+    });
+}
+
+#[test]
+fn a_lost_pod_with_the_same_claim_gets_its_grace_period_and_stops_first() {
+    simulate(|mut cluster| async move {
+        cluster.replace_after_backup("other").await;
+        assert!(cluster.recover_in_order().await.as_secs() >= GRACE_SECONDS);
+    });
+}
+
+#[test]
+fn a_lost_pod_that_a_restarted_agent_does_not_know_stops_first() {
+    simulate(|mut cluster| async move {
+        cluster.replace_after_backup("other").await;
+        cluster.harness.down(N1, false);
+        cluster.harness.state_file(N1).expect("n1 is a node").lock().content = None;
+        cluster.harness.up(N1);
+        cluster.recover_in_order().await;
+    });
+}
