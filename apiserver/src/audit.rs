@@ -81,6 +81,13 @@ pub(crate) fn record_response(
             }));
             Content::Chunks(wrapped)
         }
+        Content::Relayed(chunks) => {
+            emit(state, &context, Stage::ResponseStarted, code, None);
+            let end = CompletionGuard { state: state.clone(), context, code };
+            Content::Relayed(Box::pin(chunks.inspect(move |_| {
+                let _held_until_the_end = &end;
+            })))
+        }
         Content::Upgrade(run) => {
             emit(state, &context, Stage::ResponseStarted, code, None);
             let end = CompletionGuard { state: state.clone(), context, code };

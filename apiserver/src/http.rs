@@ -12,7 +12,9 @@ pub(crate) mod websocket;
 
 use crate::authentication::x509;
 use crate::filters::holder::Holder;
-use crate::http::request::{Chunks, Content, Duplex, PendingBody, Request, Response};
+use crate::http::request::{
+    Chunks, Content, Duplex, PendingBody, RelayedChunks, Request, Response,
+};
 use crate::http::unread::{UnreadBodies, UnreadBody};
 use crate::limits::{
     ANONYMOUS_DISCARD_BYTES_MAX, ANONYMOUS_DISCARD_TIMEOUT, DISCARD_BYTES_MAX, DISCARD_TIMEOUT,
@@ -441,6 +443,7 @@ fn to_hyper_response(
     let body = match content {
         Content::Whole(bytes) => BodyContent::Whole(Some(bytes)),
         Content::Chunks(chunks) => BodyContent::Chunks(chunks),
+        Content::Relayed(chunks) => BodyContent::Relayed(chunks),
         Content::Upgrade(run) => {
             if let Some((upgrade, slot)) = upgrade {
                 // The stream outlives the connection's task, and keeps its slot.
@@ -468,6 +471,7 @@ fn to_hyper_response(
 enum BodyContent {
     Whole(Option<Bytes>),
     Chunks(Chunks),
+    Relayed(RelayedChunks),
 }
 
 /// A response body that counts its request as open until it is dropped.
@@ -479,12 +483,12 @@ struct TrackedBody {
 
 impl Body for TrackedBody {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = std::io::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         match &mut self.content {
             BodyContent::Whole(bytes) => Poll::Ready(
                 bytes.take().filter(|bytes| !bytes.is_empty()).map(|bytes| Ok(Frame::data(bytes))),
@@ -493,6 +497,8 @@ impl Body for TrackedBody {
                 .as_mut()
                 .poll_next(context)
                 .map(|chunk| chunk.map(|bytes| Ok(Frame::data(bytes)))),
+            // After an error, HTTP/2 resets the stream, and HTTP/1.1 omits the last chunk.
+            BodyContent::Relayed(chunks) => chunks.as_mut().poll_next(context).map_ok(Frame::data),
         }
     }
 
@@ -507,7 +513,7 @@ impl Body for TrackedBody {
             BodyContent::Whole(bytes) => {
                 SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64))
             }
-            BodyContent::Chunks(_) => SizeHint::default(),
+            BodyContent::Chunks(_) | BodyContent::Relayed(_) => SizeHint::default(),
         }
     }
 }

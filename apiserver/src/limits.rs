@@ -204,14 +204,16 @@ pub const TAG_BYTES_MAX: usize = 64 * 1024;
 pub const GZIP_CHUNK_BYTES: usize = 4 * 1024;
 /// Ports of one port-forward over WebSocket channels.
 pub const FORWARD_PORTS_MAX: usize = 127;
-/// Bytes of one WebSocket message of a port-forward: a SPDY frame or a client's read of 1 MiB, with
-/// its header, and perhaps in base64.
-pub const FORWARD_MESSAGE_BYTES_MAX: usize = 2 << 20;
-/// The data of a port-forward waits for its pod in pieces of at most this size.
-pub const FORWARD_PIECE_BYTES: usize = 32 * 1024;
+/// The input of an exec or a port-forward travels to its pod in pieces of at most this size,
+/// however long the client's message is. Go's clients write pieces of this size.
+pub const INPUT_PIECE_BYTES: usize = 32 * 1024;
+/// The pieces that wait for one connection of a port-forward, before they delay its other ones.
+pub const FORWARD_QUEUE_MAX: usize = 64;
+/// The frames that wait for the client of an exec or a port-forward.
+pub const CLIENT_QUEUE_MAX: usize = 8;
 /// Time for a SPDY client to open the streams of an exec or attach, as in Kubernetes.
 pub const STREAMS_WAIT_MAX: Duration = Duration::from_secs(30);
-/// Time for a SPDY client to close the connection after its exec has ended.
+/// Time for a client to close its side after its exec or its forwarded connection has ended.
 pub const STREAMS_LINGER: Duration = Duration::from_secs(5);
 /// Buffer size for an incomplete terminal resize message.
 pub const RESIZE_BYTES_MAX: usize = 4 * 1024;
@@ -279,8 +281,8 @@ pub const TRANSACTION_BYTES_MAX: usize = 48 << 20;
 /// Bytes of the request bodies that a member holds, and of the responses that clients have not read
 /// yet, shared fairly between clients.
 pub const BUFFERED_BYTES_MAX: usize = 512 << 20;
-/// How much of an upgraded connection's input counts as buffered: the largest frame of SPDY, or
-/// message of an exec. So 512 streams may have uploaded that much.
+/// How much of an upgraded connection's input counts as buffered: the largest frame of SPDY that
+/// is read whole. So 512 streams may have uploaded that much.
 pub const UPGRADED_BYTES_CHARGED: u64 = 1 << 20;
 /// Smaller pieces of a response are not counted, unless they are tiny.
 pub const CHARGED_BYTES_MIN: usize = 1024;

@@ -1,5 +1,10 @@
 //! Streaming subresources: log, exec, attach, port-forward and proxy. They reach the pod's node
 //! through the `nodes` interface and write nothing to the Raft log.
+//!
+//! A stream delivers all its bytes, or ends with an error. Towards the client, each protocol has
+//! its own form for that error. Towards the node, only `shutdown` ends the input in order, and a
+//! stream that is dropped without it is reset. `docs/internals/design/streams.md` has the design.
+mod client_connection;
 mod connect;
 mod exec;
 mod exec_spdy;
@@ -16,6 +21,7 @@ mod proxy_html;
 mod spdy_transport;
 mod tls;
 mod websocket_message;
+mod websocket_reader;
 
 use crate::http::request::Response;
 use crate::http::websocket::Handshake;

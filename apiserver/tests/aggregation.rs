@@ -4,12 +4,14 @@ use crate::serve::{Reply, ask, ask_as};
 use api::user::UserInfo;
 use apiserver::extension::aggregation::{self, identity::FrontProxy};
 use apiserver::extension::client::{
-    CallError, ClientCertificate, ExtensionClient, ExtensionRequest, ExtensionResponse, Server,
+    CallError, ClientCertificate, ExtensionClient, ExtensionRequest, ExtensionResponse,
+    ResponseBody, Server,
 };
+use apiserver::http::request::{Content, Request};
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
-use futures::FutureExt as _;
 use futures::future::{BoxFuture, join, join_all};
+use futures::{FutureExt as _, StreamExt as _, stream};
 use hyper::header::{HeaderValue, LOCATION};
 use hyper::{Method, StatusCode};
 use parking_lot::Mutex;
@@ -81,6 +83,13 @@ impl ExtensionClient for Remote {
         if path.ends_with("/moved") {
             response.code = StatusCode::FOUND;
             response.headers.insert(LOCATION, HeaderValue::from_static("/api/v1/secrets"));
+        }
+        if path.ends_with("/broken") {
+            let error = CallError::Connection(std::io::Error::other("reset").into());
+            response.body = ResponseBody::Chunks(stream::iter([Err(error)]).boxed());
+        }
+        if path.ends_with("/log") {
+            response.body = ResponseBody::Chunks(stream::pending().boxed());
         }
         futures::future::ok(response).boxed()
     }
@@ -363,5 +372,31 @@ fn the_config_map_of_an_older_cluster_gains_the_keys_of_the_front_proxy() {
         assert_eq!(new["data"]["requestheader-client-ca-file"], "proxy CA");
         assert_eq!(new["data"]["requestheader-allowed-names"], r#"["front-proxy-client"]"#);
         assert_eq!(ensure().await, new);
+    });
+}
+
+#[test]
+fn a_body_fails_if_its_server_breaks_or_the_member_stops() {
+    with_clock(async |clock| {
+        let cluster = Cluster::available(clock).await;
+        let open = async |name: &str| {
+            let request = Request {
+                method: Method::GET,
+                uri: format!("{BOATS}/{name}").parse().expect("a path"),
+                headers: hyper::HeaderMap::new(),
+                body: bytes::Bytes::new(),
+                user: Some(UserInfo::new("ann", &["system:masters"])),
+                from: None,
+            };
+            let response = cluster.api.handle(request).await;
+            let Content::Relayed(body) = response.content else { panic!("{}", response.code) };
+            body
+        };
+        assert!(matches!(open("broken").await.next().await, Some(Err(_))));
+
+        let mut log = open("a/log").await;
+        assert!(log.next().now_or_never().is_none());
+        cluster.api.end_streams();
+        assert!(matches!(log.next().await, Some(Err(_))));
     });
 }

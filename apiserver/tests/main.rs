@@ -36,6 +36,7 @@ mod semantics;
 mod serve;
 mod service_addresses;
 mod spans;
+mod stream_faults;
 mod streams;
 mod subresources;
 #[path = "../../tools/fuzz/src/targets/mod.rs"]

@@ -22,7 +22,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
-const POD: &str = "/api/v1/namespaces/default/pods/p";
+pub(crate) const POD: &str = "/api/v1/namespaces/default/pods/p";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 /// A fake node with these commands: `both` writes to stdout and stderr, `cat` echoes stdin, `sizes`
@@ -97,8 +97,13 @@ async fn play(stream: &mut DuplexStream, command: &str) {
 }
 
 async fn server() -> ApiServer {
+    server_with(Arc::new(ScriptedNode)).await
+}
+
+/// A server with the running pod `POD`, whose streams go to `nodes`.
+pub(crate) async fn server_with(nodes: Arc<dyn Nodes>) -> ApiServer {
     let api = ApiServer::new(ServerConfig {
-        nodes: Some(Arc::new(ScriptedNode)),
+        nodes: Some(nodes),
         ..ServerConfig::new(consensus::Member::standalone())
     });
     apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");
@@ -115,7 +120,7 @@ async fn server() -> ApiServer {
 }
 
 /// Code, headers, and the client's end of the connection or the body.
-async fn begin(
+pub(crate) async fn begin(
     api: &ApiServer,
     method: Method,
     path: &str,
@@ -153,18 +158,18 @@ async fn begin(
 
 /// A minimal SPDY client like client-go's `remotecommand`. It compresses headers without the
 /// dictionary.
-struct Spdy {
+pub(crate) struct Spdy {
     socket: DuplexStream,
     deflate: Compress,
     streams: BTreeMap<u32, String>,
 }
 
 impl Spdy {
-    fn new(socket: DuplexStream) -> Self {
+    pub(crate) fn new(socket: DuplexStream) -> Self {
         Self { socket, deflate: Compress::new(Compression::fast(), true), streams: BTreeMap::new() }
     }
 
-    async fn open(&mut self, kind: &str) -> u32 {
+    pub(crate) async fn open(&mut self, kind: &str) -> u32 {
         let stream = u32::try_from(self.streams.len()).expect("few") * 2 + 1;
         let mut block = 1_u32.to_be_bytes().to_vec();
         for text in ["streamtype", kind] {
@@ -181,7 +186,7 @@ impl Spdy {
         stream
     }
 
-    async fn say(&mut self, stream: u32, bytes: &[u8], end: bool) {
+    pub(crate) async fn say(&mut self, stream: u32, bytes: &[u8], end: bool) {
         let length = u32::try_from(bytes.len()).expect("short").to_be_bytes();
         let frame = [&stream.to_be_bytes()[..], &[u8::from(end)], &length[1..], bytes].concat();
         self.socket.write_all(&frame).await.expect("written");
@@ -220,7 +225,7 @@ impl Spdy {
     }
 }
 
-const UPGRADE: [(&str, &str); 2] = [("connection", "Upgrade"), ("upgrade", "SPDY/3.1")];
+pub(crate) const UPGRADE: [(&str, &str); 2] = [("connection", "Upgrade"), ("upgrade", "SPDY/3.1")];
 
 fn expected(received: &[(&str, &str)]) -> BTreeMap<String, String> {
     received.iter().map(|(kind, text)| ((*kind).to_owned(), (*text).to_owned())).collect()
@@ -375,7 +380,7 @@ async fn invalid_stream_requests_are_rejected_with_the_reason() {
     }
 }
 
-async fn websocket(
+pub(crate) async fn websocket(
     api: &ApiServer,
     path: &str,
     protocol: &str,

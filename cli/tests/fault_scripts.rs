@@ -1,4 +1,4 @@
-//! Runs the scripts in `scripts/`, which inject faults through a TUN device and a loop disk.
+//! Runs the scripts in `scripts/`, which inject faults with a TUN device, signals and a loop disk.
 use crate::cluster::{any_kubectl, rutter};
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -40,5 +40,12 @@ fn members_and_nodes_work_after_power_cuts() {
         Need::Program("mkfs.ext4"),
     ]) {
         run("power_cuts.py", "1");
+    }
+}
+
+#[test]
+fn each_stream_delivers_all_bytes_or_fails_whichever_hop_breaks() {
+    if require(&[Need::Networks, Need::Program("python3")]) {
+        run("broken_streams.py", "1");
     }
 }

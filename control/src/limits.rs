@@ -117,6 +117,14 @@ pub(crate) const MOVE_AGAIN: Duration = Duration::from_secs(120);
 pub(crate) const DRAIN_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) const DRAIN_STREAMS_WAIT: Duration = Duration::from_secs(5);
 pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(20);
+/// A node's connection for streams stays open this long after its last stream, so that a series of
+/// requests needs one handshake.
+pub(crate) const STREAM_CONNECTION_IDLE: Duration = Duration::from_secs(30);
+/// The wait for an answer on such a connection, before a new one is requested. A node leaves a
+/// silent member after the same time.
+pub(crate) const STREAM_CONNECTION_CHECK_MAX: Duration = Duration::from_secs(2);
+/// After a node could not connect, its streams are relayed for this long without another attempt.
+pub(crate) const STREAM_CONNECTION_RETRY: Duration = Duration::from_secs(60);
 /// A stream waits for a node's next session: after the node was last heard, in all, and between two
 /// attempts.
 pub(crate) const SESSION_GAP_MAX: Duration = Duration::from_secs(3);

@@ -19,6 +19,7 @@ mod resume;
 mod secrets;
 mod sessions;
 mod shared;
+mod stream_connections;
 mod stream_relay;
 mod tokens;
 mod usage;
@@ -67,6 +68,7 @@ use shared::SharedFeed;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use stream_connections::StreamConnections;
 use tokio::sync::{Semaphore, mpsc};
 use usage::UsageTable;
 use writes::ReportWriter;
@@ -89,6 +91,7 @@ pub struct Nodes {
     machines: Arc<parking_lot::Mutex<std::collections::BTreeMap<Machine, Arc<()>>>>,
     /// The streams to pods that other members relay for this one, by namespace.
     relayed: Slots<String>,
+    stream_connections: Arc<StreamConnections>,
     shared: Arc<SharedFeed>,
     first_syncs: Arc<Semaphore>,
     usage: Arc<UsageTable>,
@@ -113,6 +116,7 @@ impl Nodes {
             started: rt::now(),
             machines: Arc::default(),
             relayed: Slots::new(POD_STREAMS_MAX),
+            stream_connections: Arc::default(),
             shared: Arc::default(),
             first_syncs: Arc::new(Semaphore::new(FIRST_SYNCS_MAX)),
             usage: Arc::default(),
@@ -209,13 +213,27 @@ impl Nodes {
         if Arc::strong_count(&counted) > MACHINE_SESSIONS_MAX + 1 {
             return session.close("this machine has too many sessions");
         }
-        let error = match self.run_session(&session, &node).await {
-            Err(error) | Ok(error) => error,
+        let error = match Box::pin(first_message(&session)).await {
+            Ok(((sender, _), FromNode::ForStreams)) => {
+                let serving = self.stream_connections.serve(&self.member, &session, &node, sender);
+                let (Ok(error) | Err(error)) = Box::pin(serving).await;
+                tracing::debug!(node, reason = %error, "a connection for streams ended");
+                error
+            }
+            Ok((stream, hello)) => {
+                let (Ok(error) | Err(error)) =
+                    self.run_session(&session, &node, stream, hello).await;
+                tracing::info!(
+                    node, remote = session.remote(), reason = %error,
+                    "node session ended; the node becomes NotReady unless it reconnects"
+                );
+                error
+            }
+            Err(error) => {
+                tracing::info!(node, %error, "a node sent no hello; closing its connection");
+                error
+            }
         };
-        tracing::info!(
-            node, remote = session.remote(), reason = %error,
-            "node session ended; the node becomes NotReady unless it reconnects"
-        );
         session.close(&error.to_string());
         let mut machines = self.machines.lock();
         if Arc::strong_count(&counted) == 2 {
@@ -243,17 +261,14 @@ impl Nodes {
         self.table.all().into_iter().map(describe).collect()
     }
 
-    async fn run_session(&self, session: &Session, node: &str) -> Result<LinkError, LinkError> {
-        let closed = |error: &str| LinkError::Closed(error.into());
-        let hello = async {
-            let (sender, mut receiver) = session.accept().await?;
-            let hello: Option<FromNode> = receiver.json().await?;
-            Ok::<_, LinkError>((sender, receiver, hello))
-        };
-        let late = || closed("timed out waiting for the node's hello message");
-        let (sender, receiver, hello) =
-            rt::timeout(HELLO_TIMEOUT, hello).await.ok_or_else(late)??;
-        let Some(FromNode::Hello {
+    async fn run_session(
+        &self,
+        session: &Session,
+        node: &str,
+        (sender, receiver): (Sender, Receiver),
+        hello: FromNode,
+    ) -> Result<LinkError, LinkError> {
+        let FromNode::Hello {
             node: own,
             seen,
             version,
@@ -261,7 +276,7 @@ impl Nodes {
             seen_features,
             position,
             generation,
-        }) = hello
+        } = hello
         else {
             return Err(FrameError::Malformed("a node's first message must be hello".into()).into());
         };
@@ -427,6 +442,19 @@ impl Nodes {
     }
 }
 
+/// Accepts the first stream of a node's connection, and reads the message that says its purpose.
+async fn first_message(session: &Session) -> Result<((Sender, Receiver), FromNode), LinkError> {
+    let reading = async {
+        let (sender, mut receiver) = session.accept().await?;
+        match receiver.json().await? {
+            Some(message) => Ok(((sender, receiver), message)),
+            None => Err(LinkError::Closed("a node's first message must be hello".into())),
+        }
+    };
+    let late = || LinkError::Closed("timed out waiting for the node's hello message".into());
+    rt::timeout(HELLO_TIMEOUT, reading).await.ok_or_else(late)?
+}
+
 /// Reads the node's messages: answers pings and records usage at once, and queues the other
 /// reports.
 async fn receive(
@@ -469,7 +497,7 @@ async fn receive(
                 record_usage(report);
                 Ok(())
             }
-            FromNode::Hello { .. } => {
+            FromNode::Hello { .. } | FromNode::ForStreams => {
                 Err(FrameError::Malformed("duplicate hello message".into()).into())
             }
             report => {

@@ -420,6 +420,24 @@ async fn streams_reach_the_node() {
 }
 
 #[tokio::test]
+async fn a_connection_for_streams_is_no_session_and_needs_its_node() {
+    let member = Member::standalone();
+    let nodes = running(Nodes::new(member.clone(), "m1", None));
+    let first = json!(FromNode::ForStreams);
+    let early = Agent::connect_with(&nodes, "n1", &first).await;
+    assert!(early.session.closed().await.to_string().contains("has not registered"));
+
+    let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}});
+    let key = put(&member, "nodes", node).await;
+    let mut agent = Agent::connect_with(&nodes, "n1", &first).await;
+    assert!(matches!(agent.receiver.json().await, Ok(Some(StreamReply::Ready))));
+    assert_eq!(nodes.count(), 0);
+
+    write(&member, Write { key, condition: Condition::Exists, change: Change::Delete }).await;
+    assert!(agent.session.closed().await.to_string().contains("the node is refused"));
+}
+
+#[tokio::test]
 async fn the_streams_of_one_namespace_do_not_block_another() {
     let nodes = running(Nodes::new(Member::standalone(), "m1", None));
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
@@ -446,7 +464,10 @@ async fn the_streams_of_one_namespace_do_not_block_another() {
     assert!(open("second").await.is_ok());
     let (_sender, mut oldest) = at_node.recv().await.expect("a stream");
     let ended = rt::timeout(Duration::from_secs(60), oldest.read_to_end(&mut Vec::new())).await;
-    assert!(ended.is_some(), "the oldest stream ends although its client does not read");
+    assert!(
+        matches!(ended, Some(Err(_))),
+        "the oldest stream is reset although its client does not read"
+    );
     assert!(first[0].read_u8().await.is_err());
 }
 

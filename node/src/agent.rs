@@ -75,6 +75,7 @@ use crate::network::routes::Routes;
 use crate::runtime::Runtime;
 use crate::service_proxy::ServiceProxy;
 use crate::state_file::StateFile;
+use crate::streams::{MemberDialer, StreamServices};
 use crate::volume::Volumes;
 use crate::volume::driver::VolumeDriver;
 use crate::volume::plugin_volumes::PluginVolumes;
@@ -131,7 +132,7 @@ pub struct AgentParts {
 /// An agent that is ready to connect.
 pub struct Agent {
     members: KnownMembers,
-    address: CurrentAddress,
+    address: Arc<CurrentAddress>,
     /// `None`: the machine keeps its address.
     moves: Option<UnboundedReceiver<NodeAddress>>,
     sessions: Arc<dyn Sessions>,
@@ -198,7 +199,7 @@ impl Agent {
         };
         Self {
             members,
-            address: CurrentAddress::new(machine.ip.clone()),
+            address: Arc::new(CurrentAddress::new(machine.ip.clone())),
             moves: None,
             sessions,
             state_files: StateFiles { node: state_file, cluster: cluster_file },
@@ -312,9 +313,21 @@ impl Agent {
     }
 
     fn serve_streams(&self, session: link::session::Session) -> rt::JoinHandle<()> {
-        let runtime = self.interfaces.runtime.clone();
-        let ip = self.address.for_session(&session);
-        rt::spawn("streams", crate::streams::serve(session, runtime, ip, self.kubelet_port.clone()))
+        let host_ip = self.address.for_session(&session);
+        let is_allowed = {
+            let members = self.members.clone();
+            let address = self.address.clone();
+            let host_ip = host_ip.clone();
+            // A connection must not keep proxying to an address that the machine has lost.
+            Arc::new(move |link: &str| members.is_member(link) && address.is(&host_ip))
+        };
+        let services = StreamServices {
+            runtime: self.interfaces.runtime.clone(),
+            host_ip,
+            port: self.kubelet_port.clone(),
+            dialer: Some(MemberDialer { sessions: self.sessions.clone(), is_allowed }),
+        };
+        rt::spawn("streams", crate::streams::serve(session, Arc::new(services)))
     }
 
     /// Starts a task that ends with the session.
@@ -351,6 +364,7 @@ impl Agent {
         // A full queue is being sent, which also makes the member answer.
         let send = |message| _ = outbox.try_send(message);
         let mut search = MemberSearch::default();
+        // Sending to `events` fails only when the agent stops.
         loop {
             // The last session's final membership may arrive here after that session has ended.
             search.add(members());

@@ -212,6 +212,16 @@ pub const STREAM_IDLE_MAX: Duration = Duration::from_secs(4 * 3_600);
 pub const FORWARD_CONNECT_WAIT: Duration = Duration::from_secs(5);
 /// How long a client may keep sending after a forwarded port has closed its side.
 pub const STREAM_LINGER: Duration = Duration::from_secs(10);
+/// How long the node tries to connect to a further member for its streams. A client waits
+/// meanwhile. QUIC repeats a lost first packet after one second, so this allows for one loss.
+pub const STREAM_CONNECT_WAIT: Duration = Duration::from_secs(3);
+/// How often the node checks that the peer of such a connection is still a member.
+pub const STREAM_CONNECTION_CHECK_EVERY: Duration = Duration::from_secs(1);
+/// The pause before a stream whose source has failed is reset. A reset discards what the member has
+/// not read, so this lets the last bytes arrive first.
+pub const STREAM_RESET_DELAY: Duration = Duration::from_millis(500);
+/// The files that a followed log keeps open for a slow client. They stay on the disk meanwhile.
+pub const LOG_OPEN_FILES_MAX: usize = 3;
 /// The intervals at which a followed log is polled for new lines, and its container for its state.
 pub const LOG_FOLLOW_EVERY: Duration = Duration::from_millis(100);
 pub const LOG_STATE_EVERY: Duration = Duration::from_secs(1);

@@ -4,12 +4,18 @@ mod copy;
 mod log_files;
 mod log_follow;
 mod log_text;
+mod member_dialer;
+mod pod_socket;
 mod target;
+
+pub use member_dialer::MemberDialer;
+pub use pod_socket::PodSocket;
 
 use crate::kubelet_port::{KubeletPort, PageError};
 use crate::limits::{FORWARD_CONNECT_WAIT, STREAM_HEAD_WAIT, STREAMS_MAX};
 use crate::runtime::{BoxDuplex, ExecSpec, Runtime, RuntimeError, SandboxView};
-use futures::future::{Either, select};
+use copy::Payload;
+use futures::future::{BoxFuture, Either, select};
 use link::error::LinkError;
 use link::session::{Receiver, Sender, Session};
 use messages::{NodeStream, PodStream, StreamKind, StreamReply};
@@ -23,29 +29,40 @@ use tokio::sync::Semaphore;
 /// The answer of a hollow node to each request for a stream.
 pub(crate) const HOLLOW: &str = "the node is hollow: its containers run no programs";
 
+/// What the streams of a session need from the agent.
+pub struct StreamServices {
+    pub runtime: Arc<dyn Runtime>,
+    /// The address of the pods that have none of their own.
+    pub host_ip: String,
+    /// `None`: the node serves no metrics.
+    pub port: Option<Arc<dyn KubeletPort>>,
+    /// `None`: the node connects to no further member.
+    pub dialer: Option<MemberDialer>,
+}
+
 /// Serves each stream in its own task until the session ends. A followed log ends when the member
-/// closes its side of the stream. `host_ip` is the address of the pods that have none of their own.
-pub async fn serve(
-    session: Session,
-    runtime: Arc<dyn Runtime>,
-    host_ip: String,
-    port: Option<Arc<dyn KubeletPort>>,
-) {
+/// closes its side of the stream.
+pub fn serve(session: Session, services: Arc<StreamServices>) -> BoxFuture<'static, ()> {
+    // A stream can ask for a connection that is served here too, and that recursion needs a box.
+    Box::pin(accept_streams(session, services))
+}
+
+async fn accept_streams(session: Session, services: Arc<StreamServices>) {
     let permits = Arc::new(Semaphore::new(STREAMS_MAX));
+    // An error is the end of the session, which its owner reports.
     while let Ok((mut sender, receiver)) = session.accept().await {
         let permit = permits.clone().try_acquire_owned();
-        let runtime = runtime.clone();
+        let services = services.clone();
         let session = session.clone();
-        let host_ip = host_ip.clone();
-        let port = port.clone();
         rt::spawn("stream", async move {
             let Ok(_permit) = permit else {
                 let message = format!(
                     "too many streams: this node serves at most {STREAMS_MAX}; retry later"
                 );
-                return reject(&mut sender, &StreamReply::Refused { code: 503, message }).await;
+                return send_last_reply(&mut sender, &StreamReply::Refused { code: 503, message })
+                    .await;
             };
-            let answer = std::pin::pin!(serve_stream(sender, receiver, runtime, host_ip, port));
+            let answer = std::pin::pin!(serve_stream(sender, receiver, services));
             // Release the stream's resources when its session closes.
             if let Either::Right(_) = select(answer, std::pin::pin!(session.closed())).await {
                 tracing::debug!("stream cancelled because its session closed");
@@ -54,45 +71,37 @@ pub async fn serve(
     }
 }
 
-async fn serve_stream(
-    mut sender: Sender,
-    mut receiver: Receiver,
-    runtime: Arc<dyn Runtime>,
-    host_ip: String,
-    port: Option<Arc<dyn KubeletPort>>,
-) {
+async fn serve_stream(mut sender: Sender, mut receiver: Receiver, services: Arc<StreamServices>) {
     let head = rt::timeout(STREAM_HEAD_WAIT, receiver.json::<NodeStream>()).await;
     let head = match head {
         Some(Ok(Some(head))) => head,
         Some(Ok(None) | Err(LinkError::Closed(_))) => return,
         Some(Err(error)) => {
             let message = format!("invalid stream header: {error}");
-            return reject(&mut sender, &StreamReply::Refused { code: 400, message }).await;
+            return send_last_reply(&mut sender, &StreamReply::Refused { code: 400, message })
+                .await;
         }
         None => {
             let message = "timed out waiting for the stream header".into();
-            return reject(&mut sender, &StreamReply::Refused { code: 400, message }).await;
+            return send_last_reply(&mut sender, &StreamReply::Refused { code: 400, message })
+                .await;
         }
     };
-    let half_close = matches!(
-        head,
-        NodeStream::Pod(PodStream {
-            what: StreamKind::Forward { .. } | StreamKind::Proxy { .. },
-            ..
-        })
-    );
-    let shared = runtime.clone();
+    if let NodeStream::Connect { link } = head {
+        let dialer = services.dialer.clone();
+        let reply =
+            member_dialer::connect(dialer, link, move |session| serve(session, services)).await;
+        return send_last_reply(&mut sender, &reply).await;
+    }
+    let shared = services.clone();
     let opened =
-        rt::spawn_may_block(
-            "stream opening",
-            async move { open(head, &shared, &host_ip, port).await },
-        )
-        .await;
+        rt::spawn_may_block("stream opening", async move { open(head, &shared).await }).await;
+    // A reply cannot be sent only if the member has given up the stream, or the session has ended.
     match opened.unwrap_or_else(|_| Err(refuse(500, "opening the stream was aborted"))) {
-        Err(refused) => reject(&mut sender, &refused).await,
+        Err(refused) => send_last_reply(&mut sender, &refused).await,
         Ok(OpenedStream::Log(log)) => {
             if sender.json(&StreamReply::Ready).await.is_ok() {
-                log_follow::send(*log, sender, receiver, runtime).await;
+                log_follow::send(*log, sender, receiver, services.runtime.clone()).await;
             }
         }
         Ok(OpenedStream::Page(page)) => {
@@ -105,42 +114,39 @@ async fn serve_stream(
                 tracing::debug!(%error, "cannot send the node's metrics");
             }
         }
-        Ok(OpenedStream::Bytes(pod)) => {
+        Ok(OpenedStream::Bytes(pod, payload)) => {
             if sender.json(&StreamReply::Ready).await.is_ok() {
-                copy::bidirectional(sender, receiver, pod, half_close).await;
+                copy::bidirectional(sender, receiver, pod, payload).await;
             }
         }
     }
 }
 
-async fn reject(sender: &mut Sender, reply: &StreamReply) {
+async fn send_last_reply(sender: &mut Sender, reply: &StreamReply) {
     let sending = async {
         sender.json(reply).await?;
         sender.finish().await
     };
     if let Some(Err(error)) = rt::timeout(STREAM_HEAD_WAIT, sending).await {
-        tracing::debug!(%error, "cannot send the error reply of a stream");
+        tracing::debug!(%error, "cannot send the reply of a stream");
     }
 }
 
 enum OpenedStream {
     Log(Box<log_follow::LogStream>),
-    Bytes(BoxDuplex),
+    Bytes(BoxDuplex, Payload),
     Page(String),
 }
 
-async fn open(
-    head: NodeStream,
-    runtime: &Arc<dyn Runtime>,
-    host_ip: &str,
-    kubelet_port: Option<Arc<dyn KubeletPort>>,
-) -> Result<OpenedStream, StreamReply> {
+async fn open(head: NodeStream, services: &StreamServices) -> Result<OpenedStream, StreamReply> {
+    let StreamServices { runtime, host_ip, port: kubelet_port, .. } = services;
     // The address of a hollow pod may be that of a real pod in another cluster.
     if runtime.info().hollow {
         return Err(refuse(400, HOLLOW));
     }
     let PodStream { namespace, pod, uid, what } = match head {
         NodeStream::Pod(stream) => stream,
+        NodeStream::Connect { .. } => unreachable!("`serve_stream` answers this request itself"),
         NodeStream::Check { .. } => return Ok(OpenedStream::Page(String::new())),
         NodeStream::Metrics { path } => {
             let page = match kubelet_port {
@@ -182,11 +188,12 @@ async fn open(
                 return Err(refuse(400, "you must specify at least one command for the container"));
             }
             let opened = runtime.exec(&view.id, ExecSpec { command, stdin, tty }).await;
-            opened.map(OpenedStream::Bytes).map_err(refused)
+            Ok(OpenedStream::Bytes(opened.map_err(refused)?, Payload::Frames))
         }
         StreamKind::Attach { container, stdin, tty: _ } => {
             let view = target::running(&sandboxes, &target, &container)?;
-            runtime.attach(&view.id, stdin).await.map(OpenedStream::Bytes).map_err(refused)
+            let opened = runtime.attach(&view.id, stdin).await;
+            Ok(OpenedStream::Bytes(opened.map_err(refused)?, Payload::Frames))
         }
         StreamKind::Proxy { port } => {
             connect(target::ready(&sandboxes, &target)?, host_ip, port).await
@@ -194,7 +201,7 @@ async fn open(
         StreamKind::Forward { port } => {
             let sandbox = target::ready(&sandboxes, &target)?;
             match runtime.forward(&sandbox.id, port).await {
-                Ok(stream) => Ok(OpenedStream::Bytes(stream)),
+                Ok(stream) => Ok(OpenedStream::Bytes(stream, Payload::Connection)),
                 // The server may listen only on the pod's address, or in a network stack of the
                 // runtime's own. The first error is the one that users of a kubelet know.
                 Err(error) => connect(sandbox, host_ip, port).await.map_err(|_| refused(error)),
@@ -211,8 +218,9 @@ async fn connect(
 ) -> Result<OpenedStream, StreamReply> {
     let ip = sandbox.ips.first().map_or(host_ip, String::as_str);
     let connected = rt::timeout(FORWARD_CONNECT_WAIT, TcpStream::connect((ip, port))).await;
-    match connected.unwrap_or_else(|| Err(std::io::ErrorKind::TimedOut.into())) {
-        Ok(stream) => Ok(OpenedStream::Bytes(Box::new(stream))),
+    let connected = connected.unwrap_or_else(|| Err(std::io::ErrorKind::TimedOut.into()));
+    match connected.and_then(PodSocket::new) {
+        Ok(stream) => Ok(OpenedStream::Bytes(Box::new(stream), Payload::Connection)),
         Err(error) => Err(refuse(503, &format!("dial tcp {ip}:{port}: {error}"))),
     }
 }

@@ -1,6 +1,6 @@
 //! Binds the certificate of a node agent to one Node and one machine. A name is not enough: a Node
 //! can be deleted and created again, and another machine can join under its name.
-use crate::http::request::{Content, Response};
+use crate::http::request::{Content, Response, fail_when};
 pub use api::kinds::core::node::JOIN_ANNOTATION;
 use api::status::Status;
 use api::typed::core_v1::Node;
@@ -181,6 +181,9 @@ impl Agent {
         };
         let content = match response.content {
             Content::Chunks(chunks) => Content::Chunks(Box::pin(chunks.take_until(refused))),
+            Content::Relayed(chunks) => {
+                Content::Relayed(fail_when(chunks, refused, "the node's certificate is refused"))
+            }
             Content::Upgrade(run) => {
                 Content::Upgrade(Box::new(|client| rt::race(refused, run(client)).boxed()))
             }

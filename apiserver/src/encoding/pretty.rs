@@ -47,6 +47,10 @@ pub fn indent(mut response: Response) -> Response {
             let mut indenter = Indenter::default();
             Content::Chunks(chunks.map(move |chunk| indenter.chunk(&chunk)).boxed())
         }
+        Content::Relayed(chunks) => {
+            let mut indenter = Indenter::default();
+            Content::Relayed(chunks.map(move |chunk| Ok(indenter.chunk(&chunk?))).boxed())
+        }
         other @ Content::Upgrade(_) => other,
     };
     response

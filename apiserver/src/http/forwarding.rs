@@ -1,7 +1,7 @@
 //! The headers of a request that is passed to a pod or to an aggregated API server, and of its
 //! response.
 use crate::authentication::bearer;
-use crate::http::request::Request;
+use crate::http::request::{Duplex, Request};
 use hyper::HeaderMap;
 use hyper::header::{self, HeaderName, HeaderValue};
 
@@ -73,4 +73,14 @@ pub(crate) fn clean_response(headers: &mut HeaderMap) {
 pub(crate) fn client_host(http: &Request) -> Option<&str> {
     let named = http.uri.authority().map(hyper::http::uri::Authority::as_str);
     named.or_else(|| http.header(header::HOST))
+}
+
+/// Copies bytes in both directions after a server has switched protocols.
+///
+/// Only an orderly end is passed on as one. After an error, both connections are dropped without
+/// TLS's `close_notify` and without the closing message of the protocol that they carry.
+pub(crate) async fn relay_upgraded(mut client: Box<dyn Duplex>, mut server: Box<dyn Duplex>) {
+    if let Err(error) = tokio::io::copy_bidirectional(&mut client, &mut server).await {
+        tracing::debug!(%error, "an upgraded connection broke; aborting both of its sides");
+    }
 }

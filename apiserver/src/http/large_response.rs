@@ -34,7 +34,7 @@ pub fn applies(response: &Response) -> bool {
     let is_large = match &response.content {
         Content::Whole(bytes) => bytes.len() >= LARGE_RESPONSE_BYTES_MIN,
         Content::Chunks(_) => response.headers.get(VARY).is_some_and(|vary| vary == COMPRESSIBLE),
-        Content::Upgrade(_) => false,
+        Content::Relayed(_) | Content::Upgrade(_) => false,
     };
     is_large && !response.headers.contains_key(CONTENT_ENCODING)
 }
@@ -53,7 +53,7 @@ pub fn send(mut response: Response, preferences: Preferences, pace: Pace<Holder>
             Content::Chunks(pieces(bytes, stream::empty().boxed(), size, pace))
         }
         Content::Chunks(chunks) => Content::Chunks(pieces(Bytes::new(), chunks, size, pace)),
-        upgrade @ Content::Upgrade(_) => upgrade,
+        other @ (Content::Relayed(_) | Content::Upgrade(_)) => other,
     };
     if preferences.indent {
         response = pretty::indent(response);

@@ -4,8 +4,8 @@ use crate::limits::{AGENT_BYTES_MAX, PLAIN_BYTES_MAX, WARNING_BYTES, WARNINGS_BY
 use api::status::Status;
 use api::user::UserInfo;
 use bytes::Bytes;
-use futures::Stream;
 use futures::future::BoxFuture;
+use futures::{FutureExt as _, Stream, TryStreamExt as _};
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, USER_AGENT};
 use hyper::{HeaderMap, Method, StatusCode, Uri};
 use serde_json::Value;
@@ -91,8 +91,26 @@ pub(crate) fn body_too_large(bytes_max: usize) -> Status {
     Status::new(413, "RequestEntityTooLarge", message)
 }
 
-/// A streaming body: watch events, log lines, or the chunks of a long list.
+/// A streaming body: watch events, or the chunks of a long list.
 pub type Chunks = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
+
+/// A body that comes from a node or another server, and can break after its head was sent. An error
+/// aborts the response, so that the client cannot take a part of it for the whole.
+pub type RelayedChunks = Pin<Box<dyn Stream<Item = std::io::Result<Bytes>> + Send>>;
+
+/// Passes `chunks` on until `interrupted` returns, and then fails with `reason`.
+pub(crate) fn fail_when(
+    chunks: RelayedChunks,
+    interrupted: impl Future<Output = ()> + Send + 'static,
+    reason: &'static str,
+) -> RelayedChunks {
+    let open = (chunks, Box::pin(interrupted));
+    Box::pin(futures::stream::try_unfold(open, move |(mut chunks, mut interrupted)| async move {
+        let failure = interrupted.as_mut().map(|()| Err(std::io::Error::other(reason)));
+        let chunk = rt::race(failure, chunks.try_next()).await?;
+        Ok(chunk.map(|chunk| (chunk, (chunks, interrupted))))
+    }))
+}
 
 /// Takes over the connection after an HTTP upgrade.
 pub type Upgrade =
@@ -106,6 +124,7 @@ impl<T: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin> Duplex for 
 pub enum Content {
     Whole(Bytes),
     Chunks(Chunks),
+    Relayed(RelayedChunks),
     Upgrade(Upgrade),
 }
 

@@ -20,6 +20,12 @@ pub(crate) fn charge(
             let chunks = chunks.map(move |bytes| charged_piece(bytes, &connection, budget_bytes));
             Content::Chunks(chunks.boxed())
         }
+        Content::Relayed(chunks) => {
+            let connection = connection.clone();
+            let chunks =
+                chunks.map(move |bytes| Ok(charged_piece(bytes?, &connection, budget_bytes)));
+            Content::Relayed(chunks.boxed())
+        }
         upgrade @ Content::Upgrade(_) => upgrade,
     };
     Response { content, ..response }

@@ -2,12 +2,12 @@
 use crate::authentication::bearer;
 use crate::http::request::{Content, Duplex, Request, Response, TEXT, Upgrade};
 use api::status::Status;
-use futures::future::{BoxFuture, select};
 use futures::stream::BoxStream;
-use futures::{SinkExt as _, StreamExt as _};
+use futures::{FutureExt as _, SinkExt as _, StreamExt as _};
 use hyper::header::{
     CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, UPGRADE,
 };
+use std::io;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -16,6 +16,8 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig
 
 /// Size limit of client messages on a send-only stream.
 const CLIENT_MESSAGE_BYTES_MAX: usize = 64 * 1024;
+/// A control frame has at most 125 bytes, of which the code of a close frame takes two.
+const CLOSE_REASON_BYTES_MAX: usize = 123;
 
 /// A client's WebSocket upgrade request.
 pub struct Handshake {
@@ -93,44 +95,51 @@ impl Handshake {
 /// Sends `messages` and closes, or stops when the client closes. Client messages are ignored.
 #[must_use]
 pub fn send_only(messages: BoxStream<'static, Message>) -> Upgrade {
-    Box::new(move |client: Box<dyn Duplex>| {
-        Box::pin(send(client, messages)) as BoxFuture<'static, ()>
-    })
+    relay_only(messages.map(Ok).boxed())
 }
 
-/// Starts the protocol on an upgraded connection. The library's own limit for a message is 64 MiB,
-/// so each caller chooses a smaller one.
-pub(crate) async fn open_socket(
-    client: Box<dyn Duplex>,
-    message_bytes_max: usize,
-) -> WebSocketStream<Box<dyn Duplex>> {
+/// Like `send_only`, for messages whose source can fail. The close frame then has the error.
+#[must_use]
+pub(crate) fn relay_only(messages: BoxStream<'static, io::Result<Message>>) -> Upgrade {
+    Box::new(move |client| send(client, messages).boxed())
+}
+
+/// The frame that tells the client whether its stream is complete (code 1000) or broken (1011).
+pub(crate) fn close_frame(outcome: &io::Result<()>) -> CloseFrame {
+    let Err(error) = outcome else {
+        return CloseFrame { code: CloseCode::Normal, reason: "".into() };
+    };
+    let mut reason = error.to_string();
+    reason.truncate(reason.floor_char_boundary(CLOSE_REASON_BYTES_MAX));
+    CloseFrame { code: CloseCode::Error, reason: reason.into() }
+}
+
+async fn send(client: Box<dyn Duplex>, mut messages: BoxStream<'static, io::Result<Message>>) {
     let config = WebSocketConfig::default()
-        .max_message_size(Some(message_bytes_max))
-        .max_frame_size(Some(message_bytes_max));
-    WebSocketStream::from_raw_socket(client, Role::Server, Some(config)).await
-}
-
-async fn send(client: Box<dyn Duplex>, mut messages: BoxStream<'static, Message>) {
-    let socket = open_socket(client, CLIENT_MESSAGE_BYTES_MAX).await;
+        .max_message_size(Some(CLIENT_MESSAGE_BYTES_MAX))
+        .max_frame_size(Some(CLIENT_MESSAGE_BYTES_MAX));
+    let socket = WebSocketStream::from_raw_socket(client, Role::Server, Some(config)).await;
     let (mut sink, mut stream) = socket.split();
     let sending = async {
-        while let Some(message) = messages.next().await {
-            if sink.send(message).await.is_err() {
-                return;
+        let outcome = loop {
+            match messages.next().await {
+                Some(Ok(message)) => sink.send(message).await?,
+                Some(Err(error)) => break Err(error),
+                None => break Ok(()),
             }
-        }
-        // The client may have disconnected.
-        let _ = sink
-            .send(Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() })))
-            .await;
-        let _ = sink.close().await;
+        };
+        sink.send(Message::Close(Some(close_frame(&outcome)))).await?;
+        sink.close().await
     };
     let listening = async {
-        while let Some(Ok(message)) = stream.next().await {
-            if message.is_close() {
-                return;
+        while let Some(message) = stream.next().await {
+            if message?.is_close() {
+                break;
             }
         }
+        Ok(())
     };
-    select(std::pin::pin!(sending), std::pin::pin!(listening)).await;
+    if let Err(error) = rt::race(sending, listening).await {
+        tracing::debug!(%error, "a WebSocket broke; dropping it without a close frame");
+    }
 }

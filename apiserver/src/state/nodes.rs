@@ -8,6 +8,9 @@ use messages::PodStream;
 pub trait Nodes: Send + Sync {
     /// Opens a stream to `node` and waits until its `StreamReply` reports success.
     ///
+    /// A read returns no bytes only if the node has ended its side in order. Dropping the stream
+    /// before its `shutdown` tells the node that the input is incomplete.
+    ///
     /// # Errors
     /// The node's error, or 503 if the node has no session.
     fn open(

@@ -1,5 +1,6 @@
 //! Parses and validates exec and attach requests. `exec_websocket` and `exec_spdy` carry the
 //! streams.
+use super::node_frames::Stdin;
 use super::pod_target::{container, pod};
 use crate::request::handler::Stream;
 use crate::request::resource::ResourceRequest;
@@ -14,7 +15,7 @@ pub(super) struct ExecRequest {
     pub(super) object: Arc<Object>,
     pub(super) pod: Value,
     pub(super) what: StreamKind,
-    pub(super) stdin: bool,
+    pub(super) stdin: Stdin,
     pub(super) stdout: bool,
     pub(super) stderr: bool,
     pub(super) tty: bool,
@@ -28,7 +29,7 @@ pub(super) async fn parse(
     request: &ResourceRequest,
     stream: Stream,
 ) -> Result<ExecRequest, Status> {
-    let (object, pod) = pod(request).await?;
+    let (object, pod) = pod(request)?;
     let query = &request.query;
     if matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) {
         let phase = pod["status"]["phase"].as_str().unwrap_or_default();
@@ -55,6 +56,11 @@ pub(super) async fn parse(
         StreamKind::Exec { container, command, stdin, tty }
     } else {
         StreamKind::Attach { container, stdin, tty }
+    };
+    let stdin = match (stdin, tty) {
+        (false, _) => Stdin::Closed,
+        (true, false) => Stdin::Pipe,
+        (true, true) => Stdin::Terminal,
     };
     Ok(ExecRequest { object, pod, what, stdin, stdout, stderr, tty })
 }

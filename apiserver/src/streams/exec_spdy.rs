@@ -1,24 +1,23 @@
 //! Exec and attach over SPDY/3.1, with one stream each for error, stdin, stdout, stderr and resize
 //! (client-go's `remotecommand`).
+use super::client_connection;
 use super::exec::ExecRequest;
 use super::node_frames::{
-    END, NodeFrame, NodeFrameReader, RESIZE, STDERR, STDIN, STDOUT, exit_payload, send_frame,
+    self, NodeFrame, NodeFrameReader, NodeFrameWriter, STDERR, STDOUT, Stdin, exit_payload,
 };
 use super::pod_target::open;
-use super::spdy_transport::{Outgoing, over_connection};
-use crate::http::request::{Content, Duplex, Request, Response, TEXT};
-use crate::limits::{RESIZE_BYTES_MAX, STREAMS_LINGER, STREAMS_WAIT_MAX};
+use super::spdy_transport::{SpdyReader, SpdySender, over_connection};
+use crate::http::request::{Content, Request, Response, TEXT};
+use crate::limits::{RESIZE_BYTES_MAX, STREAMS_WAIT_MAX};
 use crate::request::resource::ResourceRequest;
+use crate::state::ServerState;
 use api::status::Status;
-use bytes::Bytes;
-use futures::StreamExt as _;
-use futures::future::{BoxFuture, Either, select};
-use futures::stream::BoxStream;
-use https::spdy::{self, Frame, FrameReader, VERSION};
+use https::spdy::{self, Frame, FrameWriter, VERSION};
 use hyper::header::{CONNECTION, HeaderName, UPGRADE};
 use serde::de::IgnoredAny;
+use serde_json::Value;
 use std::collections::BTreeMap;
-use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+use std::io;
 
 const SPDY: &str = "SPDY/3.1";
 /// The version of a client that names none.
@@ -46,7 +45,6 @@ pub(super) async fn upgrade(
     let Some(version) = version(http) else { return Ok(unsupported_version(http)) };
     let streams = Streams {
         expected: expected_streams(&exec, version.unwrap_or(OLDEST)),
-        stdin: exec.stdin,
         numbers: BTreeMap::new(),
         size: Vec::new(),
     };
@@ -54,12 +52,11 @@ pub(super) async fn upgrade(
         version.is_some_and(|version| version.starts_with("v5.") || version.starts_with("v4."));
     let node = open(request, &exec.object, &exec.pod, exec.what).await?;
     let state = request.state.clone();
-    let run = Box::new(move |client: Box<dyn Duplex>| {
-        let running = async move {
-            let serving = std::pin::pin!(serve(client, node, streams, json));
-            select(serving, std::pin::pin!(state.stopped())).await;
-        };
-        Box::pin(running) as BoxFuture<'static, ()>
+    let (from_node, to_node) = node_frames::split(node, exec.stdin);
+    let run = client_connection::serve(state.clone(), move |incoming, outgoing| {
+        let (reader, sender) = over_connection(incoming, outgoing);
+        let client = SpdyClient { reader, sender, writer: FrameWriter::default(), streams };
+        Box::pin(async move { serve(&state, client, from_node, to_node, json).await })
     });
     let mut response = Response::new(101, TEXT, Content::Upgrade(run));
     response.headers.remove(hyper::header::CONTENT_TYPE);
@@ -131,7 +128,7 @@ fn expected_streams(exec: &ExecRequest, version: &str) -> Vec<StreamType> {
     let resizes = exec.tty && ["v5.", "v4.", "v3."].iter().any(|new| version.starts_with(new));
     let all = [
         (StreamType::Error, true),
-        (StreamType::Stdin, exec.stdin),
+        (StreamType::Stdin, exec.stdin != Stdin::Closed),
         (StreamType::Stdout, exec.stdout),
         (StreamType::Stderr, exec.stderr),
         (StreamType::Resize, resizes),
@@ -142,7 +139,6 @@ fn expected_streams(exec: &ExecRequest, version: &str) -> Vec<StreamType> {
 /// The streams of one session.
 struct Streams {
     expected: Vec<StreamType>,
-    stdin: bool,
     numbers: BTreeMap<StreamType, u32>,
     /// An incomplete resize message.
     size: Vec<u8>,
@@ -156,33 +152,6 @@ impl Streams {
     fn role(&self, stream: u32) -> Option<StreamType> {
         self.numbers.iter().find(|(_, number)| **number == stream).map(|(role, _)| *role)
     }
-
-    async fn forward(
-        &mut self,
-        role: StreamType,
-        bytes: &[u8],
-        end: bool,
-        node: &mut (impl AsyncWrite + Unpin),
-    ) -> std::io::Result<()> {
-        match role {
-            StreamType::Stdin if self.stdin => {
-                if !bytes.is_empty() {
-                    send_frame(node, STDIN, bytes).await?;
-                }
-                if end {
-                    send_frame(node, END, &[STDIN]).await?;
-                }
-            }
-            StreamType::Resize => {
-                for size in take_resize_messages(&mut self.size, bytes) {
-                    send_frame(node, RESIZE, &size).await?;
-                }
-            }
-            // The client sends no data on the other streams, and may half-close them.
-            _ => {}
-        }
-        Ok(())
-    }
 }
 
 /// Extracts the complete resize messages (`{"Width": 80, "Height": 24}`). They have no delimiter.
@@ -191,6 +160,8 @@ fn take_resize_messages(waiting: &mut Vec<u8>, bytes: &[u8]) -> Vec<Vec<u8>> {
     let mut whole = Vec::new();
     let mut values = serde_json::Deserializer::from_slice(waiting).into_iter::<IgnoredAny>();
     let mut read = 0;
+    // An error is an incomplete message, which waits for its rest, or an invalid one. That costs
+    // only the size of the terminal, as in Kubernetes.
     while let Some(Ok(_)) = values.next() {
         let end = values.byte_offset();
         whole.push(waiting[read..end].trim_ascii_start().to_vec());
@@ -204,147 +175,125 @@ fn take_resize_messages(waiting: &mut Vec<u8>, bytes: &[u8]) -> Vec<Vec<u8>> {
 }
 
 /// The client's end of the connection.
-struct SpdyClient {
-    incoming: BoxStream<'static, Bytes>,
-    outgoing: Outgoing,
-    reader: FrameReader,
-    writer: spdy::FrameWriter,
+struct SpdyClient<'a> {
+    reader: SpdyReader<'a>,
+    sender: SpdySender,
+    writer: FrameWriter,
+    streams: Streams,
 }
 
-impl SpdyClient {
-    /// The next frame; `None` if the client disconnected or sent invalid data.
-    async fn frame(&mut self) -> Option<Frame> {
+impl SpdyClient<'_> {
+    async fn await_streams(&mut self, node: &mut NodeFrameWriter) -> io::Result<()> {
+        while !self.streams.complete() {
+            self.handle_frame(node).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns only with an error, which says how the client has left.
+    async fn forward_input(&mut self, node: &mut NodeFrameWriter) -> io::Result<()> {
         loop {
-            match self.reader.next_frame() {
-                Ok(Some(frame)) => return Some(frame),
-                Ok(None) => self.reader.push(&self.incoming.next().await?),
-                Err(error) => {
-                    tracing::debug!(
-                        error = error.0,
-                        "invalid SPDY frame; no longer reading from the exec client"
-                    );
-                    return None;
-                }
-            }
+            self.handle_frame(node).await?;
         }
     }
 
-    /// Handles client frames until the client disconnects or, with `opening`, until its streams are
-    /// open. Returns whether it is still connected.
-    async fn receive(
-        &mut self,
-        streams: &mut Streams,
-        node: &mut (impl AsyncWrite + Unpin),
-        opening: bool,
-    ) -> bool {
-        while !(opening && streams.complete()) {
-            let Some(frame) = self.frame().await else { return false };
-            let connected = match frame {
-                Frame::Open { stream, headers } => {
-                    if let Some(role) =
-                        headers.get("streamtype").and_then(|kind| StreamType::of(kind))
-                    {
-                        streams.numbers.insert(role, stream);
-                    }
-                    let reply = self.writer.reply(stream);
-                    self.outgoing.send(reply).await.is_ok()
-                }
-                Frame::Data { stream, bytes, end } => match streams.role(stream) {
-                    Some(role) => streams.forward(role, &bytes, end, node).await.is_ok(),
-                    None => true,
-                },
-                Frame::Reset { stream } => match streams.role(stream) {
-                    Some(role) => streams.forward(role, &[], true, node).await.is_ok(),
-                    None => true,
-                },
-                Frame::Ping { body } => self.outgoing.send(spdy::ping(&body)).await.is_ok(),
-                Frame::GoAway => false,
-                Frame::Other => true,
-            };
-            if !connected {
-                return false;
-            }
-        }
-        true
-    }
-}
-
-async fn serve(client: Box<dyn Duplex>, node: Box<dyn Duplex>, mut streams: Streams, json: bool) {
-    let (incoming, outgoing) = over_connection(client);
-    let output = outgoing.clone();
-    let mut client = SpdyClient {
-        incoming,
-        outgoing,
-        reader: FrameReader::default(),
-        writer: spdy::FrameWriter::default(),
-    };
-    let (from_node, mut to_node) = tokio::io::split(node);
-    let opened =
-        rt::timeout(STREAMS_WAIT_MAX, client.receive(&mut streams, &mut to_node, true)).await;
-    if opened != Some(true) {
-        return tracing::debug!("the exec client did not open its streams; closing the session");
-    }
-    let numbers = streams.numbers.clone();
-    let inward = async {
-        client.receive(&mut streams, &mut to_node, false).await;
-        // This makes the node close the container's stdin.
-        let _ = to_node.shutdown().await;
-    };
-    let outward = send_output(NodeFrameReader::new(from_node), &numbers, &output, json);
-    // The session ends when the command exits. If the client's input ends first, keep sending
-    // output.
-    match select(std::pin::pin!(outward), std::pin::pin!(inward)).await {
-        Either::Left(_) => {}
-        Either::Right(((), outward)) => outward.await,
-    }
-    // Drain the input before closing. Unread data would cause a reset, and the client could lose
-    // the last output.
-    let SpdyClient { mut incoming, outgoing, .. } = client;
-    drop((outgoing, output));
-    rt::timeout(STREAMS_LINGER, async move { while incoming.next().await.is_some() {} }).await;
-}
-
-/// Sends the node's output and the exit status to the client.
-async fn send_output(
-    mut frames: NodeFrameReader<impl tokio::io::AsyncRead + Unpin>,
-    numbers: &BTreeMap<StreamType, u32>,
-    output: &Outgoing,
-    json: bool,
-) {
-    let status = loop {
-        match frames.next().await {
-            NodeFrame::Output { channel, bytes } => {
-                let role = match channel {
-                    STDOUT => StreamType::Stdout,
-                    STDERR => StreamType::Stderr,
-                    _ => continue,
-                };
-                if let Some(stream) = numbers.get(&role)
-                    && output.send(spdy::data(*stream, &bytes, false)).await.is_err()
+    async fn handle_frame(&mut self, node: &mut NodeFrameWriter) -> io::Result<()> {
+        match self.reader.next().await? {
+            Frame::Open { stream, headers } => {
+                if let Some(role) = headers.get("streamtype").and_then(|kind| StreamType::of(kind))
                 {
-                    return;
+                    self.streams.numbers.insert(role, stream);
                 }
+                self.sender.send(self.writer.reply(stream)).await?;
             }
-            NodeFrame::End(status) => break status,
+            Frame::Data { stream, bytes, end } => match self.streams.role(stream) {
+                Some(StreamType::Stdin) => {
+                    node.write_stdin(&bytes).await;
+                    if end {
+                        node.close_stdin().await;
+                    }
+                }
+                Some(StreamType::Resize) => {
+                    for size in take_resize_messages(&mut self.streams.size, &bytes) {
+                        node.resize(&size).await;
+                    }
+                }
+                // The client sends no data on the other streams, and may half-close them.
+                _ => {}
+            },
+            Frame::Reset { stream } if self.streams.role(stream) == Some(StreamType::Stdin) => {
+                return Err(io::Error::other("the client has reset stdin"));
+            }
+            Frame::GoAway => return Err(io::Error::other("the client has ended the session")),
+            Frame::Ping { body } => self.sender.send(spdy::ping(&body)).await?,
+            Frame::Reset { .. } | Frame::Other => {}
         }
-    };
-    // Send the status first: the oldest clients exit when their output streams close.
-    if let Some(error) = numbers.get(&StreamType::Error) {
-        let _ = output.send(spdy::data(*error, &exit_payload(&status, json), true)).await;
+        Ok(())
     }
-    for stream in [StreamType::Stdout, StreamType::Stderr, StreamType::Stdin]
-        .iter()
-        .filter_map(|role| numbers.get(role))
-    {
-        // The client may have disconnected.
-        let _ = output.send(spdy::data(*stream, &[], true)).await;
+}
+
+/// Relays until the command has ended or the stream has broken, and then sends the Status.
+async fn serve(
+    state: &ServerState,
+    mut client: SpdyClient<'_>,
+    from_node: NodeFrameReader,
+    mut to_node: NodeFrameWriter,
+    json: bool,
+) -> io::Result<()> {
+    let opened = rt::timeout(STREAMS_WAIT_MAX, client.await_streams(&mut to_node)).await;
+    opened.ok_or_else(|| io::Error::other("the client did not open its streams"))??;
+    let numbers = client.streams.numbers.clone();
+    let error_stream = numbers[&StreamType::Error];
+    let sender = client.sender.clone();
+
+    // client-go reports success if the connection ends while the error stream is empty, as when
+    // this member is killed. With the first byte of the Status, it reports invalid JSON instead.
+    let early: &[u8] = if json { b"{" } else { b"" };
+    if !early.is_empty() {
+        sender.send(spdy::data(error_stream, early, false)).await?;
+    }
+
+    let inward = async {
+        let outcome = client.forward_input(&mut to_node).await;
+        Ok(to_node.end(outcome).await)
+    };
+    let status = rt::race(send_output(state, from_node, &numbers, &sender), inward).await?;
+
+    // Send the status first: the oldest clients exit when their output streams close.
+    let payload = exit_payload(&status, json);
+    let rest = payload.strip_prefix(early).expect("a Status is a JSON object");
+    sender.send(spdy::data(error_stream, rest, true)).await?;
+    for role in [StreamType::Stdout, StreamType::Stderr, StreamType::Stdin] {
+        if let Some(stream) = numbers.get(&role) {
+            sender.send(spdy::data(*stream, &[], true)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Sends the command's output to the client, and returns its Status.
+async fn send_output(
+    state: &ServerState,
+    mut node: NodeFrameReader,
+    numbers: &BTreeMap<StreamType, u32>,
+    sender: &SpdySender,
+) -> io::Result<Value> {
+    loop {
+        let (role, bytes) = match node.next(state).await {
+            NodeFrame::Output { channel: STDOUT, bytes } => (StreamType::Stdout, bytes),
+            NodeFrame::Output { channel: STDERR, bytes } => (StreamType::Stderr, bytes),
+            NodeFrame::Output { .. } => continue,
+            NodeFrame::End(status) => return Ok(status),
+        };
+        if let Some(stream) = numbers.get(&role) {
+            sender.send(spdy::data(*stream, &bytes, false)).await?;
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::Value;
 
     #[test]
     fn terminal_sizes_are_read_for_any_chunking() {

@@ -1,25 +1,22 @@
 //! Exec and attach over WebSocket (KEP-4006 and the older channel protocols): translates between
 //! channels and node frames.
+use super::client_connection::{self, Outgoing};
 use super::exec::ExecRequest;
 use super::node_frames::{
-    END, ERROR, MESSAGE_BYTES_MAX, NodeFrame, NodeFrameReader, RESIZE, STDERR, STDIN, STDOUT,
-    exit_payload, send_frame,
+    self, END, ERROR, NodeFrame, NodeFrameReader, NodeFrameWriter, RESIZE, STDERR, STDIN, STDOUT,
+    Stdin, exit_payload,
 };
 use super::pod_target::open;
-use super::websocket_message::ChannelEncoding;
+use super::websocket_message::{ChannelEncoding, ChannelReader};
+use super::websocket_reader::WebSocketReader;
 use crate::http::request::{Duplex, Response};
-use crate::http::websocket::{Handshake, open_socket};
+use crate::http::websocket::Handshake;
 use crate::limits::CLIENT_GO_STREAMS_DELAY;
 use crate::request::resource::ResourceRequest;
+use crate::state::ServerState;
 use api::status::Status;
-use futures::future::{BoxFuture, Either, select};
-use futures::stream::SplitSink;
-use futures::{SinkExt as _, StreamExt as _};
 use serde_json::Value;
-use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::Message;
-use tokio_tungstenite::tungstenite::protocol::CloseFrame;
-use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use std::io;
 
 /// Lets the client close stdin. Always chosen if offered.
 const NEWEST: &str = "v5.channel.k8s.io";
@@ -56,12 +53,10 @@ pub(super) async fn upgrade(
     // back to another protocol and show that error instead.
     let node = open(request, &exec.object, &exec.pod, exec.what).await;
     let state = request.state.clone();
-    let run = Box::new(move |client: Box<dyn Duplex>| {
-        let pumping = async move {
-            let served = std::pin::pin!(serve(client, node, &options));
-            select(served, std::pin::pin!(state.stopped())).await;
-        };
-        Box::pin(pumping) as BoxFuture<'static, ()>
+    let run = client_connection::serve(state.clone(), move |incoming, outgoing| {
+        let socket = WebSocketReader::new(incoming, outgoing.clone());
+        let client = ChannelReader::new(socket, options.encoding);
+        Box::pin(async move { serve(&state, client, &outgoing, node, &options).await })
     });
     Ok(handshake.accept(protocol, run))
 }
@@ -73,22 +68,12 @@ struct ChannelOptions {
     json: bool,
     /// The client can close stdin.
     can_close_stdin: bool,
-    stdin: bool,
+    stdin: Stdin,
     stdout: bool,
     stderr: bool,
 }
 
 impl ChannelOptions {
-    /// Whether client data on `channel` is forwarded to the node.
-    fn accepts_input(&self, channel: u8) -> bool {
-        match channel {
-            STDIN => self.stdin,
-            RESIZE => true,
-            END => self.can_close_stdin,
-            _ => false,
-        }
-    }
-
     /// Whether the client requested this output channel.
     fn wants_output(&self, channel: u8) -> bool {
         match channel {
@@ -108,81 +93,70 @@ impl ChannelOptions {
     }
 }
 
-type ClientSink = SplitSink<WebSocketStream<Box<dyn Duplex>>, Message>;
-
+/// Relays until the command has ended or the stream has broken, and then sends the Status.
 async fn serve(
-    client: Box<dyn Duplex>,
+    state: &ServerState,
+    client: ChannelReader<'_>,
+    outgoing: &Outgoing,
     node: Result<Box<dyn Duplex>, Status>,
     options: &ChannelOptions,
-) {
-    let socket = open_socket(client, MESSAGE_BYTES_MAX).await;
+) -> io::Result<()> {
     if options.can_close_stdin {
         rt::sleep(CLIENT_GO_STREAMS_DELAY).await;
     }
-    match node {
-        Ok(node) => relay(socket, node, options).await,
-        Err(status) => close_with_status(&mut socket.split().0, options, &status.to_value()).await,
-    }
-}
+    let status = match node {
+        Ok(node) => {
+            let (from_node, mut to_node) = node_frames::split(node, options.stdin);
+            let inward = async {
+                let outcome = forward_input(client, &mut to_node, options).await;
+                Ok(to_node.end(outcome).await)
+            };
+            rt::race(send_output(state, from_node, outgoing, options), inward).await?
+        }
+        Err(status) => status.to_value(),
+    };
 
-/// Sends the exit status and closes the socket. Ignores errors, as the client may have
-/// disconnected.
-async fn close_with_status(client: &mut ClientSink, options: &ChannelOptions, status: &Value) {
-    let payload = exit_payload(status, options.json);
+    let payload = exit_payload(&status, options.json);
     if !payload.is_empty() {
-        let _ = client.send(options.encoding.message(ERROR, &payload)).await;
+        outgoing.send_websocket(options.encoding.message(ERROR, &payload)).await?;
     }
-    let frame = CloseFrame { code: CloseCode::Normal, reason: "".into() };
-    let _ = client.send(Message::Close(Some(frame))).await;
-    let _ = client.close().await;
+    // After any other close code, client-go would show that code instead of the Status.
+    outgoing.close_websocket(&Ok(())).await
 }
 
-async fn relay(
-    socket: WebSocketStream<Box<dyn Duplex>>,
-    node: Box<dyn Duplex>,
+/// Returns when the client closes the WebSocket. Before version 5, only that can end the input.
+async fn forward_input(
+    mut client: ChannelReader<'_>,
+    node: &mut NodeFrameWriter,
     options: &ChannelOptions,
-) {
-    let (mut to_client, mut from_client) = socket.split();
-    let (from_node, mut to_node) = tokio::io::split(node);
-    let inward = async {
-        while let Some(Ok(message)) = from_client.next().await {
-            if message.is_close() {
-                break;
-            }
-            let Some((channel, bytes)) = options.encoding.read(message) else { continue };
-            if options.accepts_input(channel)
-                && send_frame(&mut to_node, channel, &bytes).await.is_err()
-            {
-                break;
-            }
+) -> io::Result<()> {
+    while let Some((channel, bytes)) = client.next().await? {
+        match channel {
+            STDIN => node.write_stdin(&bytes).await,
+            RESIZE => node.resize(&bytes).await,
+            END if options.can_close_stdin && bytes == [STDIN] => node.close_stdin().await,
+            // Kubernetes also ignores data on the other channels.
+            _ => {}
         }
-        // This makes the node close the container's stdin.
-        let _ = tokio::io::AsyncWriteExt::shutdown(&mut to_node).await;
-    };
-    let outward = async {
-        if to_client.send(options.encoding.message(options.ready_channel(), &[])).await.is_err() {
-            return;
-        }
-        let mut frames = NodeFrameReader::new(from_node);
-        let status = loop {
-            match frames.next().await {
-                NodeFrame::Output { channel, bytes } if options.wants_output(channel) => {
-                    if to_client.send(options.encoding.message(channel, &bytes)).await.is_err() {
-                        return;
-                    }
-                }
-                NodeFrame::Output { .. } => {}
-                NodeFrame::End(status) => break status,
+    }
+    Ok(())
+}
+
+/// Sends the command's output to the client, and returns its Status.
+async fn send_output(
+    state: &ServerState,
+    mut node: NodeFrameReader,
+    outgoing: &Outgoing,
+    options: &ChannelOptions,
+) -> io::Result<Value> {
+    outgoing.send_websocket(options.encoding.message(options.ready_channel(), &[])).await?;
+    loop {
+        match node.next(state).await {
+            NodeFrame::Output { channel, bytes } if options.wants_output(channel) => {
+                outgoing.send_websocket(options.encoding.message(channel, &bytes)).await?;
             }
-        };
-        close_with_status(&mut to_client, options, &status).await;
-    };
-    let inward = std::pin::pin!(inward);
-    let outward = std::pin::pin!(outward);
-    // The session ends when the command exits. If the client's input ends first, keep sending
-    // output.
-    match select(outward, inward).await {
-        Either::Left(_) => {}
-        Either::Right(((), outward)) => outward.await,
+            NodeFrame::Output { .. } => {}
+            NodeFrame::End(status) => return Ok(status),
+        }
     }
 }

@@ -1,5 +1,5 @@
 //! `pods/log`: streams a container's log over HTTP or a WebSocket.
-use super::pod_target::{container, open, pod};
+use super::pod_target::{container, open, pod, read_from_node};
 use crate::http::request::{Content, Response, TEXT};
 use crate::http::websocket::{self, Handshake};
 use crate::limits::CHUNK_BYTES;
@@ -8,8 +8,7 @@ use crate::request::resource::ResourceRequest;
 use api::format::base64;
 use api::status::Status;
 use bytes::{Bytes, BytesMut};
-use futures::StreamExt as _;
-use futures::future::{Either, select};
+use futures::{StreamExt as _, TryStreamExt as _};
 use messages::StreamKind;
 use model::revision::Millis;
 use serde_json::Value;
@@ -25,7 +24,7 @@ const PROTOCOLS: [&str; 3] = ["", "binary.k8s.io", BASE64];
 /// # Errors
 /// 400, 403 for an unsupported subprotocol, 404, 422 for invalid options, or the node's error.
 pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
-    let (object, value) = pod(request).await?;
+    let (object, value) = pod(request)?;
     let query = &request.query;
     let since_time = query.get("sinceTime").map(|text| {
         let message = format!("Invalid value: {text:?}: must be an RFC 3339 time");
@@ -82,31 +81,28 @@ pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
         .await
         .map_err(|error| with_waiting_reason(error, &value, &container))?;
     let state = request.state.clone();
-    let chunks = futures::stream::unfold(stream, move |mut stream| {
+    let chunks = futures::stream::try_unfold(stream, move |mut stream| {
         let state = state.clone();
         async move {
             let mut buffer = BytesMut::with_capacity(CHUNK_BYTES / 8);
-            let read = std::pin::pin!(stream.read_buf(&mut buffer));
-            match select(read, std::pin::pin!(state.stopped())).await {
-                // A broken stream ends the response in the same way as a container exit.
-                Either::Left((Ok(0) | Err(_), _)) | Either::Right(_) => return None,
-                Either::Left((Ok(_), _)) => {}
+            if read_from_node(&state, stream.read_buf(&mut buffer)).await? == 0 {
+                return Ok(None);
             }
             // The piece may wait for a slow client, and must not keep the whole buffer alive.
-            Some((Bytes::copy_from_slice(&buffer), stream))
+            Ok(Some((Bytes::copy_from_slice(&buffer), stream)))
         }
     });
     let (Some(handshake), Some(protocol)) = (handshake, protocol) else {
-        return Ok(Response::new(200, TEXT, Content::Chunks(Box::pin(chunks))));
+        return Ok(Response::new(200, TEXT, Content::Relayed(Box::pin(chunks))));
     };
     let message = move |bytes: Bytes| match protocol {
         BASE64 => Message::Text(base64::encode(&bytes).into()),
         _ => Message::Binary(bytes),
     };
     // An initial empty message signals that the stream is ready.
-    let greeting = futures::stream::once(async { Bytes::new() });
-    let messages = greeting.chain(chunks).map(message);
-    Ok(handshake.accept(protocol, websocket::send_only(messages.boxed())))
+    let greeting = futures::stream::once(async { Ok(Bytes::new()) });
+    let messages = greeting.chain(chunks).map_ok(message);
+    Ok(handshake.accept(protocol, websocket::relay_only(messages.boxed())))
 }
 
 /// Puts the waiting reason from the pod's status into the node's "is waiting to start" error, in

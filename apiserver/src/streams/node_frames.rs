@@ -1,9 +1,13 @@
 //! The framing of exec and attach streams to a node (channel, length, data), and the exit Status
 //! for the client.
-use crate::limits::CHUNK_BYTES;
+use super::pod_target::read_from_node;
+use crate::http::request::Duplex;
+use crate::limits::{CHUNK_BYTES, INPUT_PIECE_BYTES};
+use crate::state::ServerState;
 use bytes::Bytes;
 use serde_json::{Value, json};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use std::io;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 
 pub(super) const STDIN: u8 = 0;
 pub(super) const STDOUT: u8 = 1;
@@ -12,8 +16,8 @@ pub(super) const ERROR: u8 = 3;
 pub(super) const RESIZE: u8 = 4;
 /// Closes the channel named by the one-byte payload.
 pub(super) const END: u8 = 255;
-/// Size limit of a client message and of a node's exit message.
-pub(super) const MESSAGE_BYTES_MAX: usize = 1 << 20;
+/// Size limit of a node's exit message.
+const EXIT_BYTES_MAX: usize = 1 << 20;
 
 pub(super) enum NodeFrame {
     Output {
@@ -24,78 +28,135 @@ pub(super) enum NodeFrame {
     End(Value),
 }
 
+/// What a command reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stdin {
+    /// The command would take the end of its pipe for the end of the client's input.
+    Pipe,
+    /// A terminal has no end.
+    Terminal,
+    /// The client sends no input, or has ended it.
+    Closed,
+}
+
+/// Splits the stream of an exec or attach into its directions. Dropping both kills an exec's
+/// command, unless `NodeFrameWriter::end` has ended the input in order.
+pub(super) fn split(node: Box<dyn Duplex>, stdin: Stdin) -> (NodeFrameReader, NodeFrameWriter) {
+    let (from_node, to_node) = tokio::io::split(node);
+    let reader = NodeFrameReader { node: from_node, channel: 0, left: 0 };
+    (reader, NodeFrameWriter { node: Some(to_node), stdin })
+}
+
 /// Reads a node's frames, splitting long ones into chunks.
-pub(super) struct NodeFrameReader<R> {
-    node: R,
+pub(super) struct NodeFrameReader {
+    node: ReadHalf<Box<dyn Duplex>>,
     channel: u8,
     left: usize,
 }
 
-impl<R: AsyncRead + Unpin> NodeFrameReader<R> {
-    pub(super) fn new(node: R) -> Self {
-        Self { node, channel: 0, left: 0 }
+impl NodeFrameReader {
+    /// Returns the next frame. A stream without an exit message ends with a failure.
+    pub(super) async fn next(&mut self, state: &ServerState) -> NodeFrame {
+        let frame = read_from_node(state, self.read()).await;
+        frame.unwrap_or_else(|error| NodeFrame::End(failure(&error.to_string())))
     }
 
-    pub(super) async fn next(&mut self) -> NodeFrame {
+    async fn read(&mut self) -> io::Result<NodeFrame> {
         while self.left == 0 {
-            let Ok(channel) = self.node.read_u8().await else {
-                return connection_lost("the node closed the stream before the command ended");
-            };
-            let Ok(length) = self.node.read_u32().await else {
-                return connection_lost("lost the connection to the node");
-            };
-            self.channel = channel;
-            self.left = usize::try_from(length).unwrap_or(usize::MAX);
-            if channel == ERROR && self.left <= MESSAGE_BYTES_MAX {
+            self.channel = self.node.read_u8().await?;
+            self.left = self.node.read_u32().await? as usize;
+            if self.channel == ERROR && self.left <= EXIT_BYTES_MAX {
                 let mut text = vec![0; self.left];
-                return match self.node.read_exact(&mut text).await {
-                    Ok(_) => NodeFrame::End(exit_status(&text)),
-                    Err(_) => connection_lost("lost the connection to the node"),
-                };
+                self.node.read_exact(&mut text).await?;
+                return Ok(NodeFrame::End(exit_status(&text)));
             }
         }
         let mut bytes = vec![0; self.left.min(CHUNK_BYTES)];
-        if self.node.read_exact(&mut bytes).await.is_err() {
-            return connection_lost("lost the connection to the node");
-        }
+        self.node.read_exact(&mut bytes).await?;
         self.left -= bytes.len();
-        NodeFrame::Output { channel: self.channel, bytes: bytes.into() }
+        Ok(NodeFrame::Output { channel: self.channel, bytes: bytes.into() })
     }
 }
 
-/// Sends one frame to the node.
-pub(super) async fn send_frame(
-    node: &mut (impl AsyncWrite + Unpin),
-    channel: u8,
-    bytes: &[u8],
-) -> std::io::Result<()> {
-    let length = u32::try_from(bytes.len()).map_err(std::io::Error::other)?;
-    let mut frame = Vec::with_capacity(bytes.len() + 5);
-    frame.push(channel);
-    frame.extend_from_slice(&length.to_be_bytes());
-    frame.extend_from_slice(bytes);
-    node.write_all(&frame).await?;
-    node.flush().await
+/// Sends a client's input to the node.
+///
+/// A write fails if the command has exited or the stream has broken. `NodeFrameReader` tells the
+/// client which of the two has happened, so the writer only discards the rest of the input.
+pub(super) struct NodeFrameWriter {
+    /// `None` after a write has failed.
+    node: Option<WriteHalf<Box<dyn Duplex>>>,
+    stdin: Stdin,
 }
 
-fn connection_lost(reason: &str) -> NodeFrame {
-    NodeFrame::End(json!({
-        "metadata": {}, "status": "Failure", "reason": "InternalError", "message": reason,
+impl NodeFrameWriter {
+    pub(super) async fn write_stdin(&mut self, bytes: &[u8]) {
+        if self.stdin != Stdin::Closed {
+            self.send(STDIN, bytes).await;
+        }
+    }
+
+    pub(super) async fn close_stdin(&mut self) {
+        if self.stdin != Stdin::Closed {
+            self.stdin = Stdin::Closed;
+            self.send(END, &[STDIN]).await;
+        }
+    }
+
+    pub(super) async fn resize(&mut self, size: &[u8]) {
+        self.send(RESIZE, size).await;
+    }
+
+    /// Takes the outcome of reading from the client. If the input is invalid or incomplete, returns
+    /// the Status with which the session must end at once. Otherwise it never returns, because the
+    /// command continues, as it does in Kubernetes after its client has left.
+    pub(super) async fn end(self, outcome: io::Result<()>) -> Value {
+        if let Err(error) = outcome
+            && (self.stdin == Stdin::Pipe || error.kind() == io::ErrorKind::InvalidData)
+        {
+            return failure(&format!("the input of the command broke: {error}"));
+        }
+        if let Some(mut node) = self.node
+            && let Err(error) = node.shutdown().await
+        {
+            tracing::debug!(%error, "cannot end the input of a command; awaiting its status");
+        }
+        std::future::pending().await
+    }
+
+    async fn send(&mut self, channel: u8, bytes: &[u8]) {
+        let Some(node) = &mut self.node else { return };
+        let sending = async {
+            for piece in bytes.chunks(INPUT_PIECE_BYTES) {
+                let length = (piece.len() as u32).to_be_bytes();
+                node.write_all(&[&[channel][..], &length, piece].concat()).await?;
+            }
+            node.flush().await
+        };
+        if let Err(error) = sending.await {
+            tracing::debug!(%error, "a command takes no more input; awaiting its status");
+            self.node = None;
+        }
+    }
+}
+
+fn failure(message: &str) -> Value {
+    json!({
+        "metadata": {}, "status": "Failure", "reason": "InternalError", "message": message,
         "code": 500,
-    }))
+    })
 }
 
 /// Converts the node's exit message to the Status that kubectl expects, with the exit code as a
 /// cause.
 fn exit_status(text: &[u8]) -> Value {
-    let exit: Value = model::json::memory::parse(text).unwrap_or_default();
+    let exit: Value = match model::json::memory::parse(text) {
+        Ok(exit) => exit,
+        Err(error) => return failure(&format!("the node's exit message is invalid: {error}")),
+    };
     let code = exit["code"].as_i64().unwrap_or(-1);
     let error = exit["error"].as_str().unwrap_or_default();
     if !error.is_empty() {
-        return json!({
-            "metadata": {}, "status": "Failure", "reason": "InternalError", "message": error,
-            "code": 500,
-        });
+        return failure(error);
     }
     if code == 0 {
         return json!({"metadata": {}, "status": "Success"});

@@ -1,15 +1,17 @@
 //! Finds the pod and container of a streaming request, and opens a stream to the pod's node.
 use crate::http::request::Duplex;
 use crate::request::resource::ResourceRequest;
+use crate::state::ServerState;
 use crate::state::nodes::Nodes;
 use api::status::Status;
 use messages::{PodStream, StreamKind};
 use model::object::Object;
 use serde_json::Value;
+use std::io;
 use std::sync::Arc;
 
 /// The requested pod, as stored and decoded.
-pub(super) async fn pod(request: &ResourceRequest) -> Result<(Arc<Object>, Value), Status> {
+pub(super) fn pod(request: &ResourceRequest) -> Result<(Arc<Object>, Value), Status> {
     let view = request.view();
     let object = view
         .get_key(&request.key(&request.target.name))
@@ -82,4 +84,20 @@ pub(super) fn nodes(request: &ResourceRequest) -> Result<&dyn Nodes, Status> {
             "this API server is not connected to nodes; send the request to a control member",
         )
     })
+}
+
+/// Waits for a read from a node.
+///
+/// # Errors
+/// If the read fails or this member stops. The text is meant for the client.
+pub(super) async fn read_from_node<T>(
+    state: &ServerState,
+    read: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    let stopped = async {
+        state.stopped().await;
+        Err(io::Error::other("the API server is shutting down"))
+    };
+    let broken = |error| io::Error::other(format!("the stream from the node broke: {error}"));
+    rt::race(stopped, async { read.await.map_err(broken) }).await
 }

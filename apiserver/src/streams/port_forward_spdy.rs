@@ -1,23 +1,21 @@
 //! Port-forward: SPDY/3.1 inside WebSocket messages (`SPDY/3.1+portforward.k8s.io`, KEP-4006) or
 //! after a raw upgrade. Each connection is a pair of streams, error and data; each becomes one
 //! stream to the pod's node.
-use super::pod_connection::{enqueue, relay};
+use super::client_connection;
+use super::pod_connection::{ForwardClient, Input, InputQueue, relay};
 use super::pod_target::{open, pod};
-use super::spdy_transport::{Outgoing, WAITING_MAX, over_connection, over_websocket};
-use crate::http::request::{Content, Duplex, Response, TEXT};
+use super::spdy_transport::{SpdyReader, SpdySender, over_connection, over_websocket};
+use crate::http::request::{Content, Response, TEXT};
 use crate::http::websocket::Handshake;
 use crate::request::resource::ResourceRequest;
 use api::status::Status;
-use bytes::Bytes;
-use futures::StreamExt as _;
-use futures::future::{BoxFuture, select};
-use futures::stream::BoxStream;
-use https::spdy::{self, Frame, FrameReader, VERSION};
+use https::spdy::{self, Frame, VERSION};
 use hyper::header::{CONNECTION, HeaderName, UPGRADE};
 use messages::StreamKind;
 use model::object::Object;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
@@ -45,7 +43,7 @@ pub(super) async fn upgrade(request: ResourceRequest) -> Result<Response, Status
         let required = || Status::bad_request("Upgrade request required");
         handshake.as_ref().ok_or_else(required)?.choose(&[TUNNELED])?;
     }
-    let (object, value) = pod(&request).await?;
+    let (object, value) = pod(&request)?;
     if value["status"]["phase"] != "Running" {
         let phase = value["status"]["phase"].as_str().unwrap_or("unknown").to_owned();
         return Err(Status::bad_request(format!(
@@ -54,14 +52,17 @@ pub(super) async fn upgrade(request: ResourceRequest) -> Result<Response, Status
     }
     let session = Arc::new(Session { request, object, value });
     let state = session.request.state.clone();
-    let run = Box::new(move |client: Box<dyn Duplex>| {
-        let running = async move {
-            let (incoming, outgoing) =
-                if tunneled { over_websocket(client).await } else { over_connection(client) };
-            let serving = std::pin::pin!(serve(session, incoming, outgoing));
-            select(serving, std::pin::pin!(state.stopped())).await;
-        };
-        Box::pin(running) as BoxFuture<'static, ()>
+    let run = client_connection::serve(state, move |incoming, outgoing| {
+        Box::pin(async move {
+            if tunneled {
+                let (reader, sender) = over_websocket(incoming, outgoing.clone());
+                let outcome = serve(session, reader, sender).await;
+                outgoing.close_websocket(&outcome).await
+            } else {
+                let (reader, sender) = over_connection(incoming, outgoing);
+                serve(session, reader, sender).await
+            }
+        })
     });
     if let Some(handshake) = handshake {
         return Ok(handshake.accept(TUNNELED, run));
@@ -79,107 +80,96 @@ struct Session {
     value: Value,
 }
 
-/// Reads the client's frames until it is done.
-async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, outgoing: Outgoing) {
-    let mut reader = FrameReader::default();
+/// Reads the client's frames until the session ends. That resets each connection whose input the
+/// client has not ended.
+async fn serve(
+    session: Arc<Session>,
+    mut reader: SpdyReader<'_>,
+    sender: SpdySender,
+) -> io::Result<()> {
     let mut writer = spdy::FrameWriter::default();
     // Error streams by request id, and the input queue of each data stream.
     let mut errors = BTreeMap::<String, u32>::new();
-    let mut connections = BTreeMap::<u32, mpsc::Sender<Bytes>>::new();
-    while let Some(bytes) = incoming.next().await {
-        reader.push(&bytes);
-        loop {
-            let frame = match reader.next_frame() {
-                Ok(Some(frame)) => frame,
-                Ok(None) => break,
-                Err(error) => {
-                    return tracing::debug!(
-                        error = error.0,
-                        "invalid SPDY frame; closing the port-forward session"
-                    );
+    let mut connections = BTreeMap::<u32, InputQueue>::new();
+    loop {
+        match reader.next().await? {
+            Frame::Open { stream, headers } => {
+                sender.send(writer.reply(stream)).await?;
+                let request_id = headers.get("requestid").cloned().unwrap_or_default();
+                if headers.get("streamtype").is_some_and(|kind| kind == "error") {
+                    if errors.len() >= CONNECTIONS_MAX || request_id.len() > REQUEST_ID_BYTES_MAX {
+                        return Err(io::Error::other(
+                            "too many error streams, or a long request id",
+                        ));
+                    }
+                    errors.insert(request_id, stream);
+                    continue;
                 }
-            };
-            match frame {
-                Frame::Open { stream, headers } => {
-                    if outgoing.send(writer.reply(stream)).await.is_err() {
-                        return;
-                    }
-                    let request_id = headers.get("requestid").cloned().unwrap_or_default();
-                    let port = headers.get("port").and_then(|port| port.parse().ok()).unwrap_or(0);
-                    if headers.get("streamtype").is_some_and(|kind| kind == "error") {
-                        if errors.len() >= CONNECTIONS_MAX
-                            || request_id.len() > REQUEST_ID_BYTES_MAX
-                        {
-                            return tracing::info!(
-                                "too many error streams, or a long request id; closing the \
-                                 port-forward session"
-                            );
-                        }
-                        errors.insert(request_id, stream);
-                        continue;
-                    }
-                    connections.retain(|_, chunks| !chunks.is_closed());
-                    if connections.len() >= CONNECTIONS_MAX {
-                        return tracing::info!(
-                            "too many connections; closing the port-forward session"
-                        );
-                    }
-                    let (send, receive) = mpsc::channel(WAITING_MAX);
-                    connections.insert(stream, send);
-                    let connection = Connection {
-                        stream,
-                        error: errors.remove(&request_id),
-                        port,
-                        chunks: receive,
-                    };
-                    drop(rt::spawn(
-                        "port-forward",
-                        connect(session.clone(), connection, outgoing.clone()),
-                    ));
+
+                connections.retain(|_, queue| !queue.is_closed());
+                if connections.len() >= CONNECTIONS_MAX {
+                    return Err(io::Error::other("the port-forward has too many connections"));
                 }
-                Frame::Data { stream, bytes, end } => {
-                    if let Some(chunks) = connections.get(&stream) {
-                        enqueue(chunks, &bytes).await;
-                    }
-                    if end {
-                        connections.remove(&stream);
-                    }
-                }
-                Frame::Reset { stream } => drop(connections.remove(&stream)),
-                Frame::Ping { body } => drop(outgoing.send(spdy::ping(&body)).await),
-                Frame::GoAway => return,
-                Frame::Other => {}
+                let (queue, input) = InputQueue::new();
+                connections.insert(stream, queue);
+                let connection = Connection {
+                    session: session.clone(),
+                    sender: sender.clone(),
+                    data_stream: stream,
+                    error_stream: errors.remove(&request_id),
+                    // Nothing listens on port 0, so an invalid port gets an error from the node.
+                    port: headers.get("port").and_then(|port| port.parse().ok()).unwrap_or(0),
+                };
+                drop(rt::spawn("port-forward", connection.run(input)));
             }
+            Frame::Data { stream, bytes, end } => {
+                if let Some(queue) = connections.get(&stream) {
+                    queue.send(&bytes).await;
+                }
+                if end && let Some(queue) = connections.remove(&stream) {
+                    queue.end().await;
+                }
+            }
+            Frame::Reset { stream } => drop(connections.remove(&stream)),
+            Frame::Ping { body } => sender.send(spdy::ping(&body)).await?,
+            Frame::GoAway => return Ok(()),
+            Frame::Other => {}
         }
     }
 }
 
 /// One connection to a port of the pod.
 struct Connection {
-    stream: u32,
-    error: Option<u32>,
+    session: Arc<Session>,
+    sender: SpdySender,
+    data_stream: u32,
+    error_stream: Option<u32>,
     port: u16,
-    chunks: mpsc::Receiver<Bytes>,
 }
 
-async fn connect(session: Arc<Session>, connection: Connection, outgoing: Outgoing) {
-    let Connection { stream, error, port, chunks } = connection;
-    let opened =
-        open(&session.request, &session.object, &session.value, StreamKind::Forward { port }).await;
-    let mut message = Bytes::new();
-    match opened {
-        Ok(node) => relay(node, chunks, &outgoing, |bytes| spdy::data(stream, bytes, false)).await,
-        Err(status) => {
-            message = format!(
-                "error forwarding port {port} to pod {}: {}",
-                session.request.target.name, status.message
-            )
-            .into()
-        }
+impl Connection {
+    async fn run(self, input: mpsc::Receiver<Input>) {
+        let session = self.session.clone();
+        let Session { request, object, value } = &*session;
+        let node = open(request, object, value, StreamKind::Forward { port: self.port }).await;
+        relay(&request.state, node, input, self).await;
     }
-    // The client may have disconnected.
-    let _ = outgoing.send(spdy::data(stream, &[], true)).await;
-    if let Some(error) = error {
-        let _ = outgoing.send(spdy::data(error, &message, true)).await;
+}
+
+impl ForwardClient for Connection {
+    async fn send(&self, data: &[u8]) -> io::Result<()> {
+        self.sender.send(spdy::data(self.data_stream, data, false)).await
+    }
+
+    async fn end(self, outcome: io::Result<()>) -> io::Result<()> {
+        if let Some(stream) = self.error_stream {
+            let pod = &self.session.request.target.name;
+            let message = match outcome {
+                Ok(()) => String::new(),
+                Err(error) => format!("error forwarding port {} to pod {pod}: {error}", self.port),
+            };
+            self.sender.send(spdy::data(stream, message.as_bytes(), true)).await?;
+        }
+        self.sender.send(spdy::data(self.data_stream, &[], true)).await
     }
 }

@@ -1,23 +1,22 @@
 //! Port-forward over WebSocket channels, as used by the Python, JavaScript and Rust clients. For
 //! the i-th port, channel 2i carries data in both directions and channel 2i+1 carries errors.
-use super::pod_connection::{enqueue, relay};
+use super::client_connection::{self, Incoming, Outgoing};
+use super::pod_connection::{ForwardClient, InputQueue, relay};
 use super::pod_target::{open, pod};
-use super::websocket_message::ChannelEncoding;
+use super::websocket_message::{ChannelEncoding, ChannelReader};
+use super::websocket_reader::WebSocketReader;
 use crate::http::request::{Duplex, Response};
-use crate::http::websocket::{Handshake, open_socket};
-use crate::limits::{FORWARD_MESSAGE_BYTES_MAX, FORWARD_PORTS_MAX};
+use crate::http::websocket::Handshake;
+use crate::limits::FORWARD_PORTS_MAX;
 use crate::request::resource::ResourceRequest;
+use crate::state::ServerState;
 use api::status::Status;
-use bytes::Bytes;
-use futures::future::{BoxFuture, select};
-use futures::{SinkExt as _, StreamExt as _};
 use messages::StreamKind;
+use std::io;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
 const PROTOCOLS: [&str; 3] = ["v4.channel.k8s.io", "v4.base64.channel.k8s.io", ""];
-/// Queue length towards the client, and towards each port.
-const WAITING_MAX: usize = 64;
 
 /// Whether the client offers a channel subprotocol, rather than only tunneled SPDY.
 pub(super) fn is_requested(request: &ResourceRequest) -> bool {
@@ -33,28 +32,23 @@ pub(super) async fn upgrade(request: ResourceRequest) -> Result<Response, Status
     let handshake = Handshake::of(&request.http).ok_or_else(required)?;
     let protocol = handshake.choose(&PROTOCOLS)?;
     let ports = ports(&request)?;
-    let (object, value) = pod(&request).await?;
+    let (object, value) = pod(&request)?;
     if value["status"]["phase"] != "Running" {
         let phase = value["status"]["phase"].as_str().unwrap_or("unknown");
         return Err(Status::bad_request(format!(
             "unable to forward port because pod is not running. Current status={phase}"
         )));
     }
-    let request = Arc::new(request);
-    let state = request.state.clone();
-    let run = Box::new(move |client: Box<dyn Duplex>| {
-        let running = async move {
+    let run = client_connection::serve(request.state.clone(), move |incoming, outgoing| {
+        Box::pin(async move {
             let mut connections = Vec::new();
             for port in ports {
-                connections.push((
-                    port,
-                    open(&request, &object, &value, StreamKind::Forward { port }).await,
-                ));
+                let node = open(&request, &object, &value, StreamKind::Forward { port }).await;
+                connections.push((port, node));
             }
-            let serving = std::pin::pin!(serve(client, connections, ChannelEncoding::of(protocol)));
-            select(serving, std::pin::pin!(state.stopped())).await;
-        };
-        Box::pin(running) as BoxFuture<'static, ()>
+            let encoding = ChannelEncoding::of(protocol);
+            serve(&request.state, incoming, outgoing, connections, encoding).await
+        })
     });
     Ok(handshake.accept(protocol, run))
 }
@@ -79,72 +73,74 @@ fn ports(request: &ResourceRequest) -> Result<Vec<u16>, Status> {
 type PortStream = (u16, Result<Box<dyn Duplex>, Status>);
 
 /// Relays data until the client or all ports have closed.
-async fn serve(client: Box<dyn Duplex>, connections: Vec<PortStream>, encoding: ChannelEncoding) {
-    let socket = open_socket(client, FORWARD_MESSAGE_BYTES_MAX).await;
-    let (mut sink, mut stream) = socket.split();
-    let (send, mut receive) = mpsc::channel::<Bytes>(WAITING_MAX);
-    let mut inward = Vec::new();
-    for (at, (port, connection)) in (0_u8..).zip(connections) {
-        let (chunks, from_client) = mpsc::channel::<Bytes>(WAITING_MAX);
-        inward.push(chunks);
-        drop(rt::spawn(
-            "port-forward",
-            serve_port(at * 2, port, connection, from_client, send.clone()),
-        ));
+async fn serve(
+    state: &Arc<ServerState>,
+    incoming: &mut Incoming,
+    outgoing: Outgoing,
+    connections: Vec<PortStream>,
+    encoding: ChannelEncoding,
+) -> io::Result<()> {
+    let (open, mut all_ended) = mpsc::channel::<()>(1);
+    let mut queues = Vec::new();
+    for (index, (port, node)) in (0_u8..).zip(connections) {
+        let data_channel = index * 2;
+        // Both channels of a port begin with its number.
+        for channel in [data_channel, data_channel + 1] {
+            outgoing.send_websocket(encoding.message(channel, &port.to_le_bytes())).await?;
+        }
+        let (queue, input) = InputQueue::new();
+        queues.push(queue);
+        let outgoing = outgoing.clone();
+        let client = PortChannels { outgoing, encoding, port, data_channel, _open: open.clone() };
+        let state = state.clone();
+        drop(rt::spawn("port-forward", async move { relay(&state, node, input, client).await }));
     }
-    drop(send);
-    let outward = async {
-        while let Some(bytes) = receive.recv().await {
-            let Some((channel, bytes)) = bytes.split_first() else { continue };
-            if sink.send(encoding.message(*channel, bytes)).await.is_err() {
-                return;
-            }
-        }
-        // The client may have disconnected.
-        let _ = sink.close().await;
+    drop(open);
+
+    let client = ChannelReader::new(WebSocketReader::new(incoming, outgoing.clone()), encoding);
+    let ports_ended = async {
+        all_ended.recv().await;
+        Ok(())
     };
-    let reading = async {
-        while let Some(Ok(message)) = stream.next().await {
-            if message.is_close() {
-                return;
-            }
-            let Some((channel, bytes)) = encoding.read(message) else { continue };
-            // Ignore client data on error channels and unknown channels.
-            let connection = inward.get(usize::from(channel / 2)).filter(|_| channel % 2 == 0);
-            if let Some(connection) = connection {
-                enqueue(connection, &bytes).await;
-            }
-        }
-    };
-    select(std::pin::pin!(outward), std::pin::pin!(reading)).await;
+    let outcome = rt::race(ports_ended, forward_input(client, queues)).await;
+    outgoing.close_websocket(&outcome).await
 }
 
-/// Serves one port: sends its number on both channels, then relays data or reports the error.
-async fn serve_port(
-    channel: u8,
-    port: u16,
-    connection: Result<Box<dyn Duplex>, Status>,
-    chunks: mpsc::Receiver<Bytes>,
-    outgoing: mpsc::Sender<Bytes>,
-) {
-    let [low, high] = port.to_le_bytes();
-    for channel in [channel, channel + 1] {
-        if outgoing.send(vec![channel, low, high].into()).await.is_err() {
-            return;
+/// Passes the client's data to the ports. Only an orderly close of the WebSocket ends their input.
+async fn forward_input(mut client: ChannelReader<'_>, queues: Vec<InputQueue>) -> io::Result<()> {
+    while let Some((channel, bytes)) = client.next().await? {
+        // Kubernetes also ignores data on error channels and unknown channels.
+        if channel % 2 == 0
+            && let Some(queue) = queues.get(usize::from(channel / 2))
+        {
+            queue.send(&bytes).await;
         }
     }
-    let node = match connection {
-        Ok(node) => node,
-        Err(status) => {
-            let message = [
-                &[channel + 1],
-                format!("error forwarding port {port}: {}", status.message).as_bytes(),
-            ]
-            .concat();
-            // The client may have disconnected.
-            let _ = outgoing.send(message.into()).await;
-            return;
-        }
-    };
-    relay(node, chunks, &outgoing, |bytes| [&[channel], bytes].concat().into()).await;
+    for queue in queues {
+        queue.end().await;
+    }
+    Ok(())
+}
+
+/// The data channel of one port, and the error channel that follows it.
+struct PortChannels {
+    outgoing: Outgoing,
+    encoding: ChannelEncoding,
+    port: u16,
+    data_channel: u8,
+    /// The WebSocket closes when all ports have dropped theirs.
+    _open: mpsc::Sender<()>,
+}
+
+impl ForwardClient for PortChannels {
+    async fn send(&self, data: &[u8]) -> io::Result<()> {
+        self.outgoing.send_websocket(self.encoding.message(self.data_channel, data)).await
+    }
+
+    async fn end(self, outcome: io::Result<()>) -> io::Result<()> {
+        let Err(error) = outcome else { return Ok(()) };
+        let text = format!("error forwarding port {}: {error}", self.port);
+        let message = self.encoding.message(self.data_channel + 1, text.as_bytes());
+        self.outgoing.send_websocket(message).await
+    }
 }

@@ -7,13 +7,13 @@ use super::pod_target::open;
 use super::proxy_html::{self, ProxyBase};
 use super::{node_proxy, tls};
 use crate::http::forwarding::{self, client_host};
-use crate::http::request::{Chunks, Content, Duplex, Response, TEXT};
+use crate::http::request::{Content, Duplex, RelayedChunks, Response, TEXT};
 use crate::limits::PROXY_RESPONSE_TIMEOUT;
 use crate::request::info;
 use crate::request::resource::ResourceRequest;
 use api::status::Status;
 use bytes::Bytes;
-use futures::StreamExt as _;
+use futures::TryStreamExt as _;
 use http_body_util::Full;
 use https::Protocol;
 use hyper::HeaderMap;
@@ -180,10 +180,9 @@ async fn send(
     if let Some(location) = location.and_then(|location| HeaderValue::from_str(&location).ok()) {
         headers.insert(header::LOCATION, location);
     }
-    let data = https::body::pieces(body).take_while(|chunk| std::future::ready(chunk.is_ok()));
-    let chunks = data.filter_map(|chunk| std::future::ready(chunk.ok()));
+    let chunks = https::body::pieces(body).map_err(std::io::Error::other);
     let whole = code != hyper::StatusCode::PARTIAL_CONTENT;
-    let chunks: Chunks = match compressed_page(&headers).filter(|_| whole) {
+    let chunks: RelayedChunks = match compressed_page(&headers).filter(|_| whole) {
         None => Box::pin(chunks),
         Some(gzip) => {
             headers.remove(header::CONTENT_LENGTH);
@@ -191,7 +190,7 @@ async fn send(
             Box::pin(proxy_html::rewrite_page(base, gzip, chunks))
         }
     };
-    Ok(Response { code, headers, content: Content::Chunks(chunks) })
+    Ok(Response { code, headers, content: Content::Relayed(chunks) })
 }
 
 /// Whether an HTML response is gzip-compressed; `None` if it is not HTML or has another encoding.
@@ -247,14 +246,10 @@ fn backend_request(
 /// Relays bytes in both directions after the pod has switched protocols.
 fn relay_upgraded(mut response: hyper::Response<hyper::body::Incoming>) -> Response {
     let upgraded = hyper::upgrade::on(&mut response);
-    let run = Box::new(move |mut client: Box<dyn Duplex>| {
+    let run = Box::new(move |client: Box<dyn Duplex>| {
         let relaying = async move {
             match upgraded.await {
-                Ok(pod) => {
-                    // After the upgrade there is no way to report an error.
-                    let _ =
-                        tokio::io::copy_bidirectional(&mut client, &mut TokioIo::new(pod)).await;
-                }
+                Ok(pod) => forwarding::relay_upgraded(client, Box::new(TokioIo::new(pod))).await,
                 Err(error) => tracing::debug!(%error, "connection upgrade to a pod failed"),
             }
         };

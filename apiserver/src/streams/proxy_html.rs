@@ -2,10 +2,10 @@
 //! (apimachinery's `util/proxy`). Only start tags are parsed; all other bytes pass through.
 use crate::limits::{GZIP_CHUNK_BYTES, TAG_BYTES_MAX};
 use bytes::Bytes;
-use flate2::write::GzDecoder;
-use futures::StreamExt as _;
+use flate2::write::MultiGzDecoder;
 use futures::stream::{self, Stream};
-use std::io::Write as _;
+use futures::{StreamExt as _, TryStreamExt as _};
+use std::io::{self, Write as _};
 use std::ops::Range;
 
 /// Attributes that hold a link, in any tag.
@@ -67,29 +67,33 @@ impl ProxyBase {
 }
 
 /// Rewrites the links of a streamed page. With `gzip` the input is compressed; the output never is.
+/// An error of the input is passed on, and invalid gzip data becomes one.
 pub(super) fn rewrite_page(
     base: ProxyBase,
     gzip: bool,
-    chunks: impl Stream<Item = Bytes>,
-) -> impl Stream<Item = Bytes> {
-    let decoder = gzip.then(|| GzDecoder::new(Vec::new()));
-    let mut page = PageRewriter { base, decoder, pending: Vec::new(), until: None };
+    chunks: impl Stream<Item = io::Result<Bytes>>,
+) -> impl Stream<Item = io::Result<Bytes>> {
+    let decoder = gzip.then(|| MultiGzDecoder::new(Vec::new()));
+    let mut page =
+        PageRewriter { base, decoder, has_begun: false, pending: Vec::new(), until: None };
     // Use small steps: gzip data can expand a thousandfold.
     let small = |chunk: Bytes| {
         let ends = (0..chunk.len())
             .step_by(GZIP_CHUNK_BYTES)
             .map(|from| from..chunk.len().min(from + GZIP_CHUNK_BYTES));
-        stream::iter(ends.map(|range| chunk.slice(range)).collect::<Vec<_>>())
+        stream::iter(ends.map(|range| io::Result::Ok(chunk.slice(range))).collect::<Vec<_>>())
     };
-    let chunks = chunks.flat_map(small).map(Some).chain(stream::iter([None]));
-    let read = chunks.map(move |chunk| Bytes::from(page.read(chunk.as_deref())));
-    read.filter(|chunk| std::future::ready(!chunk.is_empty()))
+    let chunks = chunks.map_ok(small).try_flatten().map_ok(Some).chain(stream::iter([Ok(None)]));
+    let read = chunks.map(move |chunk| page.read(chunk?.as_deref()).map(Bytes::from));
+    read.try_filter(|chunk| std::future::ready(!chunk.is_empty()))
 }
 
 /// Parser state that is carried from one chunk to the next.
 struct PageRewriter {
     base: ProxyBase,
-    decoder: Option<GzDecoder<Vec<u8>>>,
+    decoder: Option<MultiGzDecoder<Vec<u8>>>,
+    /// Whether any input has arrived.
+    has_begun: bool,
     /// An incomplete tag from the previous chunk.
     pending: Vec<u8>,
     /// The terminator of the current comment or raw text element.
@@ -98,17 +102,15 @@ struct PageRewriter {
 
 impl PageRewriter {
     /// Consumes a chunk (`None` at the end of the page) and returns the output that is ready.
-    fn read(&mut self, chunk: Option<&[u8]>) -> Vec<u8> {
+    fn read(&mut self, chunk: Option<&[u8]>) -> io::Result<Vec<u8>> {
+        self.has_begun |= chunk.is_some();
         match &mut self.decoder {
             Some(decoder) => {
-                let unpacked = match chunk {
-                    Some(chunk) => decoder.write_all(chunk),
-                    None => decoder.try_finish(),
-                };
-                if let Err(error) = unpacked {
-                    tracing::debug!(
-                        %error, "invalid gzip data in a proxied page; dropping the rest"
-                    );
+                match chunk {
+                    Some(chunk) => decoder.write_all(chunk)?,
+                    None if self.has_begun => decoder.try_finish()?,
+                    // The response to a HEAD names its encoding, but has no body.
+                    None => {}
                 }
                 self.pending.append(decoder.get_mut());
             }
@@ -130,7 +132,7 @@ impl PageRewriter {
         } else {
             self.pending = rest.to_vec();
         }
-        out
+        Ok(out)
     }
 
     /// Outputs the first token of `text` and returns its length; `None` if more input is needed.
@@ -274,7 +276,8 @@ mod tests {
     /// Rewrites a page that arrives in chunks of `size` bytes.
     fn rewritten(bytes: &[u8], gzip: bool, size: usize) -> String {
         let chunks: Vec<Bytes> = bytes.chunks(size).map(Bytes::copy_from_slice).collect();
-        let rewritten = rewrite_page(base(), gzip, stream::iter(chunks))
+        let rewritten = rewrite_page(base(), gzip, stream::iter(chunks).map(Ok))
+            .map(|chunk| chunk.expect("the page is valid"))
             .collect::<Vec<_>>()
             .now_or_never()
             .expect("the stream is always ready");
@@ -302,13 +305,24 @@ mod tests {
         assert_eq!(rewritten(endless.as_bytes(), false, 4_096), endless);
     }
 
+    #[tokio::test]
+    async fn a_compressed_page_may_be_absent_but_not_truncated() {
+        let mut compressed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::new(1));
+        compressed.write_all(PAGE.as_bytes()).expect("written");
+        let half = Bytes::from(compressed.finish().expect("compressed")).slice(..50);
+        let page = rewrite_page(base(), true, stream::iter([Ok(half)]));
+        assert!(page.try_collect::<Vec<_>>().await.is_err());
+        assert_eq!(rewritten(&[], true, 1), "");
+    }
+
     proptest::proptest! {
         #[test]
         fn a_page_without_links_is_unchanged(text in "[<>/!a=\"' -]{0,40}", size in 1..9_usize) {
             let nowhere = ProxyBase { path: String::new(), hosts: Vec::new() };
             let chunks: Vec<Bytes> =
                 text.as_bytes().chunks(size).map(Bytes::copy_from_slice).collect();
-            let rewritten = rewrite_page(nowhere, false, stream::iter(chunks))
+            let rewritten = rewrite_page(nowhere, false, stream::iter(chunks).map(Ok))
+                .map(|chunk| chunk.expect("the page is valid"))
                 .collect::<Vec<_>>()
                 .now_or_never()
                 .expect("the stream is always ready");

@@ -1,63 +1,82 @@
 //! Carries SPDY frames over a raw connection or inside WebSocket messages.
-use crate::http::request::Duplex;
-use crate::http::websocket::open_socket;
-use crate::limits::{CHUNK_BYTES, FORWARD_MESSAGE_BYTES_MAX};
-use bytes::{Bytes, BytesMut};
-use futures::stream::BoxStream;
-use futures::{SinkExt as _, StreamExt as _};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::sync::mpsc;
-use tokio_tungstenite::tungstenite::Message;
+use super::client_connection::{Incoming, Outgoing};
+use super::websocket_reader::WebSocketReader;
+use crate::limits::CHUNK_BYTES;
+use bytes::Bytes;
+use https::spdy::{Frame, FrameReader};
+use std::io;
+use tokio::io::AsyncReadExt as _;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame as WebSocketFrame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 
-/// Queue length towards the client, and towards each forwarded connection.
-pub(super) const WAITING_MAX: usize = 64;
-
-pub(super) type Outgoing = mpsc::Sender<Bytes>;
-
-pub(super) async fn over_websocket(
-    client: Box<dyn Duplex>,
-) -> (BoxStream<'static, Bytes>, Outgoing) {
-    let socket = open_socket(client, FORWARD_MESSAGE_BYTES_MAX).await;
-    let (mut sink, stream) = socket.split();
-    let (send, mut receive) = mpsc::channel::<Bytes>(WAITING_MAX);
-    drop(rt::spawn("stream writer", async move {
-        while let Some(bytes) = receive.recv().await {
-            if sink.send(Message::Binary(bytes)).await.is_err() {
-                return;
-            }
-        }
-        // The client may have disconnected.
-        let _ = sink.close().await;
-    }));
-    let incoming = stream.take_while(|message| {
-        std::future::ready(matches!(message, Ok(message) if !message.is_close()))
-    });
-    let incoming = incoming.filter_map(|message| async move {
-        match message {
-            Ok(Message::Binary(bytes)) => Some(bytes),
-            _ => None,
-        }
-    });
-    (incoming.boxed(), send)
+pub(super) struct SpdyReader<'a> {
+    source: SpdySource<'a>,
+    frames: FrameReader,
 }
 
-pub(super) fn over_connection(client: Box<dyn Duplex>) -> (BoxStream<'static, Bytes>, Outgoing) {
-    let (read, mut write) = tokio::io::split(client);
-    let (send, mut receive) = mpsc::channel::<Bytes>(WAITING_MAX);
-    drop(rt::spawn("stream writer", async move {
-        while let Some(bytes) = receive.recv().await {
-            if write.write_all(&bytes).await.is_err() || write.flush().await.is_err() {
-                return;
+enum SpdySource<'a> {
+    Connection(&'a mut Incoming),
+    WebSocket(WebSocketReader<'a>),
+}
+
+#[derive(Clone)]
+pub(super) enum SpdySender {
+    Connection(Outgoing),
+    WebSocket(Outgoing),
+}
+
+pub(super) fn over_connection(
+    incoming: &mut Incoming,
+    outgoing: Outgoing,
+) -> (SpdyReader<'_>, SpdySender) {
+    let source = SpdySource::Connection(incoming);
+    (SpdyReader { source, frames: FrameReader::default() }, SpdySender::Connection(outgoing))
+}
+
+pub(super) fn over_websocket(
+    incoming: &mut Incoming,
+    outgoing: Outgoing,
+) -> (SpdyReader<'_>, SpdySender) {
+    let source = SpdySource::WebSocket(WebSocketReader::new(incoming, outgoing.clone()));
+    (SpdyReader { source, frames: FrameReader::default() }, SpdySender::WebSocket(outgoing))
+}
+
+impl SpdyReader<'_> {
+    /// Returns the next frame.
+    ///
+    /// # Errors
+    /// If a frame is invalid, or the connection ends. The orderly end of a session is a frame.
+    pub(super) async fn next(&mut self) -> io::Result<Frame> {
+        loop {
+            let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
+            if let Some(frame) = self.frames.next_frame().map_err(invalid)? {
+                return Ok(frame);
+            }
+            let bytes = match &mut self.source {
+                SpdySource::WebSocket(socket) => socket.next().await?.map(|piece| piece.bytes),
+                SpdySource::Connection(incoming) => {
+                    let mut bytes = Vec::with_capacity(CHUNK_BYTES / 4);
+                    let count = incoming.read_buf(&mut bytes).await?;
+                    (count > 0).then_some(bytes)
+                }
+            };
+            self.frames.push(&bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
+        }
+    }
+}
+
+impl SpdySender {
+    /// Queues one frame.
+    ///
+    /// # Errors
+    /// If the client has disconnected.
+    pub(super) async fn send(&self, frame: Bytes) -> io::Result<()> {
+        match self {
+            Self::Connection(outgoing) => outgoing.send(frame).await,
+            Self::WebSocket(outgoing) => {
+                let message = WebSocketFrame::message(frame, OpCode::Data(Data::Binary), true);
+                outgoing.send_websocket(message).await
             }
         }
-        let _ = write.shutdown().await;
-    }));
-    let incoming = futures::stream::unfold(read, |mut read| async move {
-        let mut buffer = BytesMut::with_capacity(CHUNK_BYTES / 4);
-        match read.read_buf(&mut buffer).await {
-            Ok(0) | Err(_) => None,
-            Ok(_) => Some((buffer.freeze(), read)),
-        }
-    });
-    (incoming.boxed(), send)
+    }
 }

@@ -215,6 +215,10 @@ pub async fn read_response(
                 })
                 .await
         }
+        Content::Relayed(chunks) => {
+            let chunks = chunks.map(|chunk| chunk.expect("the body is complete"));
+            chunks.collect::<Vec<_>>().await.concat()
+        }
         Content::Upgrade(_) => Vec::new(),
     };
     (response.code.as_u16(), response.headers, body)

@@ -13,6 +13,8 @@ const REOPEN_MS_MIN = 5_000;
 const REOPEN_MS_MAX = 60_000;
 /** Lines within this time are rendered together. */
 const BATCH_MS = 200;
+/** The close code after a complete log (RFC 6455, section 7.4.1). */
+const NORMAL_CLOSURE = 1_000;
 
 export interface Source {
   namespace?: string;
@@ -100,7 +102,7 @@ async function follow(source: Source, signal: AbortSignal, publish: (output: Out
   }
 }
 
-/** Ends when the socket closes. The server's first message is empty. */
+/** Ends when the socket closes, and fails if it has broken. The server's first message is empty. */
 async function stream(
   path: string,
   query: Parameters,
@@ -114,6 +116,9 @@ async function stream(
   socket.binaryType = "arraybuffer";
   socket.onmessage = ({ data }) => onText(decoder.decode(data, { stream: true }));
   signal.addEventListener("abort", close);
-  await new Promise((resolve) => (socket.onclose = resolve));
+  const { code, reason } = await new Promise<CloseEvent>((resolve) => (socket.onclose = resolve));
   signal.removeEventListener("abort", close);
+  if (code !== NORMAL_CLOSURE && !signal.aborted) {
+    throw new Error(reason || "the connection to the cluster broke");
+  }
 }

@@ -1,25 +1,29 @@
 //! Opens streams to nodes for the API server: logs, exec, attach, port-forward and metrics. A
-//! stream uses the node's session with this member, or another member relays it. It waits for a
-//! node that changes its member.
+//! stream uses the node's session with this member. If another member has that session, the node is
+//! asked through it to connect to this one, and only if that fails does the other member relay the
+//! stream. A request waits for a node that changes its member.
 use crate::limits::{
     MOVE_WAIT, POD_STREAM_START_MAX, POD_STREAMS_MAX, REQUEST_TIMEOUT, SESSION_GAP_MAX,
-    SESSION_WAIT_MAX, SESSION_WAIT_POLL,
+    SESSION_WAIT_MAX, SESSION_WAIT_POLL, STREAM_CONNECTION_CHECK_MAX,
 };
 use crate::member_protocol::{MemberRequest, Reach};
 use crate::nodes::Nodes;
 use crate::nodes::evictable_stream::EvictableStream;
+use crate::nodes::stream_connections::StreamConnection;
 use api::status::Status;
 use api::typed::core_v1::Node;
 use apiserver::http::request::Duplex;
 use bytes::Bytes;
 use feed::report::uses_link;
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join};
+use link::copy::{CopyError, copy};
 use link::error::LinkError;
-use link::session::{Receiver, Sender};
+use link::session::{Receiver, Sender, Session};
 use messages::PodStream;
 use messages::{NodeStream, StreamKind, StreamReply};
 use rt::fair::{Slot, Slots};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The code with which a member says that it has not passed a stream on (RFC 9110, 15.5.20).
@@ -78,23 +82,21 @@ impl Nodes {
         node: &str,
         stream: NodeStream,
         reach: Reach,
-        (sender, receiver): (Sender, Receiver),
+        (mut to_member, from_member): (Sender, Receiver),
     ) -> Result<(), LinkError> {
-        let mut client = tokio::io::join(receiver, sender);
         let route = if reach == Reach::AnyMember { self.newest_session(node) } else { None };
         let (code, message) = match self.send(node, &stream, &route.unwrap_or(Route::Direct)).await
         {
             Ok((sender, receiver, slot)) => {
-                let mut node = EvictableStream::new(sender, receiver, slot);
-                // Each direction closes independently; an error closes both.
-                let copied = tokio::io::copy_bidirectional(&mut client, &mut node).await;
-                return copied.map(drop).map_err(|error| LinkError::Closed(error.to_string()));
+                let node = EvictableStream::new(sender, receiver, slot);
+                let copied = copy_both_ways(to_member, from_member, node).await;
+                return copied.map_err(|error| LinkError::Closed(error.to_string()));
             }
             Err(OpenError::Lost(error)) => return Err(error),
             Err(OpenError::NotSent) => (MISDIRECTED, "the node is not connected".into()),
             Err(OpenError::Refused(status)) => (status.code, status.message.clone()),
         };
-        client.writer_mut().json(&StreamReply::Refused { code, message }).await
+        to_member.json(&StreamReply::Refused { code, message }).await
     }
 
     async fn open_ready(&self, node: &str, head: NodeStream) -> Result<OpenedStream, Status> {
@@ -121,24 +123,89 @@ impl Nodes {
     /// Opens the stream on the present route. After any error but `Refused`, it can be repeated.
     async fn attempt(&self, node: &str, head: &NodeStream) -> Result<OpenedStream, OpenError> {
         let route = &self.route(node).ok_or(OpenError::NotSent)?;
-        let rerouted = async {
-            while self.route(node).as_ref() == Some(route) {
-                rt::sleep(SESSION_WAIT_POLL).await;
-            }
-            Err(OpenError::Lost(LinkError::Closed("the node has left its member".into())))
+        let rerouted = || self.fail_when_rerouted(node, route);
+        let NodeStream::Pod(stream) = head else {
+            return rt::race(self.request(node, head, route), rerouted()).await;
         };
-        let NodeStream::Pod(PodStream { namespace, what: StreamKind::Exec { .. }, .. }) = head
-        else {
-            return rt::race(self.request(node, head, route), rerouted).await;
-        };
-
         // A command must not run twice, so it is sent only on a route that has just worked.
-        let check = NodeStream::Check { namespace: Some(namespace.clone()) };
-        drop(rt::race(self.request(node, &check, route), rerouted).await?);
-        match self.request(node, head, route).await {
-            Err(OpenError::Lost(error)) => Err(OpenError::Refused(unavailable(node, &error))),
+        let is_exec = matches!(stream.what, StreamKind::Exec { .. });
+        let check = NodeStream::Check { namespace: Some(stream.namespace.clone()) };
+
+        let connecting = self.stream_connection(node, &check, route);
+        let result = match rt::race(connecting, self.fail_when_rerouted(node, route)).await? {
+            Some(connection) => request_on(&connection, node, head).await,
+            None if is_exec => {
+                drop(rt::race(self.request(node, &check, route), rerouted()).await?);
+                self.request(node, head, route).await
+            }
+            None => rt::race(self.request(node, head, route), rerouted()).await,
+        };
+        match result {
+            Err(OpenError::Lost(error)) if is_exec => {
+                Err(OpenError::Refused(unavailable(node, &error)))
+            }
             result => result,
         }
+    }
+
+    async fn fail_when_rerouted<T>(&self, node: &str, route: &Route) -> Result<T, OpenError> {
+        while self.route(node).as_ref() == Some(route) {
+            rt::sleep(SESSION_WAIT_POLL).await;
+        }
+        Err(OpenError::Lost(LinkError::Closed("the node has left its member".into())))
+    }
+
+    /// Returns a connection from the node that has just worked. `None` if the stream must take
+    /// `route`, because that is direct, or because the node cannot connect to this member.
+    async fn stream_connection(
+        &self,
+        node: &str,
+        check: &NodeStream,
+        route: &Route,
+    ) -> Result<Option<Arc<StreamConnection>>, OpenError> {
+        if *route == Route::Direct {
+            return Ok(None);
+        }
+        let connections = &self.stream_connections;
+        let newest = || connections.get(node, &self.member.view());
+        if let Some(connection) = newest() {
+            let checking = request_on(&connection, node, check);
+            match rt::timeout(STREAM_CONNECTION_CHECK_MAX, checking).await {
+                Some(Ok(_)) => return Ok(Some(connection)),
+                Some(Err(refusal @ OpenError::Refused(_))) => return Err(refusal),
+                // The connection of an agent that was restarted stays until it times out.
+                None | Some(Err(_)) => connections.retire(node, &connection),
+            }
+        }
+
+        let _request = connections.begin_request(node).await;
+        if newest().is_none() && !connections.has_failed_recently(node) {
+            self.ask_to_connect(node, route).await?;
+        }
+        Ok(newest())
+    }
+
+    /// Returns when the node has connected to this member, or has failed to.
+    async fn ask_to_connect(&self, node: &str, route: &Route) -> Result<(), OpenError> {
+        let own = self.member.members().into_iter().find(|entry| entry.info.id == self.member.id());
+        let link = own.ok_or(OpenError::NotSent)?.info.link;
+        match self.request(node, &NodeStream::Connect { link }, route).await {
+            Ok(_) => {}
+            Err(OpenError::NotSent) => return Err(OpenError::NotSent),
+            Err(OpenError::Refused(status)) => {
+                tracing::warn!(
+                    node, error = %status.message,
+                    "a node cannot connect to this member; another member relays its streams, \
+                     which end if that one stops"
+                );
+                self.stream_connections.record_failure(node);
+            }
+            // A member of version 0.1.0 does not pass this request on, but it relays the stream.
+            Err(OpenError::Lost(error)) => {
+                tracing::debug!(node, %error, "a request to connect was lost; trying to relay");
+            }
+        }
+        Ok(())
     }
 
     fn route(&self, node: &str) -> Option<Route> {
@@ -168,25 +235,7 @@ impl Nodes {
         head: &NodeStream,
         route: &Route,
     ) -> Result<OpenedStream, OpenError> {
-        let (sender, mut receiver, slot) = self.send(node, head, route).await?;
-        let wait = match head {
-            NodeStream::Pod(_) => POD_STREAM_START_MAX,
-            NodeStream::Check { .. } => SESSION_WAIT_MAX,
-            NodeStream::Metrics { .. } => REQUEST_TIMEOUT,
-        };
-        let Some(reply) = rt::timeout(wait, slot.run(receiver.json())).await else {
-            let message = format!("node {node} did not answer in {} seconds", wait.as_secs());
-            return Err(OpenError::Refused(Status::unavailable(message)));
-        };
-        let reply = reply.ok_or_else(|| OpenError::Refused(too_many_streams(node)))?;
-        Err(match reply.map_err(OpenError::Lost)? {
-            Some(StreamReply::Ready) => return Ok((sender, receiver, slot)),
-            Some(StreamReply::Refused { code: MISDIRECTED, .. }) => OpenError::NotSent,
-            Some(StreamReply::Refused { code, message }) => {
-                OpenError::Refused(refused(code, message))
-            }
-            None => OpenError::Lost(LinkError::Closed("the stream ended without a reply".into())),
-        })
+        await_reply(self.send(node, head, route).await?, node, head).await
     }
 
     async fn send(
@@ -202,7 +251,9 @@ impl Nodes {
                 stream: head.clone(),
                 reach: *reach,
             };
-            let (sender, receiver) = peers.open(link, &request).await.map_err(OpenError::Lost)?;
+            let (mut sender, receiver) =
+                peers.open(link, &request).await.map_err(OpenError::Lost)?;
+            sender.reset_unless_finished();
             return Ok((sender, receiver, slot));
         }
 
@@ -211,13 +262,7 @@ impl Nodes {
         if self.table.holds_streams.load(Relaxed) || connected.was_asked_within(MOVE_WAIT) {
             return Err(OpenError::NotSent);
         }
-        let opening = async {
-            let (mut sender, receiver) = connected.session.open().await?;
-            sender.json(head).await?;
-            Ok((sender, receiver, slot))
-        };
-        let late = || Err(LinkError::Closed("opening a stream timed out".into()));
-        rt::timeout(REQUEST_TIMEOUT, opening).await.unwrap_or_else(late).map_err(OpenError::Lost)
+        send_head(&connected.session, head, slot).await
     }
 
     fn no_session(&self, node: &str) -> Status {
@@ -236,13 +281,81 @@ impl Nodes {
 
 type OpenedStream = (Sender, Receiver, Slot<String>);
 
+/// Sends `head` on a node's connection for streams, and waits for the node's reply.
+async fn request_on(
+    connection: &StreamConnection,
+    node: &str,
+    head: &NodeStream,
+) -> Result<OpenedStream, OpenError> {
+    let slot = acquire(&connection.streams, node, head).map_err(OpenError::Refused)?;
+    await_reply(send_head(&connection.session, head, slot).await?, node, head).await
+}
+
+async fn send_head(
+    session: &Session,
+    head: &NodeStream,
+    slot: Slot<String>,
+) -> Result<OpenedStream, OpenError> {
+    let opening = async {
+        let (mut sender, receiver) = session.open().await?;
+        sender.reset_unless_finished();
+        sender.json(head).await?;
+        Ok((sender, receiver, slot))
+    };
+    let late = || Err(LinkError::Closed("opening a stream timed out".into()));
+    rt::timeout(REQUEST_TIMEOUT, opening).await.unwrap_or_else(late).map_err(OpenError::Lost)
+}
+
+async fn await_reply(
+    (sender, mut receiver, slot): OpenedStream,
+    node: &str,
+    head: &NodeStream,
+) -> Result<OpenedStream, OpenError> {
+    let wait = match head {
+        NodeStream::Pod(_) => POD_STREAM_START_MAX,
+        NodeStream::Check { .. } | NodeStream::Connect { .. } => SESSION_WAIT_MAX,
+        NodeStream::Metrics { .. } => REQUEST_TIMEOUT,
+    };
+    let Some(reply) = rt::timeout(wait, slot.run(receiver.json())).await else {
+        let message = format!("node {node} did not answer in {} seconds", wait.as_secs());
+        return Err(OpenError::Refused(Status::unavailable(message)));
+    };
+    let reply = reply.ok_or_else(|| OpenError::Refused(too_many_streams(node)))?;
+    Err(match reply.map_err(OpenError::Lost)? {
+        Some(StreamReply::Ready) => return Ok((sender, receiver, slot)),
+        Some(StreamReply::Refused { code: MISDIRECTED, .. }) => OpenError::NotSent,
+        Some(StreamReply::Refused { code, message }) => OpenError::Refused(refused(code, message)),
+        None => OpenError::Lost(LinkError::Closed("the stream ended without a reply".into())),
+    })
+}
+
+/// Passes each direction on with its end. An error resets the directions that have not ended.
+async fn copy_both_ways(
+    mut to_member: Sender,
+    from_member: Receiver,
+    node: EvictableStream,
+) -> Result<(), CopyError> {
+    to_member.reset_unless_finished();
+    let (from_node, to_node) = tokio::io::split(node);
+    let inward = async {
+        match copy(from_member, to_node, || ()).await {
+            // A command may exit before it has read its input, and its output must still arrive.
+            Err(CopyError::Write(_)) => Ok(()),
+            result => result,
+        }
+    };
+    try_join(copy(from_node, to_member, || ()), inward).await?;
+    Ok(())
+}
+
 /// Takes a slot for the namespace of the stream's pod. All requests for metrics have one share.
 fn acquire(slots: &Slots<String>, node: &str, head: &NodeStream) -> Result<Slot<String>, Status> {
     let holder = match head {
         NodeStream::Pod(stream) => &stream.namespace,
         NodeStream::Check { namespace } => namespace.as_deref().unwrap_or_default(),
-        // No namespace has this name.
+        // No namespace has these names.
         NodeStream::Metrics { .. } => "/metrics",
+        NodeStream::Connect { .. } => "/connect",
     };
     slots.acquire_busy(holder.to_owned()).ok_or_else(|| too_many_streams(node))
 }

@@ -122,6 +122,7 @@ impl ReportWriter {
                 return Some(ToNode::Token { id, result: self.issue_token(&request) });
             }
             FromNode::Hello { .. }
+            | FromNode::ForStreams
             | FromNode::Ping { .. }
             | FromNode::Received { .. }
             | FromNode::Usage(_)

@@ -4,8 +4,9 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status as Flate};
 use std::collections::BTreeMap;
 
-/// Bytes of one frame and of one header block, decompressed.
+/// Bytes of a frame that is read whole. A longer data frame is returned in parts.
 const FRAME_BYTES_MAX: usize = 1 << 20;
+/// Bytes of one header block, decompressed.
 const HEADER_BYTES_MAX: usize = 16 * 1024;
 
 /// The header that negotiates the stream protocol.
@@ -62,6 +63,10 @@ impl FrameReader {
         let Some(head) = self.buffer.first_chunk::<8>().copied() else { return Ok(None) };
         let [a, b, c, d, flags, x, y, z] = head;
         let length = u32::from_be_bytes([0, x, y, z]) as usize;
+        let is_data = a & 0x80 == 0;
+        if is_data && length > FRAME_BYTES_MAX {
+            return Ok(self.part_of_data(u32::from_be_bytes([a, b, c, d]), flags, length));
+        }
         if length > FRAME_BYTES_MAX {
             return Err(InvalidFrame("a frame is too long"));
         }
@@ -70,7 +75,7 @@ impl FrameReader {
         }
         self.buffer.advance(8);
         let mut body = self.buffer.split_to(length).freeze();
-        if a & 0x80 == 0 {
+        if is_data {
             return Ok(Some(Frame::Data {
                 stream: u32::from_be_bytes([a, b, c, d]),
                 bytes: body,
@@ -97,6 +102,20 @@ impl FrameReader {
             }
             _ => Frame::Other,
         }))
+    }
+
+    /// Takes what has arrived of a long data frame, and leaves the header of a frame with the rest.
+    /// Go's library makes one frame of each write, which may have 16 MiB.
+    fn part_of_data(&mut self, stream: u32, flags: u8, length: usize) -> Option<Frame> {
+        let count = (self.buffer.len() - 8).min(FRAME_BYTES_MAX);
+        if count == 0 {
+            return None;
+        }
+        let bytes = Bytes::copy_from_slice(&self.buffer[8..8 + count]);
+        self.buffer.advance(count);
+        self.buffer[..4].copy_from_slice(&stream.to_be_bytes());
+        self.buffer[4..8].copy_from_slice(&head(flags, length - count));
+        Some(Frame::Data { stream, bytes, end: false })
     }
 
     fn headers(&mut self, mut block: &[u8]) -> Result<BTreeMap<String, String>, InvalidFrame> {
@@ -162,8 +181,7 @@ pub struct FrameWriter {
 impl Default for FrameWriter {
     fn default() -> Self {
         let mut deflate = Compress::new(Compression::fast(), true);
-        // Setting the dictionary of a new deflate stream cannot fail.
-        let _ = deflate.set_dictionary(&dictionary());
+        deflate.set_dictionary(&dictionary()).expect("a new deflate stream takes a dictionary");
         Self { deflate }
     }
 }
@@ -187,8 +205,9 @@ impl FrameWriter {
         }
 
         let mut block = Vec::with_capacity(2 * plain.len() + 64);
-        // Compression cannot fail, because the buffer is large enough.
-        let _ = self.deflate.compress_vec(&plain, &mut block, FlushCompress::Sync);
+        self.deflate
+            .compress_vec(&plain, &mut block, FlushCompress::Sync)
+            .expect("any bytes can be compressed");
         block
     }
 }

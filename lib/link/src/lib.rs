@@ -1,6 +1,7 @@
 //! QUIC sessions between members, and between nodes and members. Peers are identified by
 //! certificate. Only this crate uses quinn.
 mod address_validation;
+pub mod copy;
 pub mod datagrams;
 pub mod error;
 mod handshake_rate;

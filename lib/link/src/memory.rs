@@ -4,8 +4,12 @@ use crate::limits::STREAM_WINDOW_BYTES;
 use crate::peer::Peer;
 use crate::session::{BoxFuture, Reader, Session, SessionTransport, StreamWriter, Writer};
 use parking_lot::Mutex;
+use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
-use tokio::io::{DuplexStream, WriteHalf};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::task::{Context, Poll, Waker};
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, ReadHalf, WriteHalf};
 use tokio::sync::{Mutex as AsyncMutex, Notify, mpsc};
 
 /// Returns both ends of a session between `left` and `right`, in that order.
@@ -24,7 +28,61 @@ pub fn pair(left: Peer, right: Peer) -> (Session, Session) {
 
 type Halves = (Writer, Reader);
 
-impl StreamWriter for WriteHalf<DuplexStream> {}
+/// The writing or the reading end of one direction of a stream.
+struct Half<T> {
+    stream: T,
+    is_reset: Arc<AtomicBool>,
+}
+
+fn direction(writer: WriteHalf<DuplexStream>, reader: ReadHalf<DuplexStream>) -> (Writer, Reader) {
+    let is_reset = Arc::new(AtomicBool::new(false));
+    let writer = Half { stream: writer, is_reset: is_reset.clone() };
+    (Box::new(writer), Box::new(Half { stream: reader, is_reset }))
+}
+
+impl StreamWriter for Half<WriteHalf<DuplexStream>> {
+    fn reset(&mut self) {
+        self.is_reset.store(true, SeqCst);
+        // The shutdown wakes the reader.
+        let closed = Pin::new(self).poll_shutdown(&mut Context::from_waker(Waker::noop()));
+        assert!(closed.is_ready(), "a pipe in memory closes at once");
+    }
+}
+
+impl AsyncWrite for Half<WriteHalf<DuplexStream>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+impl AsyncRead for Half<ReadHalf<DuplexStream>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = into.filled().len();
+        let read = Pin::new(&mut self.stream).poll_read(context, into);
+        if self.is_reset.load(SeqCst) {
+            // As with QUIC, the unread bytes are lost.
+            into.set_filled(before);
+            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        }
+        read
+    }
+}
 
 struct MemoryTransport {
     send: mpsc::UnboundedSender<Halves>,
@@ -77,9 +135,11 @@ impl SessionTransport for MemoryTransport {
             let (ours, theirs) = tokio::io::duplex(STREAM_WINDOW_BYTES as usize);
             let (our_reader, our_writer) = tokio::io::split(ours);
             let (their_reader, their_writer) = tokio::io::split(theirs);
+            let (our_writer, their_reader) = direction(our_writer, their_reader);
+            let (their_writer, our_reader) = direction(their_writer, our_reader);
             let gone = |_| LinkError::Closed("the peer disconnected".into());
-            self.send.send((Box::new(their_writer), Box::new(their_reader))).map_err(gone)?;
-            Ok((Box::new(our_writer) as Writer, Box::new(our_reader) as Reader))
+            self.send.send((their_writer, their_reader)).map_err(gone)?;
+            Ok((our_writer, our_reader))
         })
     }
 

@@ -451,6 +451,13 @@ fn session(
 }
 
 impl StreamWriter for quinn::SendStream {
+    fn reset(&mut self) {
+        match quinn::SendStream::reset(self, VarInt::from_u32(0)) {
+            // A stream that is closed already has no reader to tell.
+            Ok(()) | Err(quinn::ClosedStream { .. }) => {}
+        }
+    }
+
     fn write_shared<'a>(
         &'a mut self,
         chunks: &'a mut [Bytes],

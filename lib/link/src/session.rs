@@ -21,6 +21,10 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The sending half of a transport's stream.
 pub trait StreamWriter: AsyncWrite + Send + Sync + Unpin {
+    /// Aborts the stream (RFC 9000, section 19.4). The peer reads an error instead of an end, and
+    /// may lose the bytes that it has not read yet.
+    fn reset(&mut self);
+
     /// Writes all `chunks`, and may empty them. A transport that keeps bytes until they are
     /// acknowledged should not copy them, because thousands of sessions may send the same ones.
     fn write_shared<'a>(&'a mut self, chunks: &'a mut [Bytes]) -> BoxFuture<'a, io::Result<()>> {
@@ -89,7 +93,8 @@ impl Session {
             Peer::Node(_) => NODE_FRAME_BYTES_MAX,
             Peer::Member(_) => FRAME_BYTES_MAX,
         };
-        (Sender { writer }, Receiver { reader, frames: FrameBuffer::default(), max })
+        let sender = Sender { writer, resets_on_drop: false };
+        (sender, Receiver { reader, frames: FrameBuffer::default(), max })
     }
 
     /// Opens a stream. The peer learns of it with the first bytes.
@@ -158,9 +163,24 @@ impl std::fmt::Debug for Session {
 /// framing.
 pub struct Sender {
     writer: Writer,
+    resets_on_drop: bool,
+}
+
+impl Drop for Sender {
+    fn drop(&mut self) {
+        if self.resets_on_drop {
+            self.writer.reset();
+        }
+    }
 }
 
 impl Sender {
+    /// Makes the peer read an error if this sender is dropped before it has finished. Bytes without
+    /// framing need this, because nothing else tells a part of them from the whole.
+    pub fn reset_unless_finished(&mut self) {
+        self.resets_on_drop = true;
+    }
+
     /// Sends one frame.
     ///
     /// # Errors
@@ -214,7 +234,7 @@ impl Sender {
     /// # Errors
     /// If the session has ended.
     pub async fn finish(&mut self) -> Result<(), LinkError> {
-        self.writer.shutdown().await.map_err(closed_error)
+        self.shutdown().await.map_err(closed_error)
     }
 }
 
@@ -298,6 +318,7 @@ impl AsyncWrite for Sender {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.resets_on_drop = false;
         Pin::new(&mut self.writer).poll_shutdown(context)
     }
 }

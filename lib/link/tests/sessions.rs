@@ -79,6 +79,7 @@ async fn check_frames_sent_together(from: &Session, to: &Session) {
 }
 
 async fn check_session_contract(held_by_node: Session, held_by_member: Session) {
+    check_reset(&held_by_node, &held_by_member).await;
     assert_eq!(held_by_member.peer(), &Peer::Node("n1".into()));
     assert_eq!(held_by_node.peer(), &Peer::Member("m1".into()));
     check_frames_sent_together(&held_by_member, &held_by_node).await;
@@ -107,6 +108,21 @@ async fn check_session_contract(held_by_node: Session, held_by_member: Session) 
     held_by_member.close("the member stops");
     assert_eq!(held_by_node.closed().await, LinkError::Closed("the member stops".into()));
     assert!(held_by_node.call(b"late").await.is_err());
+}
+
+/// A sender that asks for it resets its stream, unless it has finished before it is dropped.
+async fn check_reset(from: &Session, to: &Session) {
+    for finishes in [true, false] {
+        let (mut sender, _answer) = from.open().await.expect("opens");
+        sender.reset_unless_finished();
+        sender.write_all(b"a part").await.expect("writes");
+        let (_answering, mut receiver) = to.accept().await.expect("accepts");
+        if finishes {
+            sender.finish().await.expect("finishes");
+        }
+        drop(sender);
+        assert_eq!(receiver.read_to_end(&mut Vec::new()).await.is_ok(), finishes);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -38,6 +38,9 @@ pub enum FromNode {
         /// The newest generation that the node has followed. It refuses members of an earlier one.
         generation: u64,
     },
+    /// Replaces `Hello` on a connection that the member has requested with `NodeStream::Connect`.
+    /// Answered by a `StreamReply`. The connection then carries only the member's streams.
+    ForStreams,
     /// Creates or updates the Node object: metadata, status, and the spec of a new Node.
     Register { object: Box<RawValue> },
     /// The status of an object as the node observes it: `status` replaces the status of the live
@@ -256,6 +259,14 @@ pub enum NodeStream {
     /// at `path`.
     Metrics {
         path: String,
+    },
+    /// Asks the node for a further connection, to the member at this link address. Answered by a
+    /// `StreamReply` when that member has accepted it.
+    ///
+    /// This needs no feature: a node or a relaying member that does not know it fails only this
+    /// stream, and the member then has its streams relayed.
+    Connect {
+        link: String,
     },
 }
 

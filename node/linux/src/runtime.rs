@@ -8,6 +8,7 @@ pub mod cri;
 mod devices;
 pub mod embedded;
 pub(crate) mod embedded_storage;
+mod forward;
 pub(crate) mod gvisor;
 mod gvisor_root;
 pub mod handler;

@@ -12,6 +12,7 @@ use node::runtime::{
     BoxDuplex, ContainerExit, ContainerSpec, ContainerView, Credentials, ExecSpec, ImageInfo,
     Runtime, RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
 };
+use node::streams::StreamServices;
 use node_linux::shim::protocol::{frame, take_frame};
 use parking_lot::Mutex;
 use std::io::Write as _;
@@ -114,7 +115,8 @@ impl Runtime for FakeRuntime {
 /// Serves the runtime and returns the member's side of the session.
 fn member(runtime: Arc<dyn Runtime>) -> Session {
     let (member, node) = pair(Peer::Member("m".into()), Peer::Node("n".into()));
-    rt::spawn("serve", node::streams::serve(node, runtime, HOST_IP.into(), None));
+    let services = StreamServices { runtime, host_ip: HOST_IP.into(), port: None, dialer: None };
+    rt::spawn("serve", node::streams::serve(node, Arc::new(services)));
     member
 }
 
@@ -318,6 +320,17 @@ async fn a_followed_log_ends_when_its_client_disconnects() {
     session.close("the end");
     until("the session has ended", 1).await;
     drop(two);
+}
+
+#[tokio::test]
+async fn a_log_that_cannot_be_read_ends_with_an_error() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("0.log");
+    let session = member(fake_runtime(vec![container("c", 0, &path)], ignore_stream));
+    let follow = logs("u", "c", LogOptions { follow: true, ..LogOptions::default() });
+    let (_sender, mut receiver) = ready(&session, &follow).await;
+    std::fs::create_dir(&path).expect("a directory can be opened, but not read");
+    assert!(receiver.read_to_end(&mut Vec::new()).await.is_err());
 }
 
 /// Prints the request, then copies stdin to stdout.

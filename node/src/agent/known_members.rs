@@ -64,6 +64,11 @@ impl KnownMembers {
         list
     }
 
+    /// Whether the newest membership has this link address.
+    pub(super) fn is_member(&self, link: &str) -> bool {
+        self.0.learned.lock().iter().any(|address| address == link)
+    }
+
     pub(super) fn learn(&self, links: Vec<String>) {
         let mut learned = self.0.learned.lock();
         if *learned != links {

@@ -27,6 +27,10 @@ impl CurrentAddress {
         current.0.clone()
     }
 
+    pub(super) fn is(&self, ip: &str) -> bool {
+        self.0.lock().0 == ip
+    }
+
     /// Applies each change. Runs forever.
     pub(super) async fn follow(
         &self,

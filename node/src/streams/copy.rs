@@ -1,73 +1,77 @@
 //! Copies bytes in both directions between a member's stream and a pod's. Exec frames pass through
 //! unparsed.
-use crate::limits::{STREAM_IDLE_MAX, STREAM_LINGER};
+use crate::limits::{STREAM_IDLE_MAX, STREAM_LINGER, STREAM_RESET_DELAY};
 use crate::runtime::BoxDuplex;
 use futures::future::{Either, select};
+use link::copy::{CopyError, copy};
 use link::session::{Receiver, Sender};
+use std::io;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-const BUFFER_BYTES: usize = 16 * 1024;
-
-#[derive(PartialEq, Eq)]
-enum CopyResult {
-    /// All bytes and the end of stream were copied.
-    Complete,
-    ReadFailed,
-    WriteFailed,
+/// What a pod's stream carries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Payload {
+    /// The frames of an exec or attach. Only their exit message shows that they are complete, so
+    /// they need no reset, which could discard that message.
+    Frames,
+    /// The bytes of a TCP connection. The client may still send after the pod's side has ended.
+    Connection,
 }
 
-/// Copies until the pod's side ends. With `half_close`, the client's input is forwarded for a while
-/// longer, as TCP allows.
+/// Copies until the pod's side ends. If the member's stream breaks, `pod` is dropped without a
+/// shutdown, which kills a command and resets a connection.
 pub(super) async fn bidirectional(
     mut sender: Sender,
-    mut receiver: Receiver,
+    receiver: Receiver,
     pod: BoxDuplex,
-    half_close: bool,
+    payload: Payload,
 ) {
-    let (mut from_pod, mut to_pod) = tokio::io::split(pod);
+    if payload == Payload::Connection {
+        sender.reset_unless_finished();
+    }
     let last_activity = AtomicU64::new(rt::now().0);
-    let both = async {
-        let inward = std::pin::pin!(copy(&mut receiver, &mut to_pod, &last_activity));
-        let outward = std::pin::pin!(copy(&mut from_pod, &mut sender, &last_activity));
+    let note_activity = || last_activity.store(rt::now().0, Ordering::Relaxed);
+    let copying = async {
+        let (from_pod, to_pod) = tokio::io::split(pod);
+        let inward = pin!(copy(receiver, to_pod, note_activity));
+        let outward = pin!(send_output(from_pod, &mut sender, note_activity));
         match select(outward, inward).await {
-            Either::Left((CopyResult::Complete, inward)) if half_close => {
-                rt::timeout(STREAM_LINGER, inward).await;
+            Either::Left((Ok(()), inward)) if payload == Payload::Connection => {
+                rt::timeout(STREAM_LINGER, inward).await.unwrap_or_else(timed_out)
             }
-            // The pod's side ended, or the client's stream failed.
-            Either::Left(_) | Either::Right((CopyResult::ReadFailed, _)) => {}
-            // Input has ended, but the pod may still send output.
-            Either::Right((CopyResult::Complete | CopyResult::WriteFailed, outward)) => {
-                _ = outward.await
-            }
+            Either::Left((result, _)) => result,
+            Either::Right((Err(error @ CopyError::Read(_)), _)) => Err(error),
+            // The pod takes no more input, and its output shows whether that is an error.
+            Either::Right((Ok(()) | Err(CopyError::Write(_)), outward)) => outward.await,
         }
     };
-    select(std::pin::pin!(both), std::pin::pin!(idle(&last_activity))).await;
+    let expiring = async {
+        idle(&last_activity).await;
+        timed_out()
+    };
+    let result = rt::race(copying, expiring).await;
+    if let Err(error) = result {
+        tracing::debug!(%error, "a stream to a pod broke; aborting both of its sides");
+    }
 }
 
-async fn copy(
-    from: &mut (impl AsyncRead + Unpin),
-    to: &mut (impl AsyncWrite + Unpin),
-    last_activity: &AtomicU64,
-) -> CopyResult {
-    let mut buffer = vec![0; BUFFER_BYTES];
-    loop {
-        let count = match from.read(&mut buffer).await {
-            Ok(0) => {
-                return if to.shutdown().await.is_ok() {
-                    CopyResult::Complete
-                } else {
-                    CopyResult::WriteFailed
-                };
-            }
-            Ok(count) => count,
-            Err(_) => return CopyResult::ReadFailed,
-        };
-        last_activity.store(rt::now().0, Ordering::Relaxed);
-        if to.write_all(&buffer[..count]).await.is_err() || to.flush().await.is_err() {
-            return CopyResult::WriteFailed;
-        }
+/// Copies the pod's output and its end.
+async fn send_output(
+    pod: impl tokio::io::AsyncRead + Unpin,
+    sender: &mut Sender,
+    on_progress: impl Fn(),
+) -> Result<(), CopyError> {
+    let result = copy(pod, sender, on_progress).await;
+    if matches!(result, Err(CopyError::Read(_))) {
+        // A server that refuses an upload often sends its answer, and then resets the connection.
+        rt::sleep(STREAM_RESET_DELAY).await;
     }
+    result
+}
+
+fn timed_out() -> Result<(), CopyError> {
+    Err(CopyError::Read(io::ErrorKind::TimedOut.into()))
 }
 
 /// Returns after the idle timeout.

@@ -1,4 +1,5 @@
 //! Reads a container's log files as one byte stream, oldest first, across rotations.
+use crate::limits::LOG_OPEN_FILES_MAX;
 use crate::runtime::container_log;
 use std::collections::VecDeque;
 use std::fs::File;
@@ -34,9 +35,20 @@ impl LogFiles {
         Ok(0)
     }
 
-    /// Checks for a rotation and returns whether there is a new file. The old file is finished
-    /// first, because it may have grown.
-    pub(super) fn advance(&mut self) -> io::Result<bool> {
+    /// Like `read`, and continues with the files that rotations create.
+    ///
+    /// # Errors
+    /// Also if the reader is so slow that a file may have been deleted before it was opened.
+    pub(super) fn follow(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.files.len() < LOG_OPEN_FILES_MAX {
+            self.advance()?;
+        }
+        self.read(buffer)
+    }
+
+    /// Opens the new file after a rotation. The old file is finished first, because it may have
+    /// grown.
+    fn advance(&mut self) -> io::Result<()> {
         let Some((file, newest)) =
             open(&self.path)?.filter(|(_, number)| self.newest != Some(*number))
         else {
@@ -46,17 +58,19 @@ impl LogFiles {
             {
                 self.files.push_back(file);
                 self.newest = Some(number);
-                return Ok(true);
             }
-            return Ok(false);
+            return Ok(());
         };
-        // The rotated file is unread on the first call and after two rotations.
         let older = open(&container_log::rotated(&self.path))?;
         let older = older.filter(|(_, number)| *number != newest && self.newest != Some(*number));
+        // The files have no numbers, so two rotations cannot be told from three, which lose a file.
+        if older.is_some() && self.newest.is_some() {
+            return Err(io::Error::other("the log is rotated faster than its client reads it"));
+        }
         self.files.extend(older.map(|(file, _)| file));
         self.files.push_back(file);
         self.newest = Some(newest);
-        Ok(true)
+        Ok(())
     }
 
     /// Passes all current bytes to `take`, then rewinds.
@@ -97,8 +111,7 @@ mod tests {
         let mut text = Vec::new();
         let mut buffer = [0; 3];
         loop {
-            match rotated.read(&mut buffer).expect("reads") {
-                0 if rotated.advance().expect("looks") => {}
+            match rotated.follow(&mut buffer).expect("reads") {
                 0 => return String::from_utf8(text).expect("text"),
                 count => text.extend_from_slice(&buffer[..count]),
             }
@@ -122,12 +135,15 @@ mod tests {
         rotate();
         write("three ");
         assert_eq!(rest(&mut reader), "two three ");
+        let mut stalled = LogFiles::open(&path).expect("opens");
         write("four ");
         rotate();
         write("five ");
+        assert_eq!(reader.follow(&mut [0]).expect("reads"), 1);
         rotate();
         write("six ");
-        assert_eq!(rest(&mut reader), "four five six ");
+        assert_eq!(rest(&mut reader), "our five six ");
+        assert!(stalled.follow(&mut [0]).is_err(), "a file may have been lost");
         // A new reader starts with the rotated file, and can scan ahead.
         let mut late = LogFiles::open(&path).expect("opens");
         let mut seen = Vec::new();

@@ -2,7 +2,9 @@
 use super::log_files::LogFiles;
 use super::log_text::{LineCounter, LogDecoder, LogOptions};
 use super::target::refuse;
-use crate::limits::{LOG_FOLLOW_EVERY, LOG_STATE_EVERY, STREAM_FRAME_MAX, STREAM_IDLE_MAX};
+use crate::limits::{
+    LOG_FOLLOW_EVERY, LOG_STATE_EVERY, STREAM_FRAME_MAX, STREAM_IDLE_MAX, STREAM_RESET_DELAY,
+};
 use crate::runtime::{ContainerView, Runtime};
 use futures::future::select;
 use link::session::{Receiver, Sender};
@@ -50,26 +52,27 @@ impl LogStream {
     }
 }
 
-/// Sends until the log ends or the client disconnects.
+/// Sends until the log ends or the client disconnects. Only a complete log ends in order.
 pub(super) async fn send(
     log: LogStream,
     mut sender: Sender,
     mut receiver: Receiver,
     runtime: Arc<dyn Runtime>,
 ) {
+    sender.reset_unless_finished();
     let follow = log.follow;
     let sending = async {
         if let Err(error) = run(log, &mut sender, &runtime).await {
-            tracing::debug!(%error, "log stream ended with an error");
+            tracing::info!(%error, "cannot send the rest of a log; resetting its stream");
+            rt::sleep(STREAM_RESET_DELAY).await;
         }
-        // The client may have disconnected.
-        let _ = sender.finish().await;
     };
     if !follow {
         return sending.await;
     }
     let disconnected = async {
         let mut buffer = [0; 64];
+        // An end and an error both mean that the client has left.
         while matches!(receiver.read(&mut buffer).await, Ok(1..)) {}
     };
     select(std::pin::pin!(sending), std::pin::pin!(disconnected)).await;
@@ -83,12 +86,8 @@ async fn run(log: LogStream, sender: &mut Sender, runtime: &Arc<dyn Runtime>) ->
     let mut checked_at = rt::now();
     while !text.full() {
         let reading = rt::blocking("log-read", move || {
-            let mut count = files.read(&mut buffer);
-            if let Ok(0) = count {
-                count = files
-                    .advance()
-                    .and_then(|more| if more { files.read(&mut buffer) } else { Ok(0) });
-            }
+            // A log that is not followed is complete with the files that it had when it was opened.
+            let count = if follow { files.follow(&mut buffer) } else { files.read(&mut buffer) };
             (files, buffer, count)
         });
         let count;
@@ -112,7 +111,8 @@ async fn run(log: LogStream, sender: &mut Sender, runtime: &Arc<dyn Runtime>) ->
     }
     let mut out = Vec::new();
     text.end(&mut out);
-    write(sender, &out).await
+    write(sender, &out).await?;
+    sender.shutdown().await
 }
 
 async fn write(sender: &mut Sender, bytes: &[u8]) -> io::Result<()> {

@@ -131,7 +131,7 @@ async fn respond(
                 }
             }
         }
-        Content::Upgrade(_) => return,
+        Content::Relayed(_) | Content::Upgrade(_) => return,
     }
     // The client may have disconnected.
     let _ = sender.finish().await;

@@ -121,6 +121,10 @@ impl Server {
         let body = match response.content {
             Content::Whole(bytes) => bytes.to_vec(),
             Content::Chunks(chunks) => chunks.collect::<Vec<_>>().await.concat(),
+            Content::Relayed(chunks) => {
+                let chunks = chunks.map(|chunk| chunk.expect("the body is complete"));
+                chunks.collect::<Vec<_>>().await.concat()
+            }
             Content::Upgrade(_) => Vec::new(),
         };
         Reply { code: response.code.as_u16(), body }

@@ -285,10 +285,10 @@ async fn compare_queued_pieces(subresource: &str) {
     let (server, pod) = with_slow_pod().await;
     compare(BODY_BYTES * QUEUED_PIECE_BYTES_MAX, async |piece_bytes| {
         pod.piece_bytes.store(piece_bytes, Relaxed);
-        let Content::Chunks(pieces) = open_stream(&server, subresource, &[]).await else {
+        let Content::Relayed(pieces) = open_stream(&server, subresource, &[]).await else {
             panic!("the response is not a stream");
         };
-        let queue: Vec<Bytes> = pieces.collect().await;
+        let queue: Vec<Bytes> = pieces.map(|piece| piece.expect("a piece")).collect().await;
         assert_eq!(queue.iter().map(Bytes::len).sum::<usize>(), BODY_BYTES);
     })
     .await;
@@ -350,10 +350,13 @@ async fn a_port_forward_queues_few_bytes_of_websocket_messages() {
 }
 
 #[tokio::test]
-async fn a_port_forward_refuses_a_huge_websocket_message() {
-    let message = websocket_message(15 << 20);
+async fn a_port_forward_holds_few_bytes_of_a_huge_websocket_message() {
+    let mut message = websocket_message(15 << 20);
     check_port_forward(&WEBSOCKET, &message).await;
     let tunnel = [("sec-websocket-protocol", "SPDY/3.1+portforward.k8s.io")];
+    let data = https::spdy::data(1, &vec![0; (15 << 20) - 8], false);
+    message.truncate(message.len() - data.len());
+    message.extend_from_slice(&data);
     check_port_forward(&[&WEBSOCKET[..], &tunnel].concat(), &message).await;
 }
 
@@ -363,6 +366,8 @@ async fn a_port_forward_queues_few_bytes_of_spdy_frames() {
     let open = https::spdy::FrameWriter::default().open(1, &headers);
     let data = https::spdy::data(1, &vec![0; 1 << 20], false).repeat(40);
     check_port_forward(&SPDY, &[&open[..], &data].concat()).await;
+    let huge = https::spdy::data(1, &vec![0; 15 << 20], false);
+    check_port_forward(&SPDY, &[open, huge].concat()).await;
 }
 
 #[tokio::test]

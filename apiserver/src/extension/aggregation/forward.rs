@@ -7,14 +7,13 @@ use super::routes::RemoteApi;
 use crate::extension::client::{ExtensionRequest, ExtensionResponse, ResponseBody};
 use crate::filters::holder::Holder;
 use crate::http::forwarding;
-use crate::http::request::{Content, Duplex, Request, Response};
+use crate::http::request::{Content, Request, Response, fail_when};
 use crate::request::context::{AUDIT_ID, RequestContext};
 use crate::request::info::{self, RequestInfo};
 use crate::state::ServerState;
 use api::status::Status;
 use api::user::UserInfo;
-use futures::future::ready;
-use futures::{FutureExt as _, StreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use hyper::header::{CONTENT_LENGTH, EXPECT, HeaderValue, LOCATION, UPGRADE};
 use hyper::{Method, StatusCode};
 use rt::fair::Slot;
@@ -60,7 +59,8 @@ pub(crate) async fn forward(
     api.check_available()?;
     let upgrades = http.headers.contains_key(UPGRADE);
     let is_stream = upgrades || context.long_running();
-    let slots = if is_watch(&http, context) {
+    let watches = is_watch(&http, context);
+    let slots = if watches {
         &api.shared.watches
     } else if is_stream {
         &api.shared.streams
@@ -96,13 +96,23 @@ pub(crate) async fn forward(
     let content = match body {
         ResponseBody::Chunks(chunks) if code != StatusCode::SWITCHING_PROTOCOLS => {
             forwarding::clean_response(&mut headers);
-            // After the head there is no way to report an error.
-            let chunks = chunks.scan((), |(), chunk| ready(chunk.ok()));
-            Content::Chunks(chunks.take_until(ended).boxed())
+            let chunks = chunks.map_err(std::io::Error::other).boxed();
+            if watches {
+                // A member with a stale view no longer knows which server has this API.
+                let member = state.member().clone();
+                let stale = async move {
+                    member.stale().await;
+                };
+                let chunks = fail_when(chunks, stale, "this member has lost its majority");
+                // A server may end a watch at any time, and the client resumes it.
+                Content::Relayed(chunks.take_until(ended).boxed())
+            } else {
+                Content::Relayed(fail_when(chunks, ended, "the response was interrupted"))
+            }
         }
-        ResponseBody::Upgraded(server) if upgrades => {
-            Content::Upgrade(Box::new(|client| rt::race(ended, relay(client, server)).boxed()))
-        }
+        ResponseBody::Upgraded(server) if upgrades => Content::Upgrade(Box::new(|client| {
+            rt::race(ended, forwarding::relay_upgraded(client, server)).boxed()
+        })),
         _ => return Err(api.failure(&"the server switched protocols without a request")),
     };
     Ok(Response { code, headers, content })
@@ -149,11 +159,6 @@ async fn end(state: Arc<ServerState>, slot: Slot<Holder>, deadline: Option<rt::I
         Some(deadline) => rt::race(rt::sleep_until(deadline), slot.evicted()).await,
         None => rt::race(state.stopped(), slot.evicted()).await,
     }
-}
-
-async fn relay(mut client: Box<dyn Duplex>, mut server: Box<dyn Duplex>) {
-    // After the upgrade there is no way to report an error.
-    let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
 }
 
 #[cfg(test)]

@@ -12,12 +12,12 @@ macro_rules! method {
 }
 
 mod client;
-mod forward;
 mod log_rotation;
 mod messages;
 mod spec;
 mod stream;
 
+use super::forward;
 use super::{cgroup, oci};
 use crate::context::Context as _;
 use crate::limits::{CRI_EXEC_MAX, CRI_NETWORK_TRIES, CRI_NETWORK_WAIT, CRI_PULL_WAIT, CRI_WAIT};
@@ -381,7 +381,7 @@ impl Cri {
             return Err(RuntimeError::State(format!("sandbox {id} is not running")));
         }
         if spec::stored_spec(&status)?.host_network {
-            return forward::open(None, port).await;
+            return forward::to_process(None, port).await;
         }
         let info: serde_json::Value = response
             .info
@@ -389,7 +389,7 @@ impl Cri {
             .and_then(|text| serde_json::from_str(text).ok())
             .unwrap_or_default();
         match info["pid"].as_u64().filter(|pid| *pid > 0) {
-            Some(pid) => forward::open(Some(pid), port).await,
+            Some(pid) => forward::to_process(Some(pid), port).await,
             None => Err(RuntimeError::State(
                 "cannot forward a port: the container runtime does not report the sandbox's PID"
                     .into(),

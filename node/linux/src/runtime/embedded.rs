@@ -768,11 +768,7 @@ impl Runtime for Embedded {
     }
 
     fn forward<'a>(&'a self, sandbox: &'a str, port: u16) -> RuntimeFuture<'a, BoxDuplex> {
-        Box::pin(async move {
-            self.sandbox(sandbox)?;
-            let stream = self.call_shim(sandbox, &ShimRequest::Forward { port }).await?;
-            Ok(Box::new(stream) as BoxDuplex)
-        })
+        Box::pin(async move { super::forward::to_sandbox(self.sandbox(sandbox)?, port).await })
     }
 
     fn events(&self) -> Option<UnboundedReceiver<String>> {

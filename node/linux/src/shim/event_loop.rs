@@ -268,6 +268,11 @@ impl EventLoop {
         if flags.contains(PollFlags::POLLERR) || is_exec && flags.contains(PollFlags::POLLHUP) {
             session.broken = true;
         }
+        // A read cannot tell a lost client from the end of its input; only `poll` can. The command
+        // of a lost client must not read an end, and commit half of its input, before it is killed.
+        if is_exec && (session.broken || !flags.contains(PollFlags::POLLIN)) {
+            return;
+        }
         let mut buffer = [0; 16 * 1024];
         match session.stream.read(&mut buffer) {
             Ok(0) => session.ended = true,
@@ -373,6 +378,7 @@ impl EventLoop {
             ShimRequest::Start { id } => return self.start(key, &id),
             ShimRequest::Exec { id, exec } => return self.exec(key, &id, &exec),
             ShimRequest::Update { id, limits } => return self.update(key, &id, limits),
+            // Only an agent of version 0.1.0 asks for this, after a node has returned to it.
             ShimRequest::Forward { port } => {
                 let Some(session) = self.sessions.get_mut(&key) else { return Ok(()) };
                 let connecting = session.connect(&self.record, port);
@@ -483,6 +489,7 @@ impl EventLoop {
             Some(Ok(0) | Err(_)) => {
                 *pipe = None;
                 if let Role::Container(Container { log, .. }) = &mut child.role {
+                    // A full disk must not stop the container.
                     let _ = log.end(is_stderr);
                 }
                 return 0;
@@ -573,6 +580,7 @@ impl EventLoop {
                     }
                 } else if ended && !*shutdown_sent {
                     *shutdown_sent = true;
+                    // This fails only on a connection that has ended, which the next read shows.
                     let _ = peer.shutdown(std::net::Shutdown::Write);
                 }
             }

@@ -16,6 +16,8 @@ pub(super) enum Frame {
     Bytes(Bytes),
     /// The end of the stream (FIN).
     Fin,
+    /// The abort of the stream (RESET_STREAM).
+    Reset,
 }
 
 /// One direction of a stream.
@@ -32,6 +34,8 @@ pub(super) struct StreamBuffer {
     pub(super) next: u64,
     pub(super) ready: VecDeque<Bytes>,
     pub(super) last: bool,
+    /// The writer has aborted the stream.
+    pub(super) is_reset: bool,
     /// The reader was dropped.
     pub(super) stopped: bool,
     pub(super) reader: Option<Waker>,
@@ -68,6 +72,7 @@ impl Direction {
             match frame {
                 Frame::Bytes(bytes) => buffer.ready.push_back(bytes),
                 Frame::Fin => buffer.last = true,
+                Frame::Reset => buffer.is_reset = true,
             }
         }
         let reader = buffer.reader.take();

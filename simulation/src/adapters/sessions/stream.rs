@@ -37,12 +37,13 @@ impl WriteHalf {
         let fingerprint = match &frame {
             Frame::Bytes(bytes) => hash(bytes),
             Frame::Fin => 7,
+            Frame::Reset => 9,
         };
         let direction = self.direction.clone();
         self.end().send(fingerprint, move |other| other.arrive(&direction, number, frame));
     }
 
-    fn finish(&mut self) {
+    fn end_with(&mut self, last: Frame) {
         if std::mem::replace(&mut self.done, true) {
             return;
         }
@@ -51,7 +52,7 @@ impl WriteHalf {
             buffer.sent += 1;
             buffer.sent - 1
         };
-        self.send(number, Frame::Fin);
+        self.send(number, last);
     }
 }
 
@@ -59,7 +60,11 @@ fn broken(reason: String) -> Error {
     Error::new(ErrorKind::ConnectionReset, reason)
 }
 
-impl StreamWriter for WriteHalf {}
+impl StreamWriter for WriteHalf {
+    fn reset(&mut self) {
+        self.end_with(Frame::Reset);
+    }
+}
 
 impl AsyncWrite for WriteHalf {
     fn poll_write(
@@ -96,7 +101,7 @@ impl AsyncWrite for WriteHalf {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        self.finish();
+        self.end_with(Frame::Fin);
         Poll::Ready(self.end().reason().map_or(Ok(()), |reason| Err(broken(reason))))
     }
 }
@@ -104,7 +109,7 @@ impl AsyncWrite for WriteHalf {
 impl Drop for WriteHalf {
     fn drop(&mut self) {
         self.end().forget(self.number);
-        self.finish();
+        self.end_with(Frame::Fin);
     }
 }
 
@@ -121,6 +126,9 @@ impl AsyncRead for ReadHalf {
         into: &mut ReadBuf<'_>,
     ) -> Poll<std::io::Result<()>> {
         let mut buffer = self.direction.lock();
+        if buffer.is_reset {
+            return Poll::Ready(Err(broken("the stream was reset".into())));
+        }
         if let Some(first) = buffer.ready.front_mut() {
             let length = first.len().min(into.remaining());
             into.put_slice(&first[..length]);

@@ -83,7 +83,7 @@ async fn answered(server: &ApiServer, request: Request) {
             }
         }
         Content::Chunks(chunks) => drop(some(chunks).await),
-        Content::Upgrade(_) => {}
+        Content::Relayed(_) | Content::Upgrade(_) => {}
     }
 }
 

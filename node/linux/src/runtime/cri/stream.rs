@@ -64,7 +64,8 @@ pub(super) async fn open(url: &str, streams: Streams) -> Result<BoxDuplex, Runti
     let (ours, theirs) = tokio::io::duplex(STREAM_FRAME_MAX);
     let (guard, dropped) = oneshot::channel::<()>();
     rt::spawn("cri-stream", async move {
-        select(pin!(relay(ours, server, streams)), dropped).await;
+        // `dropped` comes first, because the relay would read it as the end of the input.
+        select(dropped, pin!(relay(ours, server, streams))).await;
     });
     Ok(Box::new(CancelOnDrop { stream: theirs, _guard: guard }))
 }
@@ -197,8 +198,9 @@ fn exit_of(text: &[u8]) -> ExecExit {
 
 /// A stream that cancels its producer when it is dropped.
 struct CancelOnDrop {
-    stream: DuplexStream,
+    /// It is the first field, so that the producer is cancelled before it can read an end.
     _guard: oneshot::Sender<()>,
+    stream: DuplexStream,
 }
 
 impl AsyncRead for CancelOnDrop {
