@@ -10,6 +10,7 @@ use futures::future::join_all;
 use model::revision::Millis;
 use rt::monitor::{Metric, Registration};
 use std::collections::BTreeSet;
+use std::time::Duration;
 use store::time_jumps::CLOCK_TOLERANCE;
 
 const CLOCK_OFFSET: Metric = Metric::gauge(
@@ -78,8 +79,20 @@ async fn read(peers: &Peers, peer: &MemberInfo) -> Option<ClockReading> {
     let response = peers.ask(&peer.link, &MemberRequest::Clock, CLOCK_READ_TIMEOUT).await;
     let Ok(MemberResponse::Clock(time)) = response else { return None };
     // This process may have been paused, so the timeout alone does not bound the error.
-    let took = rt::now().since(asked);
-    (took <= CLOCK_READ_TIMEOUT).then(|| ClockReading { time, at: asked.after(took / 2) })
+    let own = ClockReading::here();
+    let round_trip = own.at.since(asked);
+    let time = estimate(time, round_trip, own.time);
+    (round_trip <= CLOCK_READ_TIMEOUT).then_some(ClockReading { time, at: own.at })
+}
+
+/// Estimates what a peer's clock shows when its `answer` arrives.
+///
+/// The peer has read its clock at some moment of the round trip. The middle is a bad guess, because
+/// a network often delays only one direction, and would then move the time of a cluster whose
+/// clocks are all right. So the estimate differs from this member's `own` clock only as far as the
+/// answer proves a difference.
+fn estimate(answer: Millis, round_trip: Duration, own: Millis) -> Millis {
+    own.clamp(answer, answer + round_trip)
 }
 
 /// Returns the name, the text and the remedy of each problem.
@@ -109,4 +122,25 @@ fn problems(member: &Member) -> Vec<(&'static str, String, &'static str)> {
         ));
     }
     problems
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ROUND_TRIP: Duration = Duration::from_millis(1_900);
+    const NOW: Millis = Millis(100_000);
+
+    #[test]
+    fn a_delay_in_one_direction_does_not_move_a_right_clock() {
+        for return_delay_ms in [0, 1, 950, 1_900] {
+            assert_eq!(estimate(Millis(NOW.0 - return_delay_ms), ROUND_TRIP, NOW), NOW);
+        }
+    }
+
+    #[test]
+    fn a_difference_beyond_the_round_trip_counts() {
+        assert_eq!(estimate(Millis(160_000), ROUND_TRIP, NOW), Millis(160_000));
+        assert_eq!(estimate(Millis(40_000), ROUND_TRIP, NOW), Millis(41_900));
+    }
 }
