@@ -1,8 +1,9 @@
-//! An aggregated API server behind a real member, while the certificate authority is rotated.
+//! An aggregated API server behind a real member, which rotates its CA or loses its majority.
 #![allow(clippy::disallowed_methods, reason = "the server blocks on real sockets")]
 
 use crate::cluster::machines::Machines;
 use crate::cluster::text;
+use nix::sys::signal::{Signal, kill};
 use parking_lot::Mutex;
 use pki::authority::{Authority, CertificateSubject, Identity};
 use rustls::crypto::ring::default_provider;
@@ -16,6 +17,7 @@ use std::error::Error;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use testing::eventually;
 
 /// Trusts only the front proxy CAs that it has read last. Like `k8s.io/apiserver`, it verifies the
@@ -24,6 +26,7 @@ struct AggregatedServer {
     identity: Identity,
     bundle: Mutex<String>,
     port: u16,
+    has_watch: AtomicBool,
 }
 
 impl AggregatedServer {
@@ -33,7 +36,12 @@ impl AggregatedServer {
         let identity = authority.issue(&subject, rt::wall()).expect("a certificate");
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
         let port = listener.local_addr().expect("it is bound").port();
-        let server = Arc::new(Self { identity, bundle: Mutex::new(bundle.to_owned()), port });
+        let server = Arc::new(Self {
+            identity,
+            bundle: Mutex::new(bundle.to_owned()),
+            port,
+            has_watch: false.into(),
+        });
 
         let accepting = server.clone();
         std::thread::spawn(move || {
@@ -61,7 +69,7 @@ impl AggregatedServer {
         builder.build().expect("the bundle has a CA")
     }
 
-    /// Answers requests without a body until the connection ends.
+    /// Answers requests without a body until the connection ends. A watch never gets an event.
     fn serve(&self, socket: TcpStream) -> Result<(), Box<dyn Error>> {
         let own = CertificateDer::from_pem_slice(self.identity.certificate_pem.as_bytes());
         let key = PrivateKeyDer::from_pem_slice(self.identity.key_pem.as_bytes());
@@ -73,8 +81,14 @@ impl AggregatedServer {
         let mut reader = BufReader::new(StreamOwned::new(connection, socket));
 
         let mut line = String::new();
+        let mut is_watch = false;
         while reader.read_line(&mut line)? > 0 {
-            if line == "\r\n" {
+            is_watch |= line.contains("watch=1");
+            if line == "\r\n" && is_watch {
+                write!(reader.get_mut(), "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n")?;
+                reader.get_mut().flush()?;
+                self.has_watch.store(true, Ordering::SeqCst);
+            } else if line == "\r\n" {
                 let stream = reader.get_mut();
                 let client = &stream.conn.peer_certificates().expect("it is required")[0];
                 let verified = self.verifier().verify_client_cert(client, &[], UnixTime::now());
@@ -104,12 +118,8 @@ fn published(members: &Machines, count: usize) -> String {
     })
 }
 
-#[test]
-fn an_aggregated_server_accepts_the_member_in_each_phase_of_a_rotation() {
-    let mut members = Machines::new(21_370, &[]);
-    members.begin("m1", &["--found"]);
-    let old = published(&members, 1);
-    let server = AggregatedServer::start(&old);
+/// Makes `server` serve the API group `sea.dev`.
+fn register(members: &Machines, server: &AggregatedServer) {
     let api_service = json!({
         "apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService",
         "metadata": {"name": "v1.sea.dev"},
@@ -119,9 +129,40 @@ fn an_aggregated_server_accepts_the_member_in_each_phase_of_a_rotation() {
             "insecureSkipTLSVerify": true,
         },
     });
-    kubectl(&members, "create service externalname sea --external-name localhost", "")
+    kubectl(members, "create service externalname sea --external-name localhost", "")
         .expect("creates");
-    kubectl(&members, "create --validate=false -f -", &api_service.to_string()).expect("creates");
+    kubectl(members, "create --validate=false -f -", &api_service.to_string()).expect("creates");
+}
+
+#[test]
+fn a_watch_of_an_aggregated_api_fails_when_its_member_loses_the_majority() {
+    let mut members = Machines::new(21_280, &[]);
+    members.found();
+    let server = AggregatedServer::start(&published(&members, 1));
+    register(&members, &server);
+    let list = "get --raw /apis/sea.dev/v1/boats";
+    eventually("the server is available", || kubectl(&members, list, ""));
+
+    let others = ["m2", "m3"].map(|name| members.pid(name));
+    let killer = std::thread::spawn(move || {
+        eventually("the watch is open", || server.has_watch.load(Ordering::SeqCst));
+        for pid in others {
+            kill(pid, Signal::SIGKILL).expect("the member runs");
+        }
+    });
+    let watched = kubectl(&members, &format!("{list}?watch=1"), "");
+
+    killer.join().expect("the other members were killed");
+    assert!(watched.as_ref().is_err_and(|error| error.contains("stream error")), "{watched:?}");
+}
+
+#[test]
+fn an_aggregated_server_accepts_the_member_in_each_phase_of_a_rotation() {
+    let mut members = Machines::new(21_370, &[]);
+    members.begin("m1", &["--found"]);
+    let old = published(&members, 1);
+    let server = AggregatedServer::start(&old);
+    register(&members, &server);
     let get = || kubectl(&members, "get --raw /apis/sea.dev/v1/boats", "");
     // At the end of a rotation, the member closes the connections of its clients once.
     let call = || match get() {

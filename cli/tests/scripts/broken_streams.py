@@ -23,6 +23,7 @@ import clusters  # noqa: E402
 MEMBERS = (1, 2, 3)
 NODE = "node"
 POD_PROGRAM = Path(__file__).resolve().with_name("stream_pod.py")
+UPGRADED_CLIENT = POD_PROGRAM.with_name("upgraded_client.py")
 PATIENCE_SECONDS = 90
 processes = {}
 failures = []
@@ -115,10 +116,12 @@ class Streams:
         self.sockets = {}
         self.create_pod()
 
-        proxy = f"--raw=/api/v1/namespaces/default/pods/{self.pod}:{self.port}/proxy/"
+        proxy = f"/api/v1/namespaces/default/pods/{self.pod}:{self.port}/proxy/"
+        upgraded = [sys.executable, UPGRADED_CLIENT, f"10.77.0.{member}", proxy, TOKEN]
+        self.start_client("proxy-upgraded", upgraded)
         for protocol, variable in (("http2", ""), ("http1", "true")):
             self.run(f"logs-{protocol}", ["logs", "-f", self.pod], DISABLE_HTTP2=variable)
-            self.run(f"proxy-{protocol}", ["get", proxy], DISABLE_HTTP2=variable)
+            self.run(f"proxy-{protocol}", ["get", "--raw", proxy], DISABLE_HTTP2=variable)
         for protocol, variable in (("websocket", "true"), ("spdy", "false")):
             self.open_commands(protocol, KUBECTL_REMOTE_COMMAND_WEBSOCKETS=variable)
             self.open_forward(f"forward-{protocol}", KUBECTL_PORT_FORWARD_WEBSOCKETS=variable)
@@ -138,9 +141,11 @@ class Streams:
         within("the pod runs", lambda: "Running" in output(get))
 
     def run(self, name, words, **variables):
+        self.start_client(name, kubectl(self.member, *words), **variables)
+
+    def start_client(self, name, line, **variables):
         with open(self.directory / f"{name}.out", "w") as file:
             streams = {"stdin": subprocess.PIPE, "stdout": file, "stderr": file}
-            line = kubectl(self.member, *words)
             self.clients[name] = subprocess.Popen(line, env=os.environ | variables, **streams)
 
     def open_commands(self, protocol, **variables):
@@ -267,6 +272,9 @@ start(1, "--found")
 for joining in MEMBERS[1:]:
     join(joining, "member")
 join(NODE, "node")
+binding = "create rolebinding proxy --clusterrole=cluster-admin --serviceaccount=default:default"
+output(kubectl(1, *binding.split()))
+TOKEN = within("a token", lambda: output(kubectl(1, "create", "token", "default"))).strip()
 
 for _ in range(int(sys.argv[2])):
     break_direct_streams()

@@ -11,12 +11,15 @@ import threading
 import time
 from pathlib import Path
 
+UPGRADED = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: lines"
+
 
 def serve(connection):
     """Serves a download whose end only the connection shows, or records how an upload ends."""
     request = connection.recv(4096).decode()
     if request.startswith("GET"):
-        connection.sendall(b"HTTP/1.0 200 OK\r\n\r\nbegin\n")
+        head = UPGRADED if "upgrade: lines" in request.lower() else b"HTTP/1.0 200 OK"
+        connection.sendall(head + b"\r\n\r\nbegin\n")
         while not Path("finish").exists():
             time.sleep(0.1)
         connection.sendall(b"end\n")
