@@ -2,6 +2,7 @@
 //! page. The files are public: the page gets all its data from the Kubernetes API.
 //!
 //! Only `cli` imports this crate, so a change of the files rebuilds little.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;

@@ -1,5 +1,6 @@
 //! The Kubernetes API as data and pure functions: objects, kinds, validation, admission, patches
 //! and codecs. This crate uses no clock, random numbers or I/O.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 pub mod admission;
 pub mod as_of;
 pub mod audit;

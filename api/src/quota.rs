@@ -233,10 +233,10 @@ pub fn charge(
         // would keep its revision, and a concurrent recount at that revision could undo the charge.
         let used = quota.check_limits(&quota.used(list), &increase)?;
         set_status(&mut value, &used);
-        if let Ok(body) = crate::kinds::body_of_any_size(RESOURCE, &value) {
-            let condition = Condition::Revision(object.revision);
-            writes.push(Write { key: object.key.clone(), condition, change: Change::Put(body) });
-        }
+        let body = crate::kinds::body_of_any_size(RESOURCE, &value)
+            .map_err(|error| format!("cannot charge quota {}: {error}", object.key.name))?;
+        let condition = Condition::Revision(object.revision);
+        writes.push(Write { key: object.key.clone(), condition, change: Change::Put(body) });
     }
     Ok(writes)
 }

@@ -29,7 +29,9 @@ const TRUNCATED: &str = "audit.k8s.io/truncated";
 
 /// Emits the RequestReceived event.
 pub(crate) fn request_received(state: &ServerState, context: &RequestContext) {
-    emit(state, context, Stage::RequestReceived, 0, None);
+    if !context.is_repeated {
+        emit(state, context, Stage::RequestReceived, 0, None);
+    }
 }
 
 /// Waits until the sink has capacity, if the request is audited.

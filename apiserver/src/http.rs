@@ -33,6 +33,7 @@ use hyper::header::{AUTHORIZATION, CACHE_CONTROL, HeaderValue};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use parking_lot::Mutex;
+use rt::IgnoreError as _;
 use rt::fair::{Busy, Slot, Slots};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::WebPkiClientVerifier;
@@ -147,8 +148,7 @@ impl HttpServer {
     pub async fn stop(self) {
         self.stop.notify_one();
         self.api.end_streams();
-        // A task that panicked has nothing left to wait for.
-        let _ = self.done.await;
+        self.done.await.ignore_error("a task that panicked has nothing left to wait for");
     }
 }
 
@@ -222,14 +222,14 @@ async fn accept(listener: TcpListener, shared: Listener, stop: Arc<Notify>, api:
                 let acceptor = acceptor.lock().clone();
                 let serving = Box::pin(connection(socket, client, acceptor, api.clone()));
                 let open = open.clone();
-                drop(rt::spawn("apiserver connection", async move {
+                rt::spawn("apiserver connection", async move {
                     if slot.run(serving).await.is_none() {
                         tracing::debug!(
                             %peer, "closed a connection because a new one took its slot"
                         );
                     }
                     drop(open);
-                }));
+                });
             }
             Err(error) => {
                 // Most likely out of file descriptors: pause so that some connections can close.
@@ -268,8 +268,7 @@ struct Client {
 
 async fn connection(socket: TcpStream, mut client: Client, acceptor: TlsAcceptor, api: ApiServer) {
     let peer = client.peer;
-    // Nagle's algorithm would delay small responses. A failure here only costs latency.
-    let _ = socket.set_nodelay(true);
+    socket.set_nodelay(true).ignore_error("Nagle's algorithm only delays small responses");
     let mut pace = api.state().turns.pace(Holder::of(None, Some(peer.ip())));
     let handshake = async {
         // The answer to the client's first message takes as long as a turn of a list.
@@ -448,7 +447,7 @@ fn to_hyper_response(
             if let Some((upgrade, slot)) = upgrade {
                 // The stream outlives the connection's task, and keeps its slot.
                 let busy = slot.busy();
-                drop(rt::spawn("apiserver stream", async move {
+                rt::spawn("apiserver stream", async move {
                     let _busy = busy;
                     match upgrade.await {
                         Ok(upgraded) => {
@@ -456,7 +455,7 @@ fn to_hyper_response(
                         }
                         Err(error) => tracing::debug!(%error, "connection upgrade failed"),
                     }
-                }));
+                });
             }
             BodyContent::Whole(None)
         }

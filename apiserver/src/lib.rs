@@ -1,5 +1,6 @@
 //! The Kubernetes API over HTTPS. Reads are served from a view of the state, and writes become
 //! commands in the log. The server has no persistent state of its own. Start reading at `server`.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 pub mod admission;
 pub mod audit;
 pub mod authentication;

@@ -9,3 +9,4 @@ pub mod options;
 pub(crate) mod resolve;
 pub(crate) mod resource;
 pub(crate) mod scopes;
+pub(crate) mod unconfirmed_write;

@@ -4,8 +4,8 @@
 //!
 //! 1. `handle_on`: the tracing span and panic recovery; on the way back indentation, metrics,
 //!    flow control headers and the audit event.
-//! 2. `serve`: parsing of path and query, the confirmation of the member's view, authentication and
-//!    impersonation.
+//! 2. `serve_once`: parsing of path and query, the confirmation of the member's view,
+//!    authentication and impersonation.
 //! 3. `serve_resource`: the choice of the handler (`request::handler`), timeout.
 //! 4. `filter`: audit, the member's health, authorization, priority and fairness; then the past
 //!    view, the body if the handler uses it, and the kind.
@@ -40,6 +40,7 @@ use crate::request::options::{Parameters, ResourceVersionMatch, list_options};
 use crate::request::resolve;
 use crate::request::resource::{ResourceRequest, no_resource, not_allowed};
 use crate::request::scopes;
+use crate::request::unconfirmed_write::FirstCommand;
 use crate::state::consistency;
 use crate::state::{ServerConfig, ServerState};
 use crate::{audit, authentication};
@@ -235,7 +236,27 @@ fn serve_console(state: &ServerState, request: &Request) -> Option<Response> {
     Some(large_response::send(response, Preferences { indent: false, gzip: false }, pace))
 }
 
+/// Serves a request. A write that was cancelled by a change of the leader is served again from the
+/// start, because the new leader may have revoked the client's rights.
 async fn serve(
+    state: &Arc<ServerState>,
+    context: &mut RequestContext,
+    connection: Option<&Slot<Holder>>,
+    http: Request,
+    body: PendingBody<'_>,
+) -> Result<Response, Status> {
+    let copy = (http.method != Method::GET).then(|| http.clone());
+    let answer = serve_once(state, context, connection, http, body).await;
+    let first_command = context.unconfirmed.as_ref().and_then(|write| write.first_command());
+    let (Some(http), Some(FirstCommand::Cancelled)) = (copy, first_command) else { return answer };
+
+    // The request has submitted a command, so its body has been read.
+    let body = PendingBody::in_process(ready(Ok(context.body.clone())).boxed());
+    context.restart();
+    serve_once(state, context, connection, http, body).await
+}
+
+async fn serve_once(
     state: &Arc<ServerState>,
     context: &mut RequestContext,
     connection: Option<&Slot<Holder>>,
@@ -260,6 +281,7 @@ async fn serve(
             return Err(status);
         }
     };
+    context.unconfirmed = confirmation.unconfirmed_write();
 
     let answer = async {
         let user = identify(state, context, connection, &http, path).await?;
@@ -271,7 +293,7 @@ async fn serve(
         serve_route(state, context, request, route, body).await
     }
     .await;
-    confirmation.finish(state, context, answer).await
+    confirmation.finish(state, answer).await
 }
 
 /// Authenticates the client, and returns the user whose permissions apply.

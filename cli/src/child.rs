@@ -3,6 +3,7 @@ use crate::failure::{Failure, Output};
 use futures::future::{Either, select};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use rt::IgnoreError as _;
 use std::os::unix::process::ExitStatusExt as _;
 use std::pin::pin;
 use std::process::ExitStatus;
@@ -84,8 +85,9 @@ impl Signals {
             match select(pin!(child.wait()), pin!(self.terminate.recv())).await {
                 Either::Left((status, _)) => return status,
                 Either::Right(_) => {
-                    // The command may have exited already.
-                    let _ = pid.map(|pid| kill(pid, Signal::SIGTERM));
+                    if let Some(pid) = pid {
+                        kill(pid, Signal::SIGTERM).ignore_error("the command may have exited");
+                    }
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! What the proxies of `rutter console` and `rutter test` share.
+//! What the proxies of `rutter console`, `rutter test` and `rutter up` share.
 use api::status::Status;
 use bytes::Bytes;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -8,9 +8,27 @@ use hyper::body::Incoming;
 use hyper::header::{self, HeaderValue};
 use hyper::{Response, StatusCode};
 use model::limits::REQUEST_BYTES_MAX;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
 
 pub(crate) type ProxyBody = UnsyncBoxBody<Bytes, hyper::Error>;
 pub(crate) type ProxyResponse = Response<ProxyBody>;
+
+/// The pause after a failed `accept`, in which other connections can close.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(500);
+
+/// Waits for a connection. An error, such as a lack of file descriptors, only delays it.
+pub(crate) async fn next_connection(listener: &TcpListener) -> TcpStream {
+    loop {
+        match listener.accept().await {
+            Ok((socket, _)) => return socket,
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a connection; retrying");
+                rt::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
 
 pub(crate) fn new_secret() -> String {
     format!("{:016x}{:016x}", rt::random(), rt::random())

@@ -1,5 +1,6 @@
 //! The command line of `rutter`. The public modules serve `rutter-bench` and the tests: the API
 //! client, and the processes of a local cluster.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 #[macro_use]
 extern crate rt;
 
@@ -7,6 +8,7 @@ mod allocator;
 mod child;
 pub mod client;
 pub mod commands;
+mod directory;
 mod entry_text;
 mod escape;
 pub mod failure;

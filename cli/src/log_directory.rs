@@ -3,6 +3,7 @@
 use crate::commands::backup;
 use crate::failure::{Failure, Output};
 use crate::flags::cluster::ClusterFlags;
+use rt::IgnoreError as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
@@ -46,8 +47,8 @@ impl LogDirectory {
 impl Drop for LogDirectory {
     fn drop(&mut self) {
         if let Some(remover) = &mut self.remover {
-            // This closes its input. It reports its own errors.
-            let _ = remover.wait();
+            // This closes its input.
+            remover.wait().ignore_error("the remover reports its own errors");
         }
     }
 }

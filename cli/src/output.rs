@@ -2,6 +2,7 @@
 use crate::escape::{escape, escape_except};
 use crate::failure::{Failure, Output};
 use api::format::shell;
+use rt::IgnoreError as _;
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -94,8 +95,7 @@ pub(crate) fn begin_script() {
 pub(crate) fn confirm(question: &str) -> Result<(), Failure> {
     write(Output::Text, &format!("{question} [y/N] "));
     let mut answer = String::new();
-    // An answer that cannot be read is no.
-    let _ = std::io::stdin().read_line(&mut answer);
+    std::io::stdin().read_line(&mut answer).ignore_error("an answer that cannot be read is no");
     if matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
         return Ok(());
     }

@@ -2,6 +2,7 @@
 use crate::escape;
 use crate::failure::{EXIT_USAGE, Failure, Output};
 use futures::future::LocalBoxFuture;
+use rt::IgnoreError as _;
 use std::process::ExitCode;
 use tracing_subscriber::field::MakeExt as _;
 
@@ -103,15 +104,15 @@ pub fn init_logging(default: &str) {
 /// Asks the kernel for SIGTERM when the parent process exits.
 pub(crate) fn follow_parent(asked: bool) {
     if asked {
-        // This fails only for an invalid signal.
-        let _ = nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGTERM);
+        nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGTERM)
+            .ignore_error("this fails only for an invalid signal");
     }
 }
 
 /// RocksDB's threads may still use its global objects, whose destructors a normal exit would run.
 fn exit_without_destructors(code: u8) -> ! {
-    // The output may be a closed pipe.
-    let _ = std::io::Write::flush(&mut std::io::stdout());
+    std::io::Write::flush(&mut std::io::stdout())
+        .ignore_error("`output::write` has flushed and checked each result");
     // SAFETY: `_exit` has no preconditions.
     unsafe { nix::libc::_exit(code.into()) }
 }
@@ -124,9 +125,14 @@ fn report_usage_error(
 ) -> ExitCode {
     use clap::error::ErrorKind;
     if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
-        // The output may be a closed pipe.
-        let _ = error.print();
-        return ExitCode::SUCCESS;
+        return match error.print() {
+            Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
+                Failure::new(format!("standard output: {error}"), "redirect it to a writable file")
+                    .print(definition.get_name(), Output::Text);
+                ExitCode::FAILURE
+            }
+            _ => ExitCode::SUCCESS,
+        };
     }
     let json = arguments
         .iter()
@@ -138,7 +144,7 @@ fn report_usage_error(
     let output = if json { Output::Json } else { Output::Text };
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         if output == Output::Text {
-            let _ = error.print();
+            error.print().ignore_error("the exit code reports the mistake");
         }
         Failure::new("no command given", format!("`{name} help` lists the commands"))
             .print(name, output);
@@ -160,8 +166,7 @@ fn raise_open_file_limit() {
     if let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE)
         && soft < hard
     {
-        // On failure the old limit remains.
-        let _ = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);
+        setrlimit(Resource::RLIMIT_NOFILE, hard, hard).ignore_error("the old limit remains");
     }
 }
 

@@ -1,5 +1,6 @@
 //! Opens and replays the log of a stopped member or a backup. It writes nothing, so the directory
 //! may be a copy or read-only.
+use crate::directory::{self, folders};
 use crate::failure::Failure;
 use control::backup::is_backup;
 use serde_json::{Value, json};
@@ -50,24 +51,46 @@ pub(crate) fn open(dir: &Path) -> Result<(Log, String), Failure> {
 /// Opens the log of a stopped member or a backup, and returns it with the member's directory. Of
 /// the members of `rutter up` or of a simulated run, it picks the highest commit index.
 pub(crate) fn open_newest(dir: &Path) -> Result<(Log, PathBuf), Failure> {
-    let inside = |dir: &Path| {
-        std::fs::read_dir(dir).into_iter().flatten().flatten().map(|member| member.path())
-    };
-    let mut members: Vec<PathBuf> = inside(&dir.join("members")).collect();
+    let mut members = folders(&dir.join("members"))?;
     if members.is_empty() && !dir.join("log").exists() {
-        let is_simulated =
-            |member: &PathBuf| member.join("log").is_dir() && inside(member).count() == 1;
-        members.extend(inside(dir).filter(is_simulated));
+        for member in folders(dir)? {
+            let is_simulated =
+                member.join("log").is_dir() && directory::entries(&member)?.len() == 1;
+            if is_simulated {
+                members.push(member);
+            }
+        }
     }
     // Skip the directories of replaced members, such as `m1.old`.
     members.retain(|member| member.extension().is_none());
-    members.sort();
+    if members.is_empty() {
+        members.push(dir.to_owned());
+    }
 
-    let opened = members.into_iter().rev().map(|member| Ok((open_member(&member)?, member)));
+    let mut opened = Vec::new();
+    let mut failures = Vec::new();
+    for member in members.into_iter().rev() {
+        match open_member(&member) {
+            Ok(log) => opened.push((log, member)),
+            Err(failure) => failures.push((member, failure)),
+        }
+    }
+
     let committed = |(log, _): &(Log, PathBuf)| log.committed().map(|position| position.index);
-    opened
-        .max_by_key(|opened| opened.as_ref().ok().map(committed))
-        .unwrap_or_else(|| Ok((open_member(dir)?, dir.to_owned())))
+    let Some(newest) = opened.into_iter().max_by_key(committed) else {
+        let (_, failure) = failures.pop().expect("at least one directory was tried");
+        return Err(failure);
+    };
+    for (member, failure) in failures {
+        report_skipped(&member, &failure.what);
+    }
+    Ok(newest)
+}
+
+/// Tells the user that the newest log was chosen without that of `member`.
+pub(crate) fn report_skipped(member: &Path, error: &dyn std::fmt::Display) {
+    let member = member.display();
+    crate::output::remark(&format!("Skipping {member}, which may have newer changes: {error}"));
 }
 
 /// Opens the folder `log` of a stopped member, or of a backup that may still grow.

@@ -7,6 +7,7 @@ use crate::output;
 use crate::replay;
 use control::recovery::secret_keys::SecretKeys;
 use control::single::offline;
+use rt::IgnoreError as _;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
@@ -52,7 +53,6 @@ impl TemporaryFile {
 
 impl Drop for TemporaryFile {
     fn drop(&mut self) {
-        // The command may have removed it.
-        let _ = std::fs::remove_file(&self.0);
+        std::fs::remove_file(&self.0).ignore_error("the command may have removed it");
     }
 }

@@ -95,6 +95,7 @@ pub fn record(settings: &Object, cloud: &Cloud, kept: &[&str]) -> Option<Write> 
 pub fn groups(settings: &Object) -> BTreeMap<String, GroupRecord> {
     let config_map = settings.value();
     let entries = ConfigMap::new(&config_map).data().iter();
+    // An entry that does not decode is no group, so no node is added for it.
     entries
         .filter_map(|(name, text)| Some((name.into(), serde_json::from_str(text).ok()?)))
         .collect()

@@ -235,6 +235,7 @@ impl Scaler {
         let Context { view, now, .. } = context;
         let groups = self.groups.clone();
         let mut sizes = self.open_groups();
+        // The template of a node is a small object, so it can be encoded.
         let coming = self.nodes.values().filter(|node| node.is_coming(view)).filter_map(|node| {
             let ready = ready_node(&node.object.key.name, &node.group, groups.get(&node.group)?);
             suppose_replaced(&node.object, &ready).ok().flatten()

@@ -9,6 +9,7 @@ use crate::raft::state_machine::Raft;
 use crate::rpc::codec::{Request, Response};
 use crate::state::{Health, MemberState};
 use openraft_rt::WatchReceiver;
+use rt::IgnoreError as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::view::StateHash;
@@ -63,8 +64,10 @@ async fn round(
                          replaced"
                     );
                     let result = Request::MajorityHash { index, hash: right.0 };
-                    // If this message is lost, the next round finds the difference again.
-                    let _ = peers.call_id(*id, &result, READ_ROUND_MAX).await;
+                    peers
+                        .call_id(*id, &result, READ_ROUND_MAX)
+                        .await
+                        .ignore_error("the next round finds the difference again");
                 }
             }
             if own != right {

@@ -11,6 +11,7 @@ use crate::read_index::Unavailable;
 use crate::state::MemberState;
 use model::revision::Revision;
 use model::watch_event::WatchEvent;
+use rt::IgnoreError as _;
 use std::cmp::Ordering;
 use std::sync::Arc;
 use store::history::History;
@@ -185,7 +186,7 @@ fn start_replay(
         };
         let Some(found) = rt::race(cancelled, async { Some(work.await) }).await else { return };
         match found {
-            Ok(Some(replayed)) => drop(sender.send(replayed)),
+            Ok(Some(replayed)) => sender.send(replayed).ignore_error("the watch may have ended"),
             Ok(None) => {}
             Err(error) => {
                 tracing::warn!(

@@ -3,6 +3,7 @@
 //!
 //! This crate does not interpret commands, and exposes no type of openraft.
 #![warn(missing_docs)]
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod backup;
 mod config;
 mod divergence;

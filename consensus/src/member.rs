@@ -22,7 +22,7 @@ use crate::snapshot::LogEnd;
 use crate::state::clock::ClockReading;
 use crate::state::freshness::Freshness;
 use crate::state::{Health, Leadership, MemberState};
-use crate::submit::{SubmitError, timestamps};
+use crate::submit::{Proposer, SubmitError, timestamps};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use model::cluster::Format;
@@ -218,7 +218,7 @@ impl Member {
     /// See `SubmitError`. The command may have been applied only after `Unknown`.
     pub async fn submit(&self, command: Command) -> Result<Outcome, SubmitError> {
         match &self.kind {
-            Backend::Raft(node) => node.submit(command, None).await,
+            Backend::Raft(node) => node.submit(command, Proposer::AnyLeader).await,
             Backend::Standalone(standalone) => standalone.submit(&self.shared, command),
         }
     }

@@ -10,6 +10,7 @@ use crate::state::freshness::FreshnessTracker;
 use model::injected_bugs::{Bug, injected};
 use openraft::ReadPolicy;
 use openraft_rt::WatchReceiver;
+use rt::IgnoreError as _;
 use std::sync::Arc;
 use store::view::View;
 use tokio::sync::{mpsc, oneshot};
@@ -81,7 +82,7 @@ impl ReadIndexClient {
             if left.is_zero() {
                 return Err(Unavailable(error));
             }
-            let _ = rt::timeout(left.min(RETRY_PAUSE), leaderships.changed()).await;
+            rt::timeout(left.min(RETRY_PAUSE), leaderships.changed()).await;
         }
     }
 
@@ -105,6 +106,7 @@ async fn rounds(
         // A read that arrives during a round waits for the next one, because it must see writes
         // that are newer than this round.
         let mut asked = vec![first];
+        // The only errors are an empty and a closed queue.
         while let Ok(more) = queue.try_recv() {
             asked.push(more);
         }
@@ -114,8 +116,7 @@ async fn rounds(
         let mut answering = Box::pin(async move {
             let index = round(me, &shared, &raft, &peers).await;
             for sender in asked {
-                // The read may have timed out.
-                let _ = sender.send(index.clone());
+                sender.send(index.clone()).ignore_error("the read may have timed out");
             }
         });
         // Between regions, the wait for an earlier round would double the time of a read.

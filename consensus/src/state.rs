@@ -22,6 +22,7 @@ use futures::FutureExt as _;
 use model::revision::Millis;
 use openraft_rt::{WatchReceiver as _, WatchSender as _};
 use parking_lot::{Mutex, MutexGuard};
+use rt::IgnoreError as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -218,8 +219,9 @@ impl MemberState {
     /// Measures the free space, and updates the level of this member's disk.
     pub(crate) async fn measure_disk(&self, log: &Log) {
         let measured = log.clone();
-        // The task is only stopped with the whole member.
-        let _ = rt::blocking("measure disk", move || measured.measure_space()).await;
+        rt::blocking("measure disk", move || measured.measure_space())
+            .await
+            .ignore_error("the task is only stopped with the whole member");
         self.note_disk(log);
     }
 
@@ -342,6 +344,7 @@ impl MemberState {
         let mut leaderships = self.leaderships();
         let over = async {
             let same = |now: &Leadership| (now.term, now.leader) == (lead.term, lead.leader);
+            // The sender lives as long as `self`, so the wait cannot fail.
             while same(&leaderships.borrow_and_update()) && leaderships.changed().await.is_ok() {}
         };
         rt::race(Box::pin(work).map(Some), over.map(|()| None)).await

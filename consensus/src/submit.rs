@@ -26,6 +26,7 @@ use model::revision::Millis;
 use openraft::impls::ProgressResponder;
 use openraft_rt::WatchReceiver;
 use pace::EntryPace;
+use rt::IgnoreError as _;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -53,6 +54,27 @@ pub enum SubmitError {
     NoSpace(String),
 }
 
+/// Which leader may put a command into the log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Proposer {
+    /// The command follows each change of the leader.
+    AnyLeader,
+    /// Only this member, while it leads in that term.
+    InTerm(u64),
+    /// As `InTerm`, but no client waits, so the command may be delayed to share an entry.
+    PacedInTerm(u64),
+}
+
+impl Proposer {
+    /// Whether the command needs a term in which this member no longer leads.
+    fn has_lost_term(self, lead: Leadership) -> bool {
+        match self {
+            Self::AnyLeader => false,
+            Self::InTerm(term) | Self::PacedInTerm(term) => !lead.here || lead.term != term,
+        }
+    }
+}
+
 /// The result of one attempt to append commands to the log.
 #[derive(Clone, Debug)]
 pub(crate) enum ProposalResult {
@@ -68,8 +90,7 @@ pub(crate) enum ProposalResult {
 struct QueuedCommands {
     commands: Vec<Command>,
     bytes: usize,
-    /// Only the leader of this term may propose the commands.
-    epoch: Option<u64>,
+    proposer: Proposer,
     /// Another member forwarded the commands. They are not forwarded a second time.
     forwarded: bool,
     result: oneshot::Sender<ProposalResult>,
@@ -78,12 +99,13 @@ struct QueuedCommands {
 impl QueuedCommands {
     /// Whether the commands are the leader's own or reports of nodes, so that no client waits.
     fn can_wait(&self) -> bool {
-        self.epoch.is_some() || self.commands.iter().all(|one| one.actor.starts_with(NODE_ACTOR))
+        matches!(self.proposer, Proposer::PacedInTerm(_))
+            || self.commands.iter().all(|one| one.actor.starts_with(NODE_ACTOR))
     }
 
     /// Why member `me` can neither propose nor forward these commands under `lead`.
     fn refusal(&self, me: u64, lead: Leadership) -> Option<&'static str> {
-        if self.epoch.is_some_and(|epoch| !lead.here || lead.term != epoch) {
+        if self.proposer.has_lost_term(lead) {
             return Some("this member no longer leads in that term");
         }
         match lead.leader {
@@ -124,10 +146,10 @@ impl Submitter {
     pub(crate) async fn submit(
         &self,
         command: Command,
-        epoch: Option<u64>,
+        proposer: Proposer,
     ) -> Result<Outcome, SubmitError> {
         let began = rt::now();
-        let result = self.submit_after(&[], &command, epoch).await;
+        let result = self.submit_after(&[], &command, proposer).await;
         self.shared.metrics.submitted(began, &result);
         result
     }
@@ -137,9 +159,9 @@ impl Submitter {
     pub(crate) async fn submit_all(
         &self,
         commands: &[Command],
-        epoch: Option<u64>,
+        proposer: Proposer,
     ) -> Vec<Result<Outcome, SubmitError>> {
-        join_all(groups(commands).map(|group| self.submit_group(group, epoch)))
+        join_all(groups(commands).map(|group| self.submit_group(group, proposer)))
             .await
             .into_iter()
             .flatten()
@@ -149,13 +171,13 @@ impl Submitter {
     async fn submit_group(
         &self,
         group: &[Command],
-        epoch: Option<u64>,
+        proposer: Proposer,
     ) -> Vec<Result<Outcome, SubmitError>> {
         let Some((last, earlier)) = group.split_last() else { return Vec::new() };
         let waiters: Vec<_> =
             earlier.iter().map(|command| self.shared.pending.wait(command.id)).collect();
         let began = rt::now();
-        let last = self.submit_after(earlier, last, epoch).await;
+        let last = self.submit_after(earlier, last, proposer).await;
         self.shared.metrics.submitted(began, &last);
         // Outcomes arrive in the order of the entry, unless a snapshot has replaced the entry.
         let missing = |_| {
@@ -177,7 +199,7 @@ impl Submitter {
         &self,
         earlier: &[Command],
         command: &Command,
-        epoch: Option<u64>,
+        proposer: Proposer,
     ) -> Result<Outcome, SubmitError> {
         let commands = || earlier.iter().chain([command]);
         let bytes = commands().map(checked_size).sum::<Result<usize, _>>()?;
@@ -195,11 +217,11 @@ impl Submitter {
             if let Some(reason) = self.shared.unhealthy_reason() {
                 return Err(give_up(unknown, reason));
             }
-            if epoch.is_some_and(|epoch| !lead.here || lead.term != epoch) {
+            if proposer.has_lost_term(lead) {
                 return Err(give_up(unknown, "this member no longer leads in that term".into()));
             }
             if lead.leader.is_some() {
-                let result = self.enqueue(stored.clone(), bytes, epoch, false);
+                let result = self.enqueue(stored.clone(), bytes, proposer, false);
                 let outcome = (&mut waiter.outcome).map(Progress::Outcome);
                 let result = rt::race(outcome, result.map(Progress::Proposal));
                 match rt::timeout(deadline.since(rt::now()), result).await {
@@ -244,7 +266,7 @@ impl Submitter {
     pub(crate) async fn forwarded(
         &self,
         commands: Vec<Command>,
-        epoch: Option<u64>,
+        proposer: Proposer,
     ) -> ProposalResult {
         let mut bytes = 0;
         for command in &commands {
@@ -262,18 +284,18 @@ impl Submitter {
         if bytes > COMMAND_BYTES_MAX {
             return ProposalResult::NotAccepted(format!("a batch cannot have {bytes} bytes"));
         }
-        self.enqueue(commands, bytes, epoch, true).await
+        self.enqueue(commands, bytes, proposer, true).await
     }
 
     fn enqueue(
         &self,
         commands: Vec<Command>,
         bytes: usize,
-        epoch: Option<u64>,
+        proposer: Proposer,
         forwarded: bool,
     ) -> BoxFuture<'static, ProposalResult> {
         let (result, receiver) = oneshot::channel();
-        let group = QueuedCommands { commands, bytes, epoch, forwarded, result };
+        let group = QueuedCommands { commands, bytes, proposer, forwarded, result };
         match self.queue.try_send(group) {
             Err(mpsc::error::TrySendError::Full(_)) => {
                 futures::future::ready(ProposalResult::NotAccepted(format!(
@@ -547,7 +569,8 @@ impl Batcher {
 
 fn notify(callers: Vec<oneshot::Sender<ProposalResult>>, result: &ProposalResult) {
     for caller in callers {
-        // The caller may have received its outcome already.
-        let _ = caller.send(result.clone());
+        caller
+            .send(result.clone())
+            .ignore_error("the caller may have received its outcome already");
     }
 }

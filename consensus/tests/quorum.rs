@@ -115,6 +115,33 @@ async fn an_isolated_leader_neither_writes_nor_reads() -> Test {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_for_one_term_is_cancelled_when_the_term_ends() -> Test {
+    let network = Network::default();
+    let (members, _) = network.three().await;
+    let old = eventually_async("a leader", async || {
+        members.iter().find_map(|member| Some((member.id(), member.as_leader()?)))
+    });
+    let (old_id, old_leader) = old.await;
+    let other = network.member(old_id % 3 + 1);
+
+    network.isolate(old_id);
+    let replace_leader = async {
+        let written = other.submit(put(1, "new", "x", Condition::Absent)).await;
+        network.heal();
+        written
+    };
+    let waiting = old_leader.submit_or_cancel(put(2, "old", "x", Condition::Absent));
+    let (cancelled, written) = futures::future::join(waiting, replace_leader).await;
+
+    done(&written?);
+    assert!(matches!(cancelled, Ok(None)), "{cancelled:?}");
+    let late = old_leader.submit_or_cancel(put(3, "old", "x", Condition::Absent)).await;
+    assert!(matches!(late, Ok(None)), "{late:?}");
+    assert!(!name_is(&*other.linearizable().await?, "old"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn heartbeats_alone_tell_a_leader_whether_a_majority_answers() {
     const RECENT: Duration = Duration::from_secs(1);
     let network = Network::default();

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use consensus::{AppendError, BackupLog, BackupVerifier, LogEnd, RecoveryError};
 use futures::FutureExt as _;
 use keys::{SealedKeys, SealingKey};
+use rt::IgnoreError as _;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -455,8 +456,7 @@ impl Backup {
     /// Waits until a snapshot that is being written is complete.
     pub async fn finish_snapshot(&mut self) {
         if let Some(saving) = self.saving.take() {
-            // A backup is complete without the snapshot.
-            let _ = saving.await;
+            saving.await.ignore_error("a backup is complete without the snapshot");
         }
     }
 

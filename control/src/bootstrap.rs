@@ -46,13 +46,14 @@ pub(crate) async fn withdraw(member: &Member) {
         }
     };
     // Without a majority, nothing can be changed.
-    let _ = rt::timeout(WITHDRAWAL_TIMEOUT, removed).await;
+    rt::timeout(WITHDRAWAL_TIMEOUT, removed).await;
 }
 
 fn serving_members(view: &View) -> BTreeSet<u64> {
     let endpoints = view.get(Endpoints::RESOURCE, NAMESPACE, API).map(|object| object.value());
     let endpoints = endpoints.unwrap_or_default();
     let ids = Endpoints::new(&endpoints).metadata().annotations().get(SERVING_MEMBERS);
+    // An empty annotation has one empty item, which is no id.
     ids.unwrap_or_default().split(',').filter_map(|id| id.parse().ok()).collect()
 }
 

@@ -29,6 +29,7 @@ use model::decision::{Decision, ProposedCommand};
 use model::object::Object;
 use model::revision::{Millis, Revision};
 use reconciler::MEMBER_ACTOR;
+use rt::IgnoreError as _;
 use serde_json::json;
 use std::sync::Arc;
 use store::context::Context;
@@ -57,8 +58,9 @@ pub(crate) async fn announce(member: &Member) {
         if let Ok(view) = member.linearizable().await {
             let Some(write) = description::announce(&view) else { return };
             let by = Actor { actor: MEMBER_ACTOR, agent: OBSERVER_AGENT };
-            // The next read shows whether it has worked.
-            let _ = submit::command(member, by, view.revision(), ANNOUNCED, vec![write]).await;
+            submit::command(member, by, view.revision(), ANNOUNCED, vec![write])
+                .await
+                .ignore_error("the next read shows whether it has worked");
         }
         rt::sleep(SETUP_RETRY_PAUSE).await;
     }
@@ -133,6 +135,7 @@ impl CloudManager {
                 let mut taken = std::mem::take(&mut scaler);
                 let time = leader.now();
                 let decide = move || (taken.decide(context(&read, time), now), taken);
+                // A panic is printed, and the next round begins with a new scaler.
                 if let Ok((decision, taken)) = rt::blocking("scale nodes", decide).await {
                     scaler = taken;
                     let decision = self.admit(&view, leader.now(), decision).await;

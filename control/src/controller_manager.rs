@@ -35,6 +35,7 @@ use pacing::Pacing;
 use ready_keys::ControllerKey;
 use reconciler::Reconciler;
 use reviews::{Inputs, Reviews};
+use rt::IgnoreError as _;
 use slow_lanes::Work;
 use standby_cache::StandbyCache;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -225,6 +226,7 @@ async fn run_term(
             LoopEvent::Completed(completion) => manager.complete(completion),
             LoopEvent::Timeout => {}
         }
+        // The only errors are an empty and a closed queue.
         while let Ok(completion) = completed.try_recv() {
             manager.complete(completion);
         }
@@ -366,8 +368,9 @@ impl Manager<'_> {
             let work = work.into_iter().map(start).collect();
             let completions = self.completions.clone();
             rt::blocking("slow namespace", move || {
-                // The receiving loop may have ended with its term.
-                let _ = completions.send(Completion::Turn(run_turn(reconcilers, work, &view)));
+                completions
+                    .send(Completion::Turn(run_turn(reconcilers, work, &view)))
+                    .ignore_error("the receiving loop may have ended with its term");
             });
         }
     }
@@ -419,8 +422,9 @@ impl Manager<'_> {
         self.queue.suspend(&item);
         let completions = self.completions.clone();
         rt::spawn("questions", async move {
-            // The receiving loop may have ended with its term.
-            let _ = completions.send(Completion::Answered(item, asking.await));
+            completions
+                .send(Completion::Answered(item, asking.await))
+                .ignore_error("the receiving loop may have ended with its term");
         });
     }
 
@@ -466,8 +470,9 @@ impl Manager<'_> {
         let completions = self.completions.clone();
         let submitting = async move {
             let result = submit_all(&leader, &origin, &item.1, commands).await;
-            // The receiving loop may have ended with its term.
-            let _ = completions.send(Completion::Submitted { item, wake_at, result });
+            completions
+                .send(Completion::Submitted { item, wake_at, result })
+                .ignore_error("the receiving loop may have ended with its term");
         };
         rt::spawn("decision", submitting.instrument(span));
     }

@@ -157,7 +157,7 @@ impl Directory {
     ) -> Result<Option<(MemberIdentity, Credentials)>, ControlError> {
         let foreign = |why: String| ControlError::Foreign { path: self.path.clone(), why };
         let Some(identity) = self.unchecked_identity()? else {
-            if self.log().exists() {
+            if self.log().try_exists().map_err(|why| self.io_error("log", why))? {
                 return Err(foreign(format!("it holds a log but no {IDENTITY}")));
             }
             return Ok(None);

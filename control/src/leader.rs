@@ -7,6 +7,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use model::revision::Revision;
 use reconciler::MEMBER_ACTOR;
+use rt::IgnoreError as _;
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
 
@@ -39,8 +40,10 @@ pub(crate) async fn while_leading<'a>(
 /// the same time.
 pub(crate) async fn tick(leader: &Leader) {
     let by = Actor { actor: MEMBER_ACTOR, agent: "tick" };
-    // If this fails, the next iteration of the loop retries.
-    let _ = leader.submit(by.command(Revision(0), Vec::new())).await;
+    leader
+        .submit(by.command(Revision(0), Vec::new()))
+        .await
+        .ignore_error("the next iteration of the loop retries");
 }
 
 pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {

@@ -1,5 +1,6 @@
 //! A control plane member: connects consensus, API server and controllers, and serves nodes. Policy
 //! is in the other crates.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod admin_kubeconfig;
 mod authentication;
 pub mod authority;

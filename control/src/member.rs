@@ -31,6 +31,7 @@ use pki::authority::{Authority, CertificateSubject, Identity};
 use pki::error::PkiError;
 use pki::reset_secret::ResetSecret;
 use pki::token::{Role, Token};
+use rt::IgnoreError as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use store::disk::real::RealDisk;
@@ -230,12 +231,11 @@ impl RunningMember {
         stop.stop();
         if member.leading().is_some() {
             // Spare the others an election timeout. A failure is harmless.
-            let _ = rt::timeout(TRANSFER_TIMEOUT, member.transfer_leadership(None)).await;
+            rt::timeout(TRANSFER_TIMEOUT, member.transfer_leadership(None)).await;
         }
         self.server.stop().await;
         for task in tasks {
-            // A task that panicked has already ended.
-            let _ = task.await;
+            task.await.ignore_error("a task that panicked has already ended");
         }
         if member.unhealthy_reason().is_none()
             && !matches!(

@@ -143,6 +143,7 @@ fn report_runtimes(view: &View, report: &mut Report) {
 fn has_known_escapes(runtime: &str) -> bool {
     runtime.split("+runc-").skip(1).any(|version| {
         let numbers = version.split(|one: char| !one.is_ascii_digit());
+        // The empty texts between two separators are no numbers.
         let numbers: Vec<u32> = numbers.filter_map(|number| number.parse().ok()).collect();
         match numbers[..] {
             [1, 4, 0, ..3, ..] => version.contains("rc"),

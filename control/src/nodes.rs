@@ -61,6 +61,7 @@ use model::revision::Revision;
 use model::usage::UsageReport;
 use presence::Presence;
 use requests::NodeRequests;
+use rt::IgnoreError as _;
 use rt::fair::Slots;
 use rt::{race, when_woken};
 use sessions::{ConnectedNode, SessionTable};
@@ -153,8 +154,7 @@ impl Nodes {
 
     /// Starts to review the clients of the nodes' kubelet ports.
     pub fn review_with(&self, access: NodeAccess) {
-        // Later calls pass equivalent values.
-        let _ = self.access.set(access);
+        self.access.set(access).ignore_error("later calls pass equivalent values");
     }
 
     /// Does the work that all sessions share, until `stop`. They get no objects unless it runs.

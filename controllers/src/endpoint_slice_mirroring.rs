@@ -126,6 +126,7 @@ fn groups(source: Endpoints<'_>) -> Groups {
         let mut v6 = Vec::new();
         let ready = subset.addresses().iter().map(|address| (address, true));
         let not_ready = subset.not_ready_addresses().iter().map(|address| (address, false));
+        // An invalid address is not mirrored, as in Kubernetes.
         let valid = ready.chain(not_ready).filter_map(|(address, ready)| {
             Some((address, address.ip().parse::<IpAddr>().ok()?, ready))
         });

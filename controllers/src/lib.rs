@@ -2,6 +2,7 @@
 //!
 //! A controller is a pure function from a `Context` and a key to writes. It uses no clock, random
 //! numbers or I/O, and keeps no state between decisions. `framework/` has the shared code.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod admission_policy_status;
 mod api_service;
 mod attach_detach;

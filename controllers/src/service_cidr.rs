@@ -79,6 +79,7 @@ fn is_needed(view: &View, cidr: ServiceCIDR<'_>) -> bool {
         .filter_map(|other| ipv4_range(ServiceCIDR::new(&other.value())))
         .collect();
     let (label, allocator) = ALLOCATOR_LABEL;
+    // Any other name is an IPv6 address, which is not in this range.
     view.list(IPAddress::RESOURCE, None)
         .filter(|address| address.facet.label(label) == Some(allocator))
         .filter_map(|address| address.key.name.parse::<Ipv4Addr>().ok())

@@ -230,7 +230,9 @@ impl<'a> StatefulSetSync<'a> {
         let uid = self.object.uid.to_string();
         for pod in controlled(self.view, Pod::RESOURCE, self.object) {
             match self.ordinal(pod).filter(|_| self.selector.matches(&pod.facet)) {
-                Some(ordinal) => _ = self.pods.insert(ordinal, PodSummary::read(pod)),
+                Some(ordinal) => {
+                    self.pods.insert(ordinal, PodSummary::read(pod));
+                }
                 None if pod.facet.deleting.is_none() => {
                     let released = replace(pod, &without_owners(pod, |owner| owner == uid))?;
                     self.put(released);

@@ -150,8 +150,9 @@ fn find(inquiry: Inquiry<'_>, namespace: &str, text: &str) -> Result<Arc<Object>
     let keys = WORKLOADS.iter().chain(&others).map(|resource| Key::new(resource, namespace, text));
     let mut keys = keys.chain([Key::new(Node::RESOURCE, "", text)]);
     let present = keys.clone().find_map(|key| inquiry.get(&key));
-    let found = present
-        .or_else(|| keys.find_map(|key| reference::last_version(inquiry.past, &key).ok()?));
+    let found = present.or_else(|| {
+        keys.find_map(|key| inquiry.available(reference::last_version(inquiry.past, &key))?)
+    });
     found.map_or_else(|| reference::find(inquiry.past, namespace, &format!("pod/{text}")), Ok)
 }
 

@@ -90,6 +90,7 @@ use network_sync::NetworkInterfaces;
 use node_address::CurrentAddress;
 use offline::{OfflineEvent, StateFiles};
 use pressure::ResourceMeter;
+use rt::IgnoreError as _;
 use session::known_log::KnownLog;
 use session::{Seen, SessionEnd, run_session};
 use std::path::PathBuf;
@@ -275,6 +276,7 @@ impl Agent {
             {
                 let events = events.clone();
                 rt::spawn("device counts", async move {
+                    // Each channel closes only when the agent stops.
                     while counts.changed().await.is_ok() && events.send(LoopEvent::Devices).is_ok()
                     {
                     }
@@ -305,8 +307,9 @@ impl Agent {
             ));
             let connecting =
                 std::pin::pin!(self.connect(&inbox, (&outbox, &mut outgoing), &events, &revision));
-            // The loop runs for as long as this future.
-            let on_move = |address| _ = events.send(LoopEvent::Moved(address));
+            let on_move = |address| {
+                events.send(LoopEvent::Moved(address)).ignore_error("the loop outlives this future")
+            };
             let following = rt::race(self.address.follow(moves, on_move), self.members.save());
             rt::race(following, futures::future::select(working, connecting).map(drop)).await;
         })
@@ -344,8 +347,9 @@ impl Agent {
             if let Some(port) = &port {
                 port.set_authority(trust.authority);
             }
-            // This fails only when the agent stops.
-            let _ = events.send(LoopEvent::TokenHeader(trust.token_header));
+            events
+                .send(LoopEvent::TokenHeader(trust.token_header))
+                .ignore_error("the receiver closes only when the agent stops");
         };
         rt::spawn("certificate", renewal.run(session.clone(), members.to_vec(), on_trust));
     }
@@ -361,10 +365,13 @@ impl Agent {
         let mut features = Features::default();
         let log = &mut KnownLog::load(self.generation_file.clone()).await;
         let members = || self.members.shuffled();
-        // A full queue is being sent, which also makes the member answer.
-        let send = |message| _ = outbox.try_send(message);
+        let send = |message| {
+            outbox.try_send(message).ignore_error("a full queue also makes the member answer")
+        };
         let mut search = MemberSearch::default();
-        // Sending to `events` fails only when the agent stops.
+        let notify = |event| {
+            events.send(event).ignore_error("the receiver closes only when the agent stops")
+        };
         loop {
             // The last session's final membership may arrive here after that session has ended.
             search.add(members());
@@ -376,7 +383,7 @@ impl Agent {
                 }
             };
             let Dialled { address, session } = &current;
-            let _ = events.send(LoopEvent::Offline(OfflineEvent::MemberAnswered));
+            notify(LoopEvent::Offline(OfflineEvent::MemberAnswered));
             let streams = self.serve_streams(session.clone());
             self.renew_certificate(session, &self.members.addresses(), events);
 
@@ -390,14 +397,14 @@ impl Agent {
                 }
                 tracing::info!(member = address, "connected to a member");
                 connected = true;
-                let _ = events.send(LoopEvent::Connected);
+                notify(LoopEvent::Connected);
             });
             let moving = monitor.successor(&*self.sessions, &current, &members, &send);
             let ended = rt::race(running, moving.map(SessionEnd::Moved)).await;
             session.close("the agent is reconnecting");
             drop(streams);
             if connected {
-                let _ = events.send(LoopEvent::Disconnected);
+                notify(LoopEvent::Disconnected);
                 search = MemberSearch::default();
             }
             match ended {
@@ -428,6 +435,7 @@ async fn forward_csi_drivers(
     mut drivers: tokio::sync::watch::Receiver<Vec<messages::CsiNodeDriver>>,
     events: UnboundedSender<LoopEvent>,
 ) {
+    // Each channel closes only when the agent stops.
     while drivers.changed().await.is_ok() {
         if events.send(LoopEvent::CsiDrivers(drivers.borrow_and_update().clone())).is_err() {
             break;

@@ -16,7 +16,7 @@ pub fn digest_of(bytes: &[u8]) -> String {
 pub fn digest_text(digest: &[u8]) -> String {
     use std::fmt::Write as _;
     digest.iter().fold(String::from("sha256:"), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
+        write!(text, "{byte:02x}").expect("a String accepts every write");
         text
     })
 }

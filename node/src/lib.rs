@@ -1,5 +1,6 @@
 //! The node agent, Rutter's kubelet: a pure plan for each pod, and the interfaces that carry it out
 //! (runtime, volumes, network, Services, DNS). It never reads the store and does not schedule pods.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 pub mod agent;
 pub mod devices;
 pub mod dns;

@@ -8,6 +8,7 @@
 //! Each binding is a separate command, conditional on the pod's revision, and can fail alone.
 //! Therefore resources, ports, anti-affinity and spreading count assumed pods, while required
 //! affinity counts only pods that are bound in the view.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod batch;
 mod cache;
 mod class;

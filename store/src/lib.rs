@@ -4,6 +4,7 @@
 //! This crate is pure, except for the real disk (feature `files`) and RocksDB (feature `disk`). It
 //! does not know Raft, HTTP or users.
 #![warn(missing_docs)]
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 pub mod apply;
 pub mod base_snapshot;
 #[cfg(feature = "disk")]

@@ -143,7 +143,9 @@ impl State {
         if before.is_none() {
             match kind.counts.get_mut(&*object.key.namespace) {
                 Some(count) => *count += 1,
-                None => drop(kind.counts.insert(object.key.namespace.clone(), 1)),
+                None => {
+                    kind.counts.insert(object.key.namespace.clone(), 1);
+                }
             }
         }
         kind.objects.insert(at, object);

@@ -147,8 +147,7 @@ mod positions {
             let length = self.path.len();
             let mut at = 0_usize;
             loop {
-                // Writing to a String cannot fail.
-                let _ = write!(self.path, "[{at}]");
+                write!(self.path, "[{at}]").expect("a String accepts every write");
                 let item = list.next_element_seed(&mut *self)?;
                 self.path.truncate(length);
                 if item.is_none() {

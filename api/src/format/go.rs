@@ -25,12 +25,12 @@ pub fn quoted(text: &str) -> String {
             continue;
         }
         let code = u32::from(c);
-        // Writing to a String cannot fail.
-        let _ = match c {
+        let written = match c {
             '\u{0}'..='\u{1f}' | '\u{7f}' => write!(out, "\\x{code:02x}"),
             _ if c.is_control() || (c.is_whitespace() && c != ' ') => write!(out, "\\u{code:04x}"),
             _ => write!(out, "{c}"),
         };
+        written.expect("a String accepts every write");
     }
     out.push('"');
     out

@@ -122,6 +122,7 @@ impl<'a> Builder<'a> {
         };
 
         let local = inputs.local_pods.iter().map(|pod| (pod.address, Pod::new(&pod.object)));
+        // A pod without an IPv4 address is no peer, so no rule allows its traffic.
         let others = inputs.peer_pods.iter().filter_map(|pod| {
             let address = Pod::new(pod).status().pod_ip().parse().ok()?;
             // A pod of a deleted node may still have an address of this node's range.

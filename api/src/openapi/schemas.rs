@@ -229,7 +229,9 @@ fn add_reachable(name: &str, found: &mut BTreeMap<&'static str, Value>) {
     for field in &fields {
         match (field.message(), named_scalar(field.kind)) {
             (Some(inner), _) => add_reachable(inner.name, found),
-            (_, Some((name, schema))) => drop(found.entry(name).or_insert_with(schema)),
+            (_, Some((name, schema))) => {
+                found.entry(name).or_insert_with(schema);
+            }
             _ => {}
         }
     }

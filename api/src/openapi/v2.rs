@@ -157,7 +157,9 @@ fn builtin(schema: Value) -> Value {
             "allOf" => {
                 converted.extend(list(field).into_iter().flat_map(|one| into_map(builtin(one))))
             }
-            "oneOf" => drop(converted.insert("type".into(), "string".into())),
+            "oneOf" => {
+                converted.insert("type".into(), "string".into());
+            }
             "$ref" => {
                 let text = field
                     .as_str()
@@ -170,11 +172,15 @@ fn builtin(schema: Value) -> Value {
                     into_map(field).into_iter().map(|(name, schema)| (name, builtin(schema)));
                 converted.insert(name, Value::Object(inner.collect()));
             }
-            "items" => drop(converted.insert(name, builtin(field))),
-            "additionalProperties" if field.is_object() => {
-                drop(converted.insert(name, builtin(field)))
+            "items" => {
+                converted.insert(name, builtin(field));
             }
-            _ => drop(converted.insert(name, field)),
+            "additionalProperties" if field.is_object() => {
+                converted.insert(name, builtin(field));
+            }
+            _ => {
+                converted.insert(name, field);
+            }
         }
     }
     Value::Object(converted)

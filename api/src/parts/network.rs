@@ -44,6 +44,7 @@ impl<'a> NetworkSettings<'a> {
     }
 
     fn ranges(self, key: &str) -> Vec<IpNet> {
+        // `check` refuses an invalid range, and a missing range lifts no restriction.
         split(self.text(key)).filter_map(|item| item.parse().ok()).collect()
     }
 

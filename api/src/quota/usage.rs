@@ -42,7 +42,9 @@ pub(super) fn usage(resource: &str, object: &Value) -> Amounts {
     match strategy_of(resource).quota {
         QuotaEvaluator::Exempt => total.clear(),
         QuotaEvaluator::Count => {}
-        QuotaEvaluator::CountWithAlias => _ = total.insert(resource.to_owned(), Quantity::of(1)),
+        QuotaEvaluator::CountWithAlias => {
+            total.insert(resource.to_owned(), Quantity::of(1));
+        }
         QuotaEvaluator::Usage(evaluator) => (evaluator.usage)(object, &mut total),
     }
     total

@@ -142,7 +142,9 @@ fn binding(
     });
     let subjects: Vec<Value> = subjects.collect();
     match (subjects.is_empty(), binding.as_object_mut()) {
-        (true, Some(fields)) => drop(fields.remove("subjects")),
+        (true, Some(fields)) => {
+            fields.remove("subjects");
+        }
         _ => binding["subjects"] = subjects.into(),
     }
     binding

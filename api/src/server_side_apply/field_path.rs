@@ -134,10 +134,14 @@ impl FieldStep {
             (Self::Field(name), _, Value::Object(fields), Some(new)) => {
                 fields.insert(name.to_string(), new);
             }
-            (Self::Field(name), _, Value::Object(fields), None) => drop(fields.remove(&**name)),
+            (Self::Field(name), _, Value::Object(fields), None) => {
+                fields.remove(&**name);
+            }
             (Self::Field(_), ..) => return false,
             (_, Some(at), Value::Array(items), Some(new)) => items[at] = new,
-            (_, Some(at), Value::Array(items), None) => drop(items.remove(at)),
+            (_, Some(at), Value::Array(items), None) => {
+                items.remove(at);
+            }
             (_, None, Value::Array(items), new) => items.extend(new),
             _ => return false,
         }

@@ -121,7 +121,7 @@ impl FieldErrors {
 fn format_value(value: &Value) -> String {
     const SHOWN_MAX: usize = 1_000;
     let mut buffer = std::io::Cursor::new([0; SHOWN_MAX + 4]);
-    // Writing fails at the end of the buffer, so a large value costs no more than a small one.
+    #[expect(clippy::let_underscore_must_use, reason = "the full buffer ends a large value early")]
     let _ = serde_json::to_writer(&mut buffer, value);
     let mut text =
         String::from_utf8_lossy(&buffer.get_ref()[..buffer.position() as usize]).into_owned();

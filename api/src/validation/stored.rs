@@ -154,7 +154,10 @@ fn content_errors(kind: &Kind, object: &Value) -> Vec<Cause> {
     // is copied and completed only now.
     let mut errors = FieldErrors::allowing_loopback();
     let mut completed = object.clone();
-    // A wrong type can only be that of an old object, and the rules read it as a missing value.
+    #[expect(
+        clippy::let_underscore_must_use,
+        reason = "only an old object has a wrong type, which the rules read as a missing value"
+    )]
     let _ = schema::read_fields(kind, &mut completed);
     kinds::default(kind, &mut completed);
     validate(kind, &completed, &mut errors);

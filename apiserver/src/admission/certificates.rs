@@ -120,10 +120,11 @@ fn parse_subject(request: &str) -> Option<RequestSubject> {
     let (_, pem) = parse_x509_pem(&pem).ok()?;
     let (_, request) = X509CertificationRequest::from_der(&pem.contents).ok()?;
     let subject = &request.certification_request_info.subject;
+    // Servers in Go that trust the CA also read a BMPString, which has two bytes for each
+    // character.
     let groups = subject
         .iter_organization()
-        .filter_map(|name| name.as_str().ok())
-        .map(str::to_owned)
+        .map(|name| String::from_utf8_lossy(name.as_slice()).replace('\0', ""))
         .collect();
     Some(RequestSubject { groups, reserved: model::reserved_names::in_subject(subject.as_raw()) })
 }
@@ -229,5 +230,19 @@ mod tests {
                 "{signer}"
             );
         }
+    }
+
+    #[test]
+    fn the_group_of_masters_is_refused_in_a_legacy_encoding() {
+        let mut params = rcgen::CertificateParams::default();
+        let group = rcgen::DnValue::BmpString(MASTERS.try_into().expect("it is ASCII"));
+        params.distinguished_name.push(rcgen::DnType::OrganizationName, group);
+        let key = rcgen::KeyPair::generate().expect("a key");
+        let pem = params.serialize_request(&key).and_then(|csr| csr.pem()).expect("a request");
+
+        let request = api::format::base64::encode(pem.as_bytes());
+        let new = json!({"spec": {"signerName": CLIENT_SIGNER, "request": request}});
+        let refusal = validate(("", ""), "", None, &new).expect_err("it is refused");
+        assert!(refusal.ends_with("group is not allowed"), "{refusal}");
     }
 }

@@ -234,7 +234,7 @@ fn request(
             rule,
             impersonator: None,
             admission,
-            is_logged: Arc::default(),
+            unconfirmed: None,
         },
         draft: None,
     })

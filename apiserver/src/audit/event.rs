@@ -144,8 +144,7 @@ impl<'a> AuditEvent<'a> {
     /// Serializes the event as JSON with a trailing newline.
     pub(super) fn line(&self) -> Bytes {
         let mut text = Vec::with_capacity(LINE_BYTES);
-        // Strings and JSON values always serialize.
-        let _ = serde_json::to_writer(&mut text, self);
+        serde_json::to_writer(&mut text, self).expect("strings and JSON values always serialize");
         text.push(b'\n');
         text.into()
     }

@@ -176,10 +176,13 @@ impl Agent {
             let resource = Some(Node::RESOURCE.into());
             let name = Some(self.node.as_str().into());
             let filter = WatchFilter { resource, name, ..WatchFilter::default() };
+            // Without the watch a refusal would go unnoticed, so its failure ends the response too.
             let Ok(mut watch) = member.watch(filter, member.view().revision()) else { return };
+            // The client's next request is checked again.
             while self.check_in(&member.view()).is_ok() && watch.next().await.is_ok() {}
         };
         let content = match response.content {
+            // This is a watch, which may end at any event. The client resumes it, and is refused.
             Content::Chunks(chunks) => Content::Chunks(Box::pin(chunks.take_until(refused))),
             Content::Relayed(chunks) => {
                 Content::Relayed(fail_when(chunks, refused, "the node's certificate is refused"))

@@ -35,6 +35,7 @@ pub fn protocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 }
 
 fn offered(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    // A value that is not ASCII names no protocol that this server knows.
     let lists =
         headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|value| value.to_str().ok());
     lists.flat_map(|list| list.split(',')).map(str::trim)

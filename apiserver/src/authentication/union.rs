@@ -57,12 +57,12 @@ impl TokenAuthenticators {
     }
 
     /// The view of a member that has just started may be too old to name the cluster's domain.
-    async fn find_own_audience(&self) -> String {
+    async fn find_own_audience(&self) -> Result<String, TokenError> {
         let view = self.member.view();
         if let Some(network) = ClusterNetwork::read_if_founded(&*view) {
-            return self.own.get_or_init(|| network.issuer()).clone();
+            return Ok(self.own.get_or_init(|| network.issuer()).clone());
         }
-        ClusterNetwork::read(&*self.member.linearizable().await.unwrap_or(view)).issuer()
+        Ok(ClusterNetwork::read(&*self.member.linearizable().await?).issuer())
     }
 
     /// Checks `token` for `audiences`, or for the API server's audience if that list is empty.
@@ -72,7 +72,7 @@ impl TokenAuthenticators {
     pub(crate) async fn authenticate(&self, token: &str, audiences: &[String]) -> TokenResult {
         let own = match self.own.get() {
             Some(own) => own,
-            None => &Box::pin(self.find_own_audience()).await,
+            None => &Box::pin(self.find_own_audience()).await?,
         };
         let requested = if audiences.is_empty() { std::slice::from_ref(own) } else { audiences };
         let mut errors = Vec::new();

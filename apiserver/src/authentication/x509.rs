@@ -13,12 +13,12 @@ pub fn user(der: &[u8]) -> Option<UserInfo> {
     let (_, certificate) = X509Certificate::from_der(der).ok()?;
     let subject = certificate.subject();
     let name = subject.iter_common_name().next()?.as_str().ok().filter(|name| !name.is_empty())?;
+    // A group in a legacy encoding, such as BMPString, grants no rights.
     let groups: Vec<&str> =
         subject.iter_organization().filter_map(|group| group.as_str().ok()).collect();
     let mut credential = "X509SHA256=".to_owned();
     for byte in digest(&SHA256, der).as_ref() {
-        // Writing to a String cannot fail.
-        let _ = write!(credential, "{byte:02x}");
+        write!(credential, "{byte:02x}").expect("a String accepts every write");
     }
     let mut extra = BTreeMap::from([(CREDENTIAL.into(), vec![credential.into()])]);
     if let Some(agent) = AgentCertificate::of(&certificate) {

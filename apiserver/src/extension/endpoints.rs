@@ -8,6 +8,7 @@ use api::typed::core_v1::{Pod, Service};
 use api::typed::discovery_v1::{self, EndpointSlice};
 use consensus::Member;
 use messages::{PodStream, StreamKind};
+use rt::IgnoreError as _;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -116,8 +117,7 @@ async fn connect_to_host(
         }
         match TcpStream::connect(address).await {
             Ok(stream) => {
-                // A failure here only costs latency.
-                let _ = stream.set_nodelay(true);
+                stream.set_nodelay(true).ignore_error("a failure only costs latency");
                 return Ok(Box::new(stream));
             }
             Err(source) => failure = CallError::Dial { address, source },

@@ -60,7 +60,7 @@ impl ServerPool {
 
         let mut servers = self.0.lock();
         if servers.is_empty() {
-            drop(rt::spawn("extension connections", expire(Arc::downgrade(&self.0))));
+            rt::spawn("extension connections", expire(Arc::downgrade(&self.0)));
         }
         Ok(servers.entry(server.clone()).or_insert(known).clone())
     }

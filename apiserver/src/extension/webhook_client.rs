@@ -154,7 +154,9 @@ fn clean(path: &str) -> String {
     for segment in path.split('/') {
         match segment {
             "" | "." => {}
-            ".." => _ = segments.pop(),
+            ".." => {
+                segments.pop();
+            }
             _ => segments.push(segment),
         }
     }

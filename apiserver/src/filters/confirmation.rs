@@ -13,10 +13,10 @@ use crate::authorization::{self, history};
 use crate::filters::timeout;
 use crate::http::request::{Request, Response};
 use crate::limits::{REQUEST_MAX, REVISION_WAIT_MAX, STALE_WAIT_MAX};
-use crate::request::context::RequestContext;
 use crate::request::handler::Handler;
 use crate::request::info::{self, RequestInfo, Route};
 use crate::request::options::Parameters;
+use crate::request::unconfirmed_write::{FirstCommand, UnconfirmedWrite};
 use crate::state::{ServerState, consistency};
 use api::as_of::AsOf;
 use api::status::Status;
@@ -24,14 +24,14 @@ use api::user::{ADMINISTRATORS, MASTERS};
 use consensus::{Freshness, Leader};
 use hyper::Method;
 use model::injected_bugs::{Bug, injected};
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
 
 /// What a request needs from the member's view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Need {
     /// The view must have every write that was acknowledged before the request.
     Current,
-    /// The same, but the log usually confirms it, because it checks the conditions of the write.
+    /// The same, but the log usually confirms it, by taking the write in this leader's term.
     CurrentUnlessLogged,
     /// The client allows an old state. Its rights must still be those of the last seconds.
     Recent,
@@ -59,7 +59,7 @@ pub(crate) enum Confirmation {
     /// The view is current if this member still leads. That matters only for a refusal.
     OfRefusal(Leader),
     /// As `OfRefusal`, for every answer that has not passed through the log.
-    UnlessLogged(Leader),
+    UnlessLogged(Arc<UnconfirmedWrite>),
 }
 
 /// Waits until the member's view is good enough for a request. `None` stands for a request whose
@@ -85,7 +85,7 @@ pub(crate) async fn begin(
             (_, Some(leader)) if leader.catch_up(REVISION_WAIT_MAX).await => {
                 return Ok(match need {
                     Need::Recent => Confirmation::OfRefusal(leader),
-                    _ => Confirmation::UnlessLogged(leader),
+                    _ => Confirmation::UnlessLogged(Arc::new(UnconfirmedWrite::new(leader))),
                 });
             }
             _ => {}
@@ -112,6 +112,14 @@ async fn confirm(state: &ServerState, freshness: Freshness) -> Result<(), Status
 }
 
 impl Confirmation {
+    /// Returns the handle through which the request must submit its first command, if any.
+    pub(crate) fn unconfirmed_write(&self) -> Option<Arc<UnconfirmedWrite>> {
+        match self {
+            Self::UnlessLogged(write) => Some(write.clone()),
+            Self::Complete | Self::OfRefusal(_) => None,
+        }
+    }
+
     /// Returns `answer` if it is right.
     ///
     /// # Errors
@@ -120,15 +128,16 @@ impl Confirmation {
     pub(crate) async fn finish(
         self,
         state: &ServerState,
-        context: &RequestContext,
         answer: Result<Response, Status>,
     ) -> Result<Response, Status> {
         let code = answer.as_ref().map_or_else(|status| status.code, |ok| ok.code.as_u16());
-        let leader = match self {
+        let leader = match &self {
             // A failure of the server states nothing about the cluster.
             _ if code >= 500 || injected(Bug::AnswerNotConfirmed) => return answer,
             Self::OfRefusal(leader) if code >= 400 => leader,
-            Self::UnlessLogged(leader) if !context.is_logged.load(Ordering::Relaxed) => leader,
+            Self::UnlessLogged(write) if write.first_command() != Some(FirstCommand::Logged) => {
+                &write.leader
+            }
             _ => return answer,
         };
         Box::pin(consistency::newest(state)).await?;

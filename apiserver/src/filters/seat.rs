@@ -7,6 +7,7 @@ use crate::metrics::flow_control::FlowMetrics;
 use api::status::Status;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
+use rt::IgnoreError as _;
 use rt::fair::Slots;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -56,8 +57,7 @@ impl Dispatcher {
         let mut queues = self.queues.lock();
         let result = change(&mut queues);
         while let Some(request) = queues.dispatch() {
-            // A request that has just ended frees these seats with its `Queued`.
-            let _ = request.send(());
+            request.send(()).ignore_error("an ended request frees its seats with its `Queued`");
         }
         result
     }

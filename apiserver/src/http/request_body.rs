@@ -46,6 +46,7 @@ pub(super) async fn discard(body: Incoming, bytes_max: usize, time_max: Duration
     let reading = async {
         let mut rest = pieces(body);
         let mut discarded = 0;
+        // After an error the client sends no more, and the response does not depend on the body.
         while discarded < bytes_max
             && let Some(Ok(piece)) = rest.next().await
         {
@@ -53,7 +54,7 @@ pub(super) async fn discard(body: Incoming, bytes_max: usize, time_max: Duration
         }
     };
     // After the timeout, respond anyway.
-    let _ = rt::timeout(time_max, reading).await;
+    rt::timeout(time_max, reading).await;
 }
 
 /// Returns the pieces of `body`, or an error in place of one that is late.

@@ -289,12 +289,11 @@ impl WatchStream {
             if !chunk.is_empty() {
                 return Some(chunk.bytes());
             }
-            if let Some(last) = self.last {
-                let events = Box::pin(self.rest(last)).await?;
-                self.receive(events);
-                continue;
-            }
-            match self.wake().await {
+            let reason = match self.last {
+                Some(last) => Box::pin(self.rest(last)).await?,
+                None => self.wake().await,
+            };
+            match reason {
                 WakeReason::Stopped => {
                     // A last bookmark lets the client resume on another member.
                     self.finished = true;
@@ -411,17 +410,21 @@ impl WatchStream {
         }
     }
 
-    /// The next events up to `last`; `None` if there are no more.
-    async fn rest(&mut self, last: Revision) -> Option<Vec<Arc<WatchEvent>>> {
+    /// The next events up to `last`, or the failure to read them; `None` if there are no more.
+    async fn rest(&mut self, last: Revision) -> Option<WakeReason> {
         let EventSource::Live(watch) = &mut self.source else { return None };
-        let batch = if watch.in_memory() {
+        let mut batch = if watch.in_memory() {
             watch.next().now_or_never()?
         } else {
             rt::timeout(WATCH_END_MAX, watch.next()).await?
         };
-        let events: Vec<_> =
-            batch.ok()?.events.into_iter().filter(|event| event.revision <= last).collect();
-        (!events.is_empty()).then_some(events)
+        if let Ok(batch) = &mut batch {
+            batch.events.retain(|event| event.revision <= last);
+            if batch.events.is_empty() {
+                return None;
+            }
+        }
+        Some(WakeReason::Batch(batch))
     }
 
     async fn wake(&mut self) -> WakeReason {

@@ -7,6 +7,7 @@ use crate::limits::AUDIT_ID_BYTES_MAX;
 use crate::request::admission_record::AdmissionRecord;
 use crate::request::handler::Handler;
 use crate::request::info::{self, RequestInfo};
+use crate::request::unconfirmed_write::UnconfirmedWrite;
 use api::audit::AuditAttributes;
 use api::authorization::AuthorizationAttributes;
 use api::user::{MASTERS, UserInfo};
@@ -16,7 +17,6 @@ use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT};
 use model::note::{Note, RequestNote};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use tracing::Span;
 use tracing::field::Empty;
 
@@ -33,8 +33,8 @@ pub struct RequestOrigin {
     /// The authenticated user, if the request uses impersonation.
     pub impersonator: Option<Box<str>>,
     pub admission: AdmissionRecord,
-    /// As `RequestContext::is_logged`.
-    pub is_logged: Arc<AtomicBool>,
+    /// As `RequestContext::unconfirmed`.
+    pub unconfirmed: Option<Arc<UnconfirmedWrite>>,
 }
 
 impl RequestOrigin {
@@ -80,8 +80,10 @@ pub struct RequestContext {
     pub flow_uids: Option<Arc<[String; 2]>>,
     pub dry_run: bool,
     pub admission: AdmissionRecord,
-    /// The log has returned the outcome of a command of this request.
-    pub is_logged: Arc<AtomicBool>,
+    /// Set if the request is a write whose first command must confirm the member's view.
+    pub unconfirmed: Option<Arc<UnconfirmedWrite>>,
+    /// The request passes the filters for the second time, because the leader has changed.
+    pub is_repeated: bool,
     /// Enabled at the level `debug`. It has neither query nor headers, which may contain secrets.
     pub span: Span,
 }
@@ -112,7 +114,8 @@ impl RequestContext {
             flow_uids: None,
             dry_run: request.uri.query().is_some_and(|query| query.contains("dryRun=")),
             admission: AdmissionRecord::default(),
-            is_logged: Arc::default(),
+            unconfirmed: None,
+            is_repeated: false,
             span: tracing::debug_span!(
                 "request",
                 method = %request.method,
@@ -121,6 +124,16 @@ impl RequestContext {
                 verb = Empty,
             ),
         }
+    }
+
+    /// Forgets what the filters have decided from the view, before they run again.
+    pub(crate) fn restart(&mut self) {
+        self.user = None;
+        self.impersonated = None;
+        self.rule = None;
+        self.admission = AdmissionRecord::default();
+        self.unconfirmed = None;
+        self.is_repeated = true;
     }
 
     /// Records the handler that will answer, with its verb and its target.
@@ -166,7 +179,7 @@ impl RequestContext {
             from: self.from,
             rule: self.describe_rule(),
             admission: self.admission.clone(),
-            is_logged: self.is_logged.clone(),
+            unconfirmed: self.unconfirmed.clone(),
             impersonator: self
                 .impersonated
                 .as_ref()

@@ -104,6 +104,7 @@ pub async fn past(
 /// 410 for a moment before the retained history. The message names the oldest revision.
 async fn before_history(state: &ServerState, moment: &str) -> Status {
     let first = state.member().oldest().max(Revision(1));
+    // The time only adds to the message, which is also true without it.
     let time = scoped(state, Point::Revision(first), Vec::new())
         .await
         .ok()

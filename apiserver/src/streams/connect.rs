@@ -1,5 +1,6 @@
 //! Admission of the operation CONNECT: exec, attach, port-forward and proxy. Its object is the
 //! request's options, such as `PodExecOptions`.
+use super::port_forward_websocket::requested_ports;
 use crate::admission::AdmissionChain;
 use crate::request::info;
 use crate::request::options::Parameters;
@@ -13,7 +14,7 @@ const FLAGS: [&str; 4] = ["stdin", "stdout", "stderr", "tty"];
 /// Runs webhooks and policies, which may change the query of an exec or an attach.
 ///
 /// # Errors
-/// Their refusal.
+/// Their refusal, or 400 for an invalid port.
 pub(super) async fn admit(request: &mut ResourceRequest) -> Result<(), Status> {
     let view = request.state.member().view();
     let chain = AdmissionChain::of(request, &view, Operation::Connect, false, None);
@@ -21,18 +22,18 @@ pub(super) async fn admit(request: &mut ResourceRequest) -> Result<(), Status> {
         return Ok(());
     }
 
-    let mut options = options(request);
+    let mut options = options(request)?;
     let changed = !chain.mutate(&mut options).await?.is_empty();
     if changed {
         // Validating webhooks must see the options as they take effect.
         request.query = query(&options);
-        options = self::options(request);
+        options = self::options(request)?;
     }
     let chain = AdmissionChain::of(request, &view, Operation::Connect, false, None);
     chain.validate(&options).await.map(drop)
 }
 
-fn options(request: &ResourceRequest) -> Value {
+fn options(request: &ResourceRequest) -> Result<Value, Status> {
     let ResourceRequest { kind, target, query, .. } = request;
     let body = kind.subresource(&target.subresource).map(|body| &*body.kind);
     let mut options = json!({"apiVersion": "v1", "kind": body});
@@ -41,10 +42,7 @@ fn options(request: &ResourceRequest) -> Value {
             let (_, path) = info::split_after_subresource(request.http.uri.path(), target);
             options["path"] = percent_encoding::percent_decode_str(path).decode_utf8_lossy().into();
         }
-        "portforward" => {
-            let ports = query.all("ports").flat_map(|list| list.split(','));
-            options["ports"] = ports.filter_map(|port| port.parse::<u16>().ok()).collect();
-        }
+        "portforward" => options["ports"] = requested_ports(query)?.into(),
         subresource => {
             for flag in FLAGS.into_iter().filter(|flag| query.flag(flag)) {
                 options[flag] = true.into();
@@ -57,7 +55,7 @@ fn options(request: &ResourceRequest) -> Value {
             }
         }
     }
-    options
+    Ok(options)
 }
 
 fn query(options: &Value) -> Parameters {

@@ -68,6 +68,7 @@ pub(super) async fn upgrade(
 }
 
 fn offered(http: &Request) -> Vec<&str> {
+    // A value that is not ASCII names no version that this server knows.
     let values = http.headers.get_all(VERSION).iter().filter_map(|value| value.to_str().ok());
     values
         .flat_map(|value| value.split(','))

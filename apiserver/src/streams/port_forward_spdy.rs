@@ -120,7 +120,7 @@ async fn serve(
                     // Nothing listens on port 0, so an invalid port gets an error from the node.
                     port: headers.get("port").and_then(|port| port.parse().ok()).unwrap_or(0),
                 };
-                drop(rt::spawn("port-forward", connection.run(input)));
+                rt::spawn("port-forward", connection.run(input));
             }
             Frame::Data { stream, bytes, end } => {
                 if let Some(queue) = connections.get(&stream) {
@@ -130,7 +130,9 @@ async fn serve(
                     queue.end().await;
                 }
             }
-            Frame::Reset { stream } => drop(connections.remove(&stream)),
+            Frame::Reset { stream } => {
+                connections.remove(&stream);
+            }
             Frame::Ping { body } => sender.send(spdy::ping(&body)).await?,
             Frame::GoAway => return Ok(()),
             Frame::Other => {}

@@ -8,6 +8,7 @@ use super::websocket_reader::WebSocketReader;
 use crate::http::request::{Duplex, Response};
 use crate::http::websocket::Handshake;
 use crate::limits::FORWARD_PORTS_MAX;
+use crate::request::options::Parameters;
 use crate::request::resource::ResourceRequest;
 use crate::state::ServerState;
 use api::status::Status;
@@ -53,14 +54,18 @@ pub(super) async fn upgrade(request: ResourceRequest) -> Result<Response, Status
     Ok(handshake.accept(protocol, run))
 }
 
-/// The ports of `ports=80&ports=443` or `ports=80,443`.
-fn ports(request: &ResourceRequest) -> Result<Vec<u16>, Status> {
-    let texts = request.query.all("ports").flat_map(|text| text.split(','));
+/// The ports of `ports=80&ports=443` or `ports=80,443`. Admission sees the same list.
+pub(super) fn requested_ports(query: &Parameters) -> Result<Vec<u16>, Status> {
+    let texts = query.all("ports").flat_map(|text| text.split(','));
     let port = |text: &str| match text.trim().parse::<u16>() {
         Ok(port) if port > 0 => Ok(port),
         _ => Err(Status::bad_request(format!("unable to parse {text:?} as a port"))),
     };
-    let ports = texts.map(port).collect::<Result<Vec<_>, _>>()?;
+    texts.map(port).collect()
+}
+
+fn ports(request: &ResourceRequest) -> Result<Vec<u16>, Status> {
+    let ports = requested_ports(&request.query)?;
     match ports.len() {
         0 => Err(Status::bad_request("query parameter \"ports\" is required")),
         1..=FORWARD_PORTS_MAX => Ok(ports),
@@ -93,7 +98,7 @@ async fn serve(
         let outgoing = outgoing.clone();
         let client = PortChannels { outgoing, encoding, port, data_channel, _open: open.clone() };
         let state = state.clone();
-        drop(rt::spawn("port-forward", async move { relay(&state, node, input, client).await }));
+        rt::spawn("port-forward", async move { relay(&state, node, input, client).await });
     }
     drop(open);
 

@@ -18,6 +18,7 @@ use model::command::{Change, Condition, Refusal, Write};
 use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
 use model::object::{Body, BodyError, Identity, Object};
+use rt::IgnoreError as _;
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
@@ -109,7 +110,9 @@ pub(super) async fn create(
         let refused = match submit(request, view.revision(), writes).await? {
             Ok(objects) => {
                 if !late_charges.is_empty() {
-                    let _ = submit(request, view.revision(), late_charges).await?;
+                    submit(request, view.revision(), late_charges)
+                        .await?
+                        .ignore_error("only an injected bug has late charges");
                 }
                 let missing = || Status::internal("the log returned no object for a create");
                 return objects.into_iter().next().map(Some).ok_or_else(missing);

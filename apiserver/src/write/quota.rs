@@ -9,6 +9,7 @@ use api::status::Status;
 use model::command::Write;
 use model::injected_bugs::{Bug, injected};
 use model::object::Object;
+use rt::IgnoreError as _;
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
@@ -56,8 +57,9 @@ pub async fn recount(request: &ResourceRequest, view: &View) -> Result<bool, Sta
     if writes.is_empty() {
         return Ok(false);
     }
-    // A conflict does no harm: the caller reads the quotas again.
-    let _ = submit(request, view.revision(), writes).await?;
+    submit(request, view.revision(), writes)
+        .await?
+        .ignore_error("after a conflict, the caller reads the quotas again");
     Ok(true)
 }
 

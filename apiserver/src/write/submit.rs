@@ -4,6 +4,7 @@ use super::{secrets, size};
 use crate::limits::{REVISION_WAIT_MAX, WRITE_ATTEMPTS};
 use crate::request::draft::Draft;
 use crate::request::resource::ResourceRequest;
+use crate::request::unconfirmed_write::{FirstCommand, UnconfirmedWrite};
 use crate::state::ServerState;
 use api::status::Status;
 use api::user::UserInfo;
@@ -13,7 +14,6 @@ use model::object::Object;
 use model::revision::Revision;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// The write whose condition failed, by its index in the command. The command changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,8 +63,8 @@ pub async fn submit_draft(
     size::check(request, &writes)?;
     let note = request.origin.note(Some(transaction));
     let command = Command { note, ..command(request, draft.base.revision(), writes) };
-    let outcome = await_outcome(&request.state, command).await?;
-    request.origin.is_logged.store(true, Ordering::Relaxed);
+    let outcome =
+        await_outcome(&request.state, request.origin.unconfirmed.as_deref(), command).await?;
     Ok(outcome.ok().map(|done| done.revisions))
 }
 
@@ -91,9 +91,8 @@ async fn submit_unchanged(
     writes: Vec<Write>,
 ) -> Result<Result<Vec<Arc<Object>>, RefusedWrite>, Status> {
     size::check(request, &writes)?;
-    let outcome = submit_command(&request.state, command(request, read, writes)).await?;
-    request.origin.is_logged.store(true, Ordering::Relaxed);
-    Ok(outcome)
+    let unconfirmed = request.origin.unconfirmed.as_deref();
+    submit_command(&request.state, unconfirmed, command(request, read, writes)).await
 }
 
 fn command(request: &ResourceRequest, read: Revision, writes: Vec<Write>) -> Command {
@@ -129,11 +128,12 @@ pub async fn as_cluster(
         note: note.into(),
         writes,
     };
-    submit_command(state, command).await
+    submit_command(state, None, command).await
 }
 
 async fn submit_command(
     state: &ServerState,
+    unconfirmed: Option<&UnconfirmedWrite>,
     command: Command,
 ) -> Result<Result<Vec<Arc<Object>>, RefusedWrite>, Status> {
     let keys: Vec<_> = command
@@ -141,7 +141,7 @@ async fn submit_command(
         .iter()
         .map(|write| (write.key.clone(), write.change == Change::Delete))
         .collect();
-    match await_outcome(state, command).await? {
+    match await_outcome(state, unconfirmed, command).await? {
         Ok(Done { objects, .. }) if objects.len() == keys.len() => Ok(Ok(objects)),
         Ok(Done { revisions, .. }) => reread(state, *revisions.end(), &keys).await.map(Ok),
         Err(refused) => Ok(Err(refused)),
@@ -150,9 +150,16 @@ async fn submit_command(
 
 async fn await_outcome(
     state: &ServerState,
+    unconfirmed: Option<&UnconfirmedWrite>,
     command: Command,
 ) -> Result<Result<Done, RefusedWrite>, Status> {
-    match state.member().submit(command).await {
+    let result = match unconfirmed {
+        Some(write) if write.first_command() != Some(FirstCommand::Logged) => {
+            write.submit(command).await
+        }
+        _ => state.member().submit(command).await,
+    };
+    match result {
         Ok(Outcome::Done { first, last, objects }) => {
             Ok(Ok(Done { revisions: first..=last, objects }))
         }

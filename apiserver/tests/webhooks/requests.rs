@@ -133,6 +133,15 @@ async fn a_denial_stops_each_request_but_the_deletion_of_the_configuration() {
 }
 
 #[tokio::test]
+async fn a_webhook_sees_each_port_that_would_be_forwarded() {
+    let cluster = cluster_with_objects().await;
+    cluster.register(VALIDATING, "look", json!({}), allow).await;
+    cluster.send("GET", &format!("{PODS}/p/portforward?ports=80,%2022"), Value::Null).await;
+    let (_, request) = cluster.calls().pop().expect("a call");
+    assert_eq!(request["object"]["ports"], json!([80, 22]));
+}
+
+#[tokio::test]
 async fn a_review_has_the_user_and_the_options() {
     let cluster = cluster_with_objects().await;
     cluster.register(VALIDATING, "look", json!({}), allow).await;

@@ -2,6 +2,7 @@
 pub(crate) mod hollow_nodes;
 
 use crate::commands::up;
+use crate::directory::{entries, folders};
 use crate::escape::escape;
 use crate::failure::{Failure, Output};
 use crate::flags::cluster::ClusterFlags;
@@ -41,7 +42,7 @@ pub(crate) struct Fork {
 }
 
 pub(crate) async fn run(flags: &Fork, output: Output) -> Result<(), Failure> {
-    if std::fs::read_dir(&flags.to).is_ok_and(|mut inside| inside.next().is_some()) {
+    if !entries(&flags.to)?.is_empty() {
         return Err(RecoverError::NotEmpty(flags.to.clone()).into());
     }
     let cluster = ClusterFlags { dir: Some(flags.from.clone()), ..ClusterFlags::default() };
@@ -53,7 +54,7 @@ pub(crate) async fn run(flags: &Fork, output: Output) -> Result<(), Failure> {
     let directory = LogDirectory::open(&cluster, output).await?;
     let (_, source) = replay::open_newest(&directory.path)?;
     // The copy of a running cluster has no keys.
-    let home = if directory.path == flags.from { source.clone() } else { key_home(&flags.from) };
+    let home = if directory.path == flags.from { source.clone() } else { key_home(&flags.from)? };
     let keys = SecretKeys::read(&home, flags.passphrase.read_if_given()?.as_deref());
     let keys = keys.map_err(RecoverError::from)?;
 
@@ -73,10 +74,10 @@ pub(crate) async fn run(flags: &Fork, output: Output) -> Result<(), Failure> {
 }
 
 /// Returns the member of `rutter up` with the newest key file, or else `dir` itself.
-fn key_home(dir: &Path) -> PathBuf {
-    let members = std::fs::read_dir(dir.join("members")).into_iter().flatten().flatten();
+fn key_home(dir: &Path) -> Result<PathBuf, Failure> {
+    let members = folders(&dir.join("members"))?;
     let written = |member: &PathBuf| member.join(KEY_FILE).metadata().ok()?.modified().ok();
-    members.map(|member| member.path()).max_by_key(written).unwrap_or_else(|| dir.into())
+    Ok(members.into_iter().max_by_key(written).unwrap_or_else(|| dir.into()))
 }
 
 fn describe(report: &ForkReport, dir: &Path) -> String {

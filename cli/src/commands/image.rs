@@ -1,5 +1,6 @@
 //! `rutter image`: imports OCI archives into the image stores of local nodes, and lists and
 //! removes their images.
+use crate::directory::folders;
 use crate::failure::{Failure, Output};
 use crate::flags::cluster;
 use crate::output;
@@ -61,14 +62,11 @@ fn stores(nodes: &NodeDirFlag) -> Result<Vec<(String, PathBuf, ImageStore)>, Fai
             "start it by its full path",
         )
     })?;
-    let below = std::fs::read_dir(dir.join("nodes"))
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path());
+    let below = folders(&dir.join("nodes"))?;
+    // A node that cannot be examined is kept, so that opening its store reports the error.
     let mut found: Vec<PathBuf> = std::iter::once(dir.to_owned())
         .chain(below)
-        .filter(|dir| dir.join("agent.json").exists())
+        .filter(|dir| !matches!(dir.join("agent.json").try_exists(), Ok(false)))
         .collect();
     found.sort();
     if found.is_empty() {

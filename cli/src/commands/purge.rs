@@ -1,10 +1,11 @@
 //! `rutter purge`: removes the shims, network namespaces, links, rules and mounts of one
 //! directory's nodes. It keeps the directory itself and does not affect other clusters.
 use crate::commands::up;
+use crate::directory::folders;
 use crate::failure::{Failure, Output};
 use crate::output;
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Purge {
@@ -30,7 +31,8 @@ pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
             "start it by its full path",
         )
     })?;
-    for node in nodes(&flags.dir) {
+    let below = folders(&flags.dir.join("nodes"))?;
+    for node in std::iter::once(flags.dir.clone()).chain(below) {
         let purged = node_linux::agent::purge(&node, &binary).await;
         removed.extend(purged.map_err(|error| {
             Failure::new(
@@ -49,17 +51,4 @@ pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
         }
     });
     Ok(())
-}
-
-/// The directory itself, and those of the nodes below it.
-fn nodes(dir: &Path) -> Vec<PathBuf> {
-    let below = std::fs::read_dir(dir.join("nodes"))
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path());
-    let mut nodes: Vec<PathBuf> =
-        [dir.to_owned()].into_iter().chain(below.filter(|path| path.is_dir())).collect();
-    nodes.sort();
-    nodes
 }

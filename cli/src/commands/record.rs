@@ -1,4 +1,5 @@
 //! `rutter record`: copies the changes of any cluster into a log, and serves that to the debugger.
+use crate::directory::entries;
 use crate::failure::{Failure, Output};
 use crate::flags::retention::{Limit, parse_age, parse_bytes};
 use crate::flags::scope::valid_name;
@@ -11,6 +12,7 @@ use control::single::offline::{self, Member};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use recorder::{RecordError, Recorder, Source};
+use rt::IgnoreError as _;
 use rt::durable::{self, Readers};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -63,8 +65,8 @@ pub(crate) async fn run(flags: &RecordFlags, output: Output) -> Result<(), Failu
 
     let result = record(flags, &member, source, output).await;
     member.stop().await;
-    // Its server ends with this process, so a file that stays gives no access.
-    let _ = std::fs::remove_file(flags.to.join("kubeconfig"));
+    std::fs::remove_file(flags.to.join("kubeconfig"))
+        .ignore_error("a file that stays gives no access, because its server has ended");
     result
 }
 
@@ -179,12 +181,27 @@ fn hash_key() -> Vec<u8> {
     let new: Vec<u8> = (0..4).flat_map(|_| rt::random().to_le_bytes()).collect();
     let Some(folder) = crate::flags::cluster::registry() else { return new };
     let path = folder.join("recorder.key");
-    std::fs::read(&path).ok().filter(|key| key.len() == new.len()).unwrap_or_else(|| {
-        // Without the file, the next start cannot compare the values of Secrets.
-        let _ = std::fs::create_dir_all(&folder)
-            .and_then(|()| durable::write(&path, &new, Readers::Owner));
+    read_or_save_key(&path, &new).unwrap_or_else(|error| {
+        tracing::warn!(
+            path = %path.display(), %error,
+            "cannot use the key file; Secrets will seem to change between runs of the recorder"
+        );
         new
     })
+}
+
+/// Saves `new` only if the file is missing or damaged, because other recordings need the old key.
+fn read_or_save_key(path: &Path, new: &[u8]) -> std::io::Result<Vec<u8>> {
+    match std::fs::read(path) {
+        Ok(key) if key.len() == new.len() => return Ok(key),
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    if let Some(folder) = path.parent() {
+        std::fs::create_dir_all(folder)?;
+    }
+    durable::write(path, new, Readers::Owner)?;
+    Ok(new.to_vec())
 }
 
 fn claim_directory(dir: &Path) -> Result<(), Failure> {
@@ -197,7 +214,7 @@ fn claim_directory(dir: &Path) -> Result<(), Failure> {
     if replay::is_recording(dir) {
         return Ok(());
     }
-    if std::fs::read_dir(dir).is_ok_and(|mut inside| inside.next().is_some()) {
+    if dir.is_dir() && !entries(dir)?.is_empty() {
         return Err(Failure::new(
             format!("{} has files, and is no recording", dir.display()),
             "choose another --to",
@@ -245,5 +262,19 @@ impl From<RecordError> for Failure {
             RecordError::Log(_) => FREE_SPACE,
         };
         Self::new(error, next)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_that_cannot_be_read_is_not_replaced() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("recorder.key");
+        std::os::unix::fs::symlink(&path, &path).expect("links to itself");
+        assert!(read_or_save_key(&path, b"new").is_err());
+        assert!(path.is_symlink());
     }
 }

@@ -150,21 +150,28 @@ fn read_member(
 ) -> Result<(Prepared, Target), Failure> {
     let local = LocalCluster::around(dir)?;
     let candidates = match &local {
-        Some(local) if local.dir == dir => local.members(),
+        Some(local) if local.dir == dir => local.members()?,
         _ => vec![dir.to_owned()],
     };
     let mut best: Option<(Prepared, PathBuf)> = None;
-    let mut refusal = RecoverError::NoMember(dir.to_owned());
+    let mut refusals = Vec::new();
     for dir in candidates {
         progress(output, &dir);
         match Prepared::of_member(&dir, wanted) {
             Ok(read) if best.as_ref().is_some_and(|(best, _)| best.rank() >= read.rank()) => {}
             Ok(read) => best = Some((read, dir)),
             Err(error @ RecoverError::Running(_)) => return Err(error.into()),
-            Err(error) => refusal = error,
+            Err(error) => refusals.push((dir, error)),
         }
     }
-    let (prepared, dir) = best.ok_or(refusal)?;
+    let Some((prepared, dir)) = best else {
+        let last = refusals.pop().map(|(_, error)| error);
+        return Err(last.unwrap_or_else(|| RecoverError::NoMember(dir.to_owned())).into());
+    };
+    for (member, error) in refusals {
+        crate::replay::report_skipped(&member, &error);
+    }
+
     let name = prepared.name();
     if wanted.is_some_and(|wanted| wanted != name) {
         return Err(Failure::new(format!("{} holds member {name}", dir.display()), "omit --name"));

@@ -1,5 +1,6 @@
 //! `rutter simulate`: runs one simulated cluster for each seed, under faults. Fails if a run
 //! violates an invariant.
+use crate::directory::entries;
 use crate::failure::{Failure, Output};
 use crate::output;
 use crate::replay;
@@ -190,7 +191,8 @@ pub(crate) fn run(flags: &Simulate, output: Output) -> Result<(), Failure> {
 /// Checks that the output paths are writable, so that the results of a long run are not lost.
 fn check_output_paths(flags: &Simulate) -> Result<(), Failure> {
     if let Some(directory) = &flags.log
-        && std::fs::read_dir(directory).is_ok_and(|mut inside| inside.next().is_some())
+        && directory.is_dir()
+        && !entries(directory)?.is_empty()
     {
         let what = format!("{} exists and is not empty", directory.display());
         return Err(Failure::new(what, "name another directory with --log, or remove this one"));

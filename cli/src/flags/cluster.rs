@@ -6,6 +6,7 @@ use crate::failure::Failure;
 use crate::kubeconfig::{self, KubeconfigFiles};
 use crate::replay;
 use crate::stopped::{self, TemporaryFile};
+use rt::IgnoreError as _;
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -158,6 +159,7 @@ fn local_dir(service: &str) -> Result<PathBuf, Failure> {
         check_default_dir(&dir)?;
         return Ok(dir);
     }
+    // A directory that is missing or closed to this user has no cluster that the user can reach.
     let known = links().chain([SERVICE_DIR.into()]).filter_map(|dir| dir.canonicalize().ok());
     let mut running: BTreeSet<PathBuf> = known.filter(|dir| is_locked(dir)).collect();
     if running.len() > 1 {
@@ -185,6 +187,7 @@ pub(crate) fn registry() -> Option<PathBuf> {
 }
 
 fn links() -> impl Iterator<Item = PathBuf> {
+    // The registry is a convenience: without it, commands need `--dir`.
     let entries = registry().and_then(|registry| std::fs::read_dir(registry).ok());
     entries
         .into_iter()
@@ -214,8 +217,7 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        // A stale link is harmless, because only locked directories are used.
-        let _ = std::fs::remove_file(&self.0);
+        std::fs::remove_file(&self.0).ignore_error("commands use only links to locked directories");
     }
 }
 

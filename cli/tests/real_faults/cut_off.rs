@@ -27,17 +27,60 @@ fn a_member_without_a_majority_says_so() {
     block_on(&machines.topology, || cut_off_the_leader(&machines));
 }
 
+#[test]
+fn a_write_that_outlasts_its_leader_is_authorized_again() {
+    let Some(mut machines) = Machines::on_hosts(&[&MEMBERS[..], &[CLIENTS]].concat()) else {
+        return;
+    };
+    machines.found();
+    block_on(&machines.topology, || write_while_the_leader_returns(&machines));
+}
+
+async fn write_while_the_leader_returns(machines: &Machines) {
+    let first = Caller::new(machines, MEMBERS[0], None);
+    let binding = json!({
+        "metadata": {"name": "accounts"},
+        "roleRef": {"kind": "ClusterRole", "name": "cluster-admin"},
+        "subjects": [{"kind": "Group", "name": "system:serviceaccounts:default"}],
+    });
+    first.change("POST", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", binding).await;
+    let deleted_token = first.new_account("deleted").await;
+    let kept_token = first.new_account("kept").await;
+    let leader = first.leader().await;
+    let follower = MEMBERS.into_iter().find(|name| *name != leader).expect("a follower");
+    let majority = Caller::new(machines, follower, None);
+
+    machines.topology.isolate(leader, &MEMBERS);
+    majority.change("GET", MAPS, Value::Null).await;
+    majority.change("DELETE", &format!("{ACCOUNTS}/deleted"), Value::Null).await;
+    let create = async |token: String, name: &str| {
+        let caller = Caller::new(machines, leader, Some(token));
+        caller.call("POST", MAPS, &json!({"metadata": {"name": name}})).await.0
+    };
+    let heal = async {
+        rt::sleep(Duration::from_secs(1)).await;
+        machines.topology.heal();
+    };
+    let (revoked, allowed, ()) = futures::future::join3(
+        create(deleted_token, "revoked"),
+        create(kept_token, "allowed"),
+        heal,
+    )
+    .await;
+
+    // On a slow machine, the member gives up before it has reached the others again.
+    assert!(matches!(revoked, 401 | 503 | 504), "a deleted account got {revoked}");
+    assert!(matches!(allowed, 201 | 503 | 504), "a valid account got {allowed}");
+    majority.expect(404, &[get(&format!("{MAPS}/revoked"))]).await;
+}
+
 async fn cut_off_the_leader(machines: &Machines) {
     let first = Caller::new(machines, MEMBERS[0], None);
     let blocked = json!({"metadata": {"name": "replaced", "finalizers": ["example.com/wait"]}});
     first.change("POST", MAPS, blocked).await;
     let mut old_map = first.change("DELETE", &format!("{MAPS}/replaced"), Value::Null).await;
     let old_token = first.new_account("deleted").await;
-    let leader = eventually_async("a member leads", async || {
-        let (_, status) = first.call("GET", "/rutter/v1/status", &Value::Null).await;
-        MEMBERS.into_iter().find(|name| status["leader"] == *name)
-    })
-    .await;
+    let leader = first.leader().await;
     let follower = MEMBERS.into_iter().find(|name| *name != leader).expect("a follower");
     let alone = Caller::new(machines, leader, None);
     let majority = Caller::new(machines, follower, None);
@@ -180,6 +223,14 @@ impl Caller {
     async fn change(&self, method: &str, path: &str, body: Value) -> Value {
         let attempt = async || seen(self.call(method, path, &body).await, |(code, _)| *code < 300);
         eventually_async(&format!("{method} {path}"), attempt).await.1
+    }
+
+    async fn leader(&self) -> &'static str {
+        eventually_async("a member leads", async || {
+            let (_, status) = self.call("GET", "/rutter/v1/status", &Value::Null).await;
+            MEMBERS.into_iter().find(|name| status["leader"] == *name)
+        })
+        .await
     }
 
     /// Creates a service account, and returns a token of it.

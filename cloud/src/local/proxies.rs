@@ -1,6 +1,7 @@
 //! The load balancers of the local cloud: a TCP proxy for each port, on an address in 127.0.0.0/8.
 use super::state::Balancer;
 use crate::provider::CloudError;
+use rt::IgnoreError as _;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
@@ -74,7 +75,10 @@ fn ports(balancer: &Balancer) -> impl Iterator<Item = SocketAddrV4> {
 
 async fn accept(listener: TcpListener, port: u16, balancer: watch::Receiver<Arc<Balancer>>) {
     let mut changes = balancer.clone();
-    let closed = async { while changes.changed().await.is_ok() {} };
+    let closed = async {
+        // The only error is that the sender was dropped, which closes the port.
+        while changes.changed().await.is_ok() {}
+    };
     let accepting = async {
         loop {
             match listener.accept().await {
@@ -106,8 +110,10 @@ async fn forward(mut client: TcpStream, port: u16, balancer: Arc<Balancer>) -> O
     for target in balancer.targets[first..].iter().chain(&balancer.targets[..first]) {
         let connecting = connect(*target, node_port, balancer.health_check_port);
         if let Some(Some(mut node)) = rt::timeout(CONNECT_WAIT, connecting).await {
-            // An error concerns only the two peers.
-            let _ = client.set_nodelay(true).and(node.set_nodelay(true));
+            client
+                .set_nodelay(true)
+                .and(node.set_nodelay(true))
+                .ignore_error("a failure only costs latency");
             return tokio::io::copy_bidirectional(&mut client, &mut node).await.ok().map(drop);
         }
     }

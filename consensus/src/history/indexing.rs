@@ -15,7 +15,10 @@ pub(crate) async fn run(shared: Arc<MemberState>, mut indexer: Indexer) {
         }
 
         let step = rt::blocking("history index", move || (indexer.step(), indexer));
-        let Ok((progress, returned)) = step.await else { return };
+        let Ok((progress, returned)) = step.await else {
+            tracing::warn!("indexing has stopped: reads of the past are slower until a restart");
+            return;
+        };
         indexer = returned;
         match progress {
             Ok(Progress::Behind) => {}

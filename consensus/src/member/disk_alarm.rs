@@ -57,7 +57,7 @@ impl AlarmTask {
                 let transfer = MembershipChange::TransferLeader(with_space.first().copied());
                 let transfer = change(&self.raft, &self.shared, transfer);
                 // A failed transfer is repeated.
-                let _ = rt::timeout(ALARM_INTERVAL, Box::pin(transfer)).await;
+                rt::timeout(ALARM_INTERVAL, Box::pin(transfer)).await;
             }
             if was_needed || !is_needed {
                 rt::sleep(began.after(ALARM_INTERVAL).since(rt::now())).await;

@@ -1,8 +1,8 @@
 //! What a member can do as the leader of one term.
 use super::{Backend, Leader};
 use crate::history::Watch;
-use crate::submit::SubmitError;
-use model::command::{Command, Outcome};
+use crate::submit::{Proposer, SubmitError};
+use model::command::{Command, CommandId, Outcome};
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
 use std::collections::BTreeSet;
@@ -103,9 +103,50 @@ impl Leader {
     /// `Unavailable` if the member no longer leads in that term.
     pub async fn submit(&self, command: Command) -> Result<Outcome, SubmitError> {
         match &self.member.kind {
-            Backend::Raft(node) => node.submit(command, Some(self.term)).await,
+            Backend::Raft(node) => node.submit(command, Proposer::PacedInTerm(self.term)).await,
             Backend::Standalone(standalone) => standalone.submit(&self.member.shared, command),
         }
+    }
+
+    /// Submits a client's command in that term or not at all, and without delay. Returns `None` if
+    /// the term has ended, and the command has changed nothing and never will.
+    ///
+    /// An outcome proves that no later leader had written anything when the call began, because a
+    /// committed entry precedes all entries of later terms.
+    ///
+    /// # Errors
+    /// As `Member::submit`.
+    pub async fn submit_or_cancel(&self, command: Command) -> Result<Option<Outcome>, SubmitError> {
+        let Backend::Raft(node) = &self.member.kind else {
+            return self.member.submit(command).await.map(Some);
+        };
+        let id = command.id;
+        match node.submit(command, Proposer::InTerm(self.term)).await {
+            Err(SubmitError::Unavailable(_)) if !self.is_current() => Ok(None),
+            Err(unknown @ SubmitError::Unknown(_)) if !self.is_current() => {
+                // If the cancellation fails for any reason, the command may still be applied.
+                self.cancel(id).await.or(Err(unknown))
+            }
+            result => result.map(Some),
+        }
+    }
+
+    /// Makes sure that the command `id` is not applied from now on. Returns its outcome if it was
+    /// refused or has changed something before.
+    ///
+    /// The log applies each id once. So an empty command with the same id either gets the outcome
+    /// of the first command, or takes its place.
+    async fn cancel(&self, id: CommandId) -> Result<Option<Outcome>, SubmitError> {
+        let empty = Command {
+            id,
+            actor: "system:rutter:control".into(),
+            agent: "cancellation".into(),
+            ..Command::default()
+        };
+        Ok(match self.member.submit(empty).await? {
+            Outcome::Done { first, last, .. } if last < first => None,
+            outcome => Some(outcome),
+        })
     }
 
     /// Like `submit` for independent commands, which share as few log entries as possible. Returns
@@ -113,7 +154,9 @@ impl Leader {
     pub async fn submit_all(&self, commands: Vec<Command>) -> Vec<Result<Outcome, SubmitError>> {
         let count = commands.len();
         let results = match &self.member.kind {
-            Backend::Raft(node) => node.submit_all(commands, Some(self.term)).await,
+            Backend::Raft(node) => {
+                node.submit_all(commands, Proposer::PacedInTerm(self.term)).await
+            }
             Backend::Standalone(standalone) => commands
                 .into_iter()
                 .map(|command| standalone.submit(&self.member.shared, command))

@@ -12,11 +12,12 @@ use crate::rpc::codec::{MembershipChange, Request, Response};
 use crate::rpc::server::RpcServer;
 use crate::state::sizes::Admitted;
 use crate::state::{Health, MemberState};
-use crate::submit::{SubmitError, Submitter};
+use crate::submit::{Proposer, SubmitError, Submitter};
 use bytes::Bytes;
 use model::command::{Command, Outcome};
 use model::revision::Revision;
 use openraft_rt::{Instant as _, WatchReceiver};
+use rt::IgnoreError as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -158,7 +159,7 @@ impl RaftNode {
             if left.is_zero() {
                 return Err(ChangeError::Unavailable(error));
             }
-            let _ = rt::timeout(left.min(RETRY_PAUSE), leaderships.changed()).await;
+            rt::timeout(left.min(RETRY_PAUSE), leaderships.changed()).await;
         }
     }
 
@@ -229,24 +230,24 @@ impl RaftNode {
     pub(crate) async fn submit(
         &self,
         command: Command,
-        epoch: Option<u64>,
+        proposer: Proposer,
     ) -> Result<Outcome, SubmitError> {
         let _admitted = self.admit(&command)?;
-        self.submitter.submit(command, epoch).await
+        self.submitter.submit(command, proposer).await
     }
 
     /// Submits those of the independent commands that the limits admit. Returns all results.
     pub(crate) async fn submit_all(
         &self,
         mut commands: Vec<Command>,
-        epoch: Option<u64>,
+        proposer: Proposer,
     ) -> Vec<Result<Outcome, SubmitError>> {
         let mut admissions = Vec::with_capacity(commands.len());
         commands.retain(|command| {
             admissions.push(self.admit(command));
             admissions.last().is_some_and(Result::is_ok)
         });
-        let mut results = self.submitter.submit_all(&commands, epoch).await.into_iter();
+        let mut results = self.submitter.submit_all(&commands, proposer).await.into_iter();
         let result = |admission: Result<_, SubmitError>| {
             admission.and_then(|_| results.next().expect("each submitted command has a result"))
         };
@@ -261,8 +262,7 @@ impl RaftNode {
 
     pub(crate) async fn stop(&self) {
         self.shared.mark_stopped();
-        // Raft may have stopped already.
-        let _ = self.raft.shutdown().await;
+        self.raft.shutdown().await.ignore_error("Raft may have stopped already");
     }
 }
 

@@ -7,6 +7,7 @@ use crate::raft::state_machine::Raft;
 use crate::read_index::ReadIndexClient;
 use crate::rpc::codec::Request;
 use crate::state::MemberState;
+use rt::IgnoreError as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -54,8 +55,10 @@ pub(super) async fn run(
                 // With a stalled disk it falls behind at some point, although it can still read.
                 let serves = can_read && !is_disk_stalled && !service.is_withdrawn.load(Relaxed);
                 let request = Request::Serving(serves);
-                // The next round repeats a lost report.
-                let _ = peers.call_id(leader, &request, SERVICE_CHECK_INTERVAL).await;
+                peers
+                    .call_id(leader, &request, SERVICE_CHECK_INTERVAL)
+                    .await
+                    .ignore_error("the next round repeats a lost report");
             }
             rt::timeout(next.since(rt::now()), service.check_now.notified()).await
         };

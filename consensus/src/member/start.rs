@@ -27,6 +27,7 @@ use crate::submit::Submitter;
 use futures::FutureExt as _;
 use openraft::{Config, SnapshotPolicy};
 use openraft_rt::{WatchReceiver, WatchSender};
+use rt::IgnoreError as _;
 use std::sync::Arc;
 use store::disk::Disk;
 use store::history::History;
@@ -310,6 +311,5 @@ async fn stop_when_unhealthy(shared: Arc<MemberState>, raft: Raft) {
             return;
         }
     }
-    // Raft may have stopped already.
-    let _ = raft.shutdown().await;
+    raft.shutdown().await.ignore_error("Raft may have stopped already");
 }

@@ -4,6 +4,7 @@ use crate::limits::NO_SPACE_PAUSE;
 use crate::raft::types::Types;
 use crate::state::{Health, MemberState};
 use openraft::storage::IOFlushed;
+use rt::IgnoreError as _;
 use std::io;
 use std::sync::Arc;
 use store::log::Log;
@@ -25,8 +26,7 @@ impl FlushWaiter {
         match self {
             Self::Append(callback) => callback.io_completed(result),
             Self::NoCaller => {}
-            // The caller may have stopped.
-            Self::Caller(caller) => drop(caller.send(result)),
+            Self::Caller(caller) => caller.send(result).ignore_error("the caller may have stopped"),
         }
     }
 }
@@ -51,9 +51,8 @@ impl Pauses {
 
     async fn wait(&self) {
         let (request, ended) = oneshot::channel();
-        // The pause ends when the request is dropped, also if the task has ended.
-        let _ = self.0.send(request);
-        let _ = ended.await;
+        self.0.send(request).ignore_error("there is no pause once the task has ended");
+        ended.await.ignore_error("the task drops the request to end the pause");
     }
 }
 

@@ -18,6 +18,7 @@ pub(crate) fn watch(raft: &Raft, tasks: &rt::Spawner) -> RoleWatch {
     let mut metrics = raft.server_metrics();
     let (sender, receiver) = watch_channel(read(&mut metrics));
     tasks.spawn("role", async move {
+        // An error means that Raft has stopped. The dropped sender passes that on.
         while metrics.changed().await.is_ok() {
             sender.send_if_different(read(&mut metrics));
         }

@@ -28,6 +28,7 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft_rt::WatchSender as _;
 use parking_lot::Mutex;
+use rt::IgnoreError as _;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -305,11 +306,9 @@ impl StateMachine {
             history.forget();
         }
         self.note(None);
-        // An unknown format marks the member as unhealthy, so the caller need not handle it.
-        let _ = self.check_format();
+        self.check_format().ignore_error("an unknown format marks the member as unhealthy");
         if let Some(last) = self.applied {
-            // A mismatch marks the member as unhealthy, so the caller need not handle it.
-            let _ = self.compare(last.index);
+            self.compare(last.index).ignore_error("a mismatch marks the member as unhealthy");
         }
     }
 
@@ -445,9 +444,15 @@ impl StateMachine {
 
     fn builder(&self) -> SnapshotBuilder {
         let index = self.state.view().index();
+        let snapshots = self.snapshots.clone();
+        let read = snapshots.log.reader().chain_at(index);
+        let chain = match read.or_else(|error| snapshots.chain_at(index).map(Some).ok_or(error)) {
+            // Only an empty log lacks the last applied entry.
+            Ok(chain) => chain.unwrap_or_default(),
+            Err(error) => return SnapshotBuilder { snapshot: Err(Arc::new(error)), snapshots },
+        };
         self.shared.sizes.note_checkpoint(self.state.view().revision());
-        // The last applied entry is in the log. If the log cannot be read, other code reports that.
-        let chain = self.snapshots.log.reader().chain_at(index).ok().flatten().unwrap_or_default();
+
         let more = |id: LogId| log_id(term_of(&id), id.index + 1);
         let last = if self.snapshots.tuning.injected(Bug::CheckpointIndexTooHigh) {
             self.applied.map(more)
@@ -456,10 +461,8 @@ impl StateMachine {
         };
         let meta = SnapshotMeta { last_log_id: last, last_membership: self.membership.clone() };
         let highest_member = self.shared.highest_member();
-        SnapshotBuilder {
-            snapshot: StateSnapshot { meta, state: self.state.clone(), chain, highest_member },
-            snapshots: self.snapshots.clone(),
-        }
+        let snapshot = StateSnapshot { meta, state: self.state.clone(), chain, highest_member };
+        SnapshotBuilder { snapshot: Ok(snapshot), snapshots }
     }
 }
 
@@ -512,7 +515,16 @@ impl RaftStateMachine<Types> for StateMachine {
             self.snapshots.index() + self.snapshots.tuning.checkpoint_entries.max(objects as u64);
         let checkpoint_requested =
             self.snapshots.checkpoint_requested.swap(false, Ordering::SeqCst);
-        (force || checkpoint_requested || view.index() >= due).then(|| self.builder())
+        let builder =
+            (force || checkpoint_requested || view.index() >= due).then(|| self.builder())?;
+        // A failed build would stop Raft, but a later entry can have the checkpoint instead.
+        if let Err(error) = &builder.snapshot
+            && !force
+        {
+            tracing::warn!(%error, "cannot read the last applied entry; postponing the checkpoint");
+            return None;
+        }
+        Some(builder)
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
@@ -562,7 +574,8 @@ impl RaftStateMachine<Types> for StateMachine {
 /// Builds a snapshot of the state at the time of its creation, while the state machine continues to
 /// apply entries.
 pub(crate) struct SnapshotBuilder {
-    snapshot: StateSnapshot,
+    /// An error if the log's hash cannot be read. A follower would continue from a wrong one.
+    snapshot: Result<StateSnapshot, Arc<LogError>>,
     snapshots: SnapshotStore,
 }
 
@@ -570,7 +583,8 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = StateSnapshot;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot<StateSnapshot>, io::Error> {
-        self.snapshots.save(self.snapshot.clone()).await?;
-        Ok(Snapshot { meta: self.snapshot.meta.clone(), snapshot: self.snapshot.clone() })
+        let snapshot = self.snapshot.clone().map_err(io::Error::other)?;
+        self.snapshots.save(snapshot.clone()).await?;
+        Ok(Snapshot { meta: snapshot.meta.clone(), snapshot })
     }
 }

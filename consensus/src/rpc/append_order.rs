@@ -3,6 +3,7 @@
 //! new stream.
 use crate::limits::{APPEND_ORDER_WAIT_MAX, APPEND_STREAMS_MAX};
 use parking_lot::{Mutex, MutexGuard};
+use rt::IgnoreError as _;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
@@ -82,8 +83,7 @@ impl AppendOrder {
         };
         stream.next = stream.next.max(sequence.saturating_add(1));
         if let Some(next) = stream.waiting.remove(&stream.next) {
-            // The next request may have timed out.
-            let _ = next.send(());
+            next.send(()).ignore_error("the next request may have timed out");
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::rpc::codec::{
 use crate::rpc::lost_entries::contradicted;
 use crate::snapshot::receive::SnapshotReceiver;
 use crate::state::{Health, MemberState};
-use crate::submit::{ProposalResult, Submitter};
+use crate::submit::{ProposalResult, Proposer, Submitter};
 use bytes::Bytes;
 use futures::FutureExt;
 use model::record;
@@ -134,7 +134,7 @@ impl RpcServer {
             Request::Change(wanted) => self.change(wanted).await,
             Request::Hash { index } => {
                 // Give a slightly lagging follower time to reach the index.
-                let _ = rt::timeout(READ_ROUND_MAX / 4, self.shared.applied.wait(index)).await;
+                rt::timeout(READ_ROUND_MAX / 4, self.shared.applied.wait(index)).await;
                 let hash = self.shared.hashes.lock().at(index);
                 Response::Hash { hash: hash.map(|hash| hash.0) }
             }
@@ -270,7 +270,8 @@ impl RpcServer {
             Ok(entry) => entry.commands,
             Err(error) => return Response::NotAccepted(error.to_string()),
         };
-        match self.submitter.forwarded(commands, epoch).await {
+        let proposer = epoch.map_or(Proposer::AnyLeader, Proposer::PacedInTerm);
+        match self.submitter.forwarded(commands, proposer).await {
             ProposalResult::Applied { index } => Response::Forwarded { index },
             ProposalResult::NotAccepted(error) => Response::NotAccepted(error),
             ProposalResult::Unknown(error) => Response::Unknown(error),

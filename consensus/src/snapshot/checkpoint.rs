@@ -6,6 +6,7 @@
 //! snapshots can rebuild the state.
 use crate::limits::CHECKPOINTS_KEPT;
 use crate::snapshot::StateSnapshot;
+use rt::IgnoreError as _;
 use std::io::{self, BufReader, BufWriter, Write};
 use std::sync::Arc;
 use store::disk::stream::Stream;
@@ -108,8 +109,7 @@ impl Checkpoints {
             if !latency.is_zero() {
                 rt::sleep(latency).await;
             }
-            // The caller may have stopped.
-            let _ = sender.send(saved);
+            sender.send(saved).ignore_error("the caller may have stopped");
         });
         receiver.await.map_err(|_| io::Error::other("the checkpoint was not finished"))?
     }

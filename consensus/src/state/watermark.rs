@@ -1,6 +1,7 @@
 //! A number that only grows, such as the applied index. Tasks can wait until it reaches a value,
 //! and each increase wakes only the tasks whose value was reached.
 use parking_lot::Mutex;
+use rt::IgnoreError as _;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
@@ -25,8 +26,7 @@ impl Watermark {
         while let Some(first) = inner.waiting.first_entry()
             && first.key().0 <= value
         {
-            // The task may have cancelled its wait.
-            let _ = first.remove().send(());
+            first.remove().send(()).ignore_error("the task may have cancelled its wait");
         }
     }
 
@@ -47,8 +47,7 @@ impl Watermark {
             inner.waiting.insert((value, order), sender);
             receiver
         };
-        // The sender lives as long as `self`.
-        let _ = receiver.await;
+        receiver.await.ignore_error("the sender lives as long as `self`");
     }
 }
 

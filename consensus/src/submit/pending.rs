@@ -3,6 +3,7 @@
 //! never cross the network.
 use model::command::{CommandId, Outcome};
 use parking_lot::{Mutex, MutexGuard};
+use rt::IgnoreError as _;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
@@ -32,12 +33,11 @@ impl PendingCommands {
     pub(crate) fn complete(&self, id: CommandId, outcome: Outcome) {
         let Some(mut waiting) = self.lock().remove(&id) else { return };
         let last = waiting.pop();
-        // A caller may have cancelled its wait.
         for sender in waiting {
-            let _ = sender.send(outcome.clone());
+            sender.send(outcome.clone()).ignore_error("the caller may have cancelled its wait");
         }
         if let Some(sender) = last {
-            let _ = sender.send(outcome);
+            sender.send(outcome).ignore_error("the caller may have cancelled its wait");
         }
     }
 

@@ -124,6 +124,7 @@ impl Keeper {
         let resource = Some(cluster::RESOURCE.into());
         let filter = WatchFilter { resource, ..WatchFilter::default() };
         if let Ok(mut watch) = self.member.watch(filter, revision) {
+            // A watch that has fallen behind counts as a change, after the pause below.
             while let Ok(batch) = watch.next().await {
                 if !batch.events.is_empty() {
                     return;

@@ -14,8 +14,8 @@ pub(crate) fn check_new(config: &Config) -> Result<(), ControlError> {
     let choice = &config.addresses.network;
     choice.for_new_cluster().map_err(ControlError::Network)?;
 
-    // A host name is not resolved.
     let advertised = config.advertise_api.iter().chain(&config.advertise_link);
+    // A host name is not resolved.
     let advertised = advertised.filter_map(|address| address.parse::<SocketAddr>().ok());
     let own: Vec<SocketAddr> = advertised.chain([config.api, config.link]).collect();
     for (flag, range) in [("--cluster-cidr", choice.pods), ("--service-cidr", choice.services)] {

@@ -97,7 +97,9 @@ impl AutoscalerMetrics {
                             measured.insert(version, rt::now());
                         }
                     }
-                    None => drop(measured.insert(version, rt::now())),
+                    None => {
+                        measured.insert(version, rt::now());
+                    }
                 }
                 tokio::task::yield_now().await;
             }

@@ -249,7 +249,9 @@ impl WorkQueue {
                 self.mark_resumed(&next);
                 self.ready.push_first(next);
             }
-            None => drop(self.quota_turns.remove(&item.1.namespace)),
+            None => {
+                self.quota_turns.remove(&item.1.namespace);
+            }
         }
     }
 

@@ -198,6 +198,7 @@ impl Encryption {
     async fn first_event(&self, after: &View, resource: &str, matters: impl Fn(&Object) -> bool) {
         let filter = WatchFilter { resource: Some(resource.into()), ..WatchFilter::default() };
         if let Ok(mut watch) = self.member.watch(filter, after.revision()) {
+            // An error counts as an event.
             while let Ok(batch) = watch.next().await {
                 if batch.events.iter().any(|event| matters(&event.object)) {
                     return;

@@ -31,7 +31,7 @@ pub(crate) fn open(config: &AuditFile) -> Result<AuditConfig, ControlError> {
     let log_file = RotatingFile::open(config).map_err(|why| broken(&config.log, why.into()))?;
     let waiting = Arc::new(SharedBuffer::default());
     let taken = waiting.clone();
-    drop(rt::blocking("audit", move || write_all(log_file, &taken)));
+    rt::blocking("audit", move || write_all(log_file, &taken));
     Ok(AuditConfig {
         policy: Arc::new(policy),
         sink: Arc::new(FileSink { waiting, blocking: config.blocking }),
@@ -177,8 +177,10 @@ impl RotatingFile {
             path.push(format!(".{number}"));
             PathBuf::from(path)
         };
-        for number in (1..self.old).rev().filter(|number| name(*number).exists()) {
-            std::fs::rename(name(number), name(number + 1))?;
+        for number in (1..self.old).rev() {
+            if name(number).try_exists()? {
+                std::fs::rename(name(number), name(number + 1))?;
+            }
         }
         if self.old > 0 {
             std::fs::rename(&self.path, name(1))?;

@@ -77,6 +77,7 @@ impl NodeGuard {
     pub(super) fn member_addresses(&self) -> Vec<IpAddr> {
         let members = self.member.members().into_iter();
         let addresses = members.flat_map(|entry| [entry.info.api, entry.info.link]);
+        // An entry that does not parse is a host name, which is not resolved.
         addresses
             .filter_map(|text| text.parse().ok())
             .map(|at: SocketAddr| at.ip().to_canonical())
@@ -146,7 +147,7 @@ pub(super) async fn refuse(
         rt::race(discarding, answer_renewals(session)).await
     };
     // The session ends in every case, and the refusal is the reason.
-    let _ = rt::timeout(REFUSED_SESSION_MAX, answering).await;
+    rt::timeout(REFUSED_SESSION_MAX, answering).await;
     refused(refusal)
 }
 

@@ -7,6 +7,7 @@ use crate::limits::{
 };
 use feed::frames;
 use messages::ToNode;
+use rt::IgnoreError as _;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -85,8 +86,9 @@ fn ask(node: &ConnectedNode, targets: &mut [HeardMember]) {
     let Some(target) = targets.iter_mut().min_by_key(|target| target.sessions) else { return };
     target.sessions += 1;
     *node.asked.lock() = Some(rt::now());
-    // A node that does not read stays until its session ends.
-    let _ = node.outbox.try_send(frames::json(&ToNode::Move { to: target.link.clone() }));
+    node.outbox
+        .try_send(frames::json(&ToNode::Move { to: target.link.clone() }))
+        .ignore_error("a node that does not read stays until its session ends");
 }
 
 #[cfg(test)]

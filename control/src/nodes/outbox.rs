@@ -20,6 +20,7 @@ pub(super) async fn send(
     while let Some(first) = queue.recv().await {
         let mut bytes = first.len();
         let mut batch = vec![first];
+        // The only errors are an empty and a closed queue.
         while bytes < NODE_WRITE_BYTES
             && let Ok(frame) = queue.try_recv()
         {

@@ -50,6 +50,7 @@ impl NodeRequests {
         let requests = Arc::new(self);
         // A node can reset a stream and open another while the first request still runs.
         let permits = Arc::new(Semaphore::new(NODE_STREAMS_MAX as usize));
+        // The semaphore is never closed, and `accept` fails only when the session has ended.
         while let Ok(permit) = permits.clone().acquire_owned().await
             && let Ok((sender, receiver)) = requests.session.accept().await
         {

@@ -91,6 +91,7 @@ impl SharedFeed {
             self.advance(table.count(), view.revision(), |objects| objects.reset(&view)).await;
             drop(view);
 
+            // If the watch falls behind, the outer loop begins again with the newest view.
             while watched.is_ok()
                 && let Ok(events) = watches.next().await
             {

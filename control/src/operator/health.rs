@@ -50,6 +50,7 @@ pub(super) fn problems(answers: &[Answer<'_>]) -> Vec<ProblemLine> {
         "reads-fail" => is_unavailable,
         _ => false,
     };
+    // `member_problem` has reported the members that do not answer.
     for status in answers.iter().filter_map(|(_, status)| status.as_ref().ok()) {
         for problem in status.problems.iter().filter(|problem| !is_explained(problem)) {
             let known = problems.iter().position(|known| known.text == problem.text);

@@ -8,6 +8,7 @@ use consensus::Member;
 use model::command::{Change, Condition, Outcome, Write};
 use model::object::key::Key;
 use reconciler::MEMBER_ACTOR;
+use rt::IgnoreError as _;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -51,7 +52,7 @@ struct Measurements {
 /// Runs the load and returns the measurements.
 ///
 /// # Errors
-/// If a parameter is out of range.
+/// If a parameter is out of range, or a writer panics.
 pub(crate) async fn run(member: &Member, load: &Load) -> Result<Value, Status> {
     let in_range = (1..=CLIENTS_MAX).contains(&load.clients)
         && load.size <= SIZE_MAX
@@ -85,7 +86,8 @@ pub(crate) async fn run(member: &Member, load: &Load) -> Result<Value, Status> {
     let mut all = Measurements::default();
     let mut created = Vec::new();
     for writer in writers {
-        let Ok((load_writer, measured)) = writer.await else { continue };
+        let (load_writer, measured) =
+            writer.await.map_err(|_| Status::internal("a writer of the load has panicked"))?;
         created.push((load_writer, measured.latencies_us.len() as u64));
         all.latencies_us.extend(measured.latencies_us);
         all.errors += measured.errors;
@@ -97,8 +99,7 @@ pub(crate) async fn run(member: &Member, load: &Load) -> Result<Value, Status> {
             rt::spawn("load", async move { load_writer.delete(created).await })
         });
         for load_writer in cleanups.collect::<Vec<_>>() {
-            // A failed cleanup does not affect the measurements.
-            let _ = load_writer.await;
+            load_writer.await.ignore_error("a panic is printed, and changes no measurement");
         }
     }
     Ok(json!({
@@ -144,9 +145,14 @@ impl LoadWriter {
     }
 
     async fn delete(self, created: u64) {
+        let mut left = 0_u64;
         for number in 0..created {
-            // Cleanup is best effort.
-            let _ = self.put(&self.key(number), Condition::Exists, Change::Delete).await;
+            let deleted = self.put(&self.key(number), Condition::Exists, Change::Delete).await;
+            left += u64::from(deleted.is_err());
+        }
+        if left > 0 {
+            let prefix = self.name;
+            tracing::warn!(prefix, left, "a load's ConfigMaps stay in kube-system; delete them");
         }
     }
 

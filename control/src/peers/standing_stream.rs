@@ -13,6 +13,7 @@ use link::error::LinkError;
 use link::session::{Receiver, Sender};
 use messages::frame::FrameError;
 use parking_lot::Mutex;
+use rt::IgnoreError as _;
 use std::collections::BTreeMap;
 use tokio::sync::{mpsc, oneshot};
 
@@ -49,8 +50,10 @@ impl StandingStream {
                     let unasked = || FrameError::Malformed("a response has no request".into());
                     let (response, number) = frame.split_last_chunk().ok_or_else(unasked)?;
                     let caller = callers().remove(&u64::from_be_bytes(*number));
-                    // The caller may have timed out.
-                    let _ = caller.ok_or_else(unasked)?.send(frame.slice_ref(response));
+                    caller
+                        .ok_or_else(unasked)?
+                        .send(frame.slice_ref(response))
+                        .ignore_error("the caller may have timed out");
                 }
                 Ok(())
             };

@@ -63,6 +63,7 @@ impl PodSummary {
     /// Returns the highest restart count of its containers. It searches the pod's JSON.
     pub(crate) fn restarts(&self) -> i64 {
         let statuses = raw::get(&self.object.bytes, &Pod::FIELD.status().container_statuses());
+        // The schema allows only numbers as counts.
         let counts = raw::items(statuses.unwrap_or_default()).filter_map(|status| {
             let count = raw::get(status, &ContainerStatus::FIELD.restart_count())?;
             str::from_utf8(count).ok()?.parse().ok()

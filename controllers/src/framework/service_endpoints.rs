@@ -158,8 +158,7 @@ fn can_be_endpoint(view: &View, ip: &str, node: &str) -> bool {
 /// Appends `prefix` and the JSON of `value`.
 pub(crate) fn push_json(out: &mut Vec<u8>, prefix: &str, value: impl serde::Serialize) {
     out.extend_from_slice(prefix.as_bytes());
-    // Writing JSON values to memory cannot fail.
-    let _ = serde_json::to_writer(out, &value);
+    serde_json::to_writer(out, &value).expect("the callers' values have a JSON form");
 }
 
 /// Returns a JSON array whose items `push` appends.

@@ -212,6 +212,7 @@ impl AutoscalerSync<'_> {
         let current = measurement.replicas;
         let tolerance = self.behavior.tolerance();
         let metrics: Vec<_> = Metric::all(self.old).zip(&measurement.metrics).collect();
+        // `unknown` below handles the metrics that have failed.
         let known =
             metrics.iter().filter_map(|(metric, totals)| Some((metric, totals.as_ref().ok()?)));
         let highest = known

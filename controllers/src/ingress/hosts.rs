@@ -233,6 +233,7 @@ impl<'a> HostOwners<'a> {
                 named.entry((host.as_str(), rules.namespace.as_str())).or_default().push(rules);
             }
         }
+        // An object whose spec does not decode claims no host.
         let stored = view.list(HOST_CLAIMS, None).filter_map(|object| {
             let StoredClaim { spec } = serde_json::from_slice(&object.bytes).ok()?;
             Some((spec.host.clone(), (&**object, spec)))

@@ -235,7 +235,9 @@ impl Translator<'_, '_, '_> {
         };
         let name = format!("{}:{port}", self.ingress.qualify(service));
         match self.resolver.resolve(&self.rules.namespace, service, &port) {
-            Ok(resolved) => _ = self.rules.backends.insert(name.clone(), resolved),
+            Ok(resolved) => {
+                self.rules.backends.insert(name.clone(), resolved);
+            }
             Err(error) => {
                 self.ingress
                     .warn("BackendUnavailable", format!("Requests get 503, because {error}"));

@@ -160,7 +160,9 @@ fn collect<'v>(
     values: &mut BTreeMap<FieldPath, &'v Value>,
 ) {
     match children(schema, &path, value).filter(|children| !children.is_empty()) {
-        None => drop(values.insert(path, value)),
+        None => {
+            values.insert(path, value);
+        }
         Some(children) => {
             for (path, schema, value) in children {
                 collect(schema, path, value, values);

@@ -69,7 +69,8 @@ pub(super) fn creation(inquiry: Inquiry<'_>, object: &Object) -> Option<Recorded
         change.event.before.is_none() && change.event.object.uid == object.uid
     };
     let search = |last| inquiry.versions(&object.key, last, WHY_VERSIONS_MAX).find(is_creation);
-    search(object.revision).or_else(|| search(moment::at_time(inquiry.past, object.created).ok()?))
+    search(object.revision)
+        .or_else(|| search(inquiry.available(moment::at_time(inquiry.past, object.created))?))
 }
 
 /// Returns the change with which the last deletion of `key` up to `through` began.
@@ -165,7 +166,7 @@ impl<'a> Repetition<'a> {
             return None;
         }
         // Without the view, the reason is only probable.
-        let view = inquiry.past.view_at(change.command.read, &scopes).ok()?;
+        let view = inquiry.available(inquiry.past.view_at(change.command.read, &scopes))?;
         let mut repeated = Self { inquiry, controller, key, now: view.time(), view, scopes, made };
         // A timer's decision has a later time than the revision that it read.
         for now in [repeated.now, made.time] {

@@ -165,7 +165,10 @@ pub(super) fn reversal(
         (Some(old), Some(current)) => {
             let mut value = inquiry.decode(current);
             for field in changed_fields(inquiry, old, new) {
-                // A field whose list item was removed later needs no reversal.
+                #[expect(
+                    clippy::let_underscore_must_use,
+                    reason = "a field whose list item was removed later needs no reversal"
+                )]
                 let _ = field.path.set(&mut value, field.old);
             }
             suppose_replaced(current, &value).ok().flatten()

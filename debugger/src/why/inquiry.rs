@@ -71,7 +71,7 @@ impl<'a> Inquiry<'a> {
         self.spend(WHY_QUERY_BYTES);
         let found = self.past.object_at(key, revision.max(self.past.history.oldest()));
         // A version that cannot be read shows no difference.
-        found.unwrap_or(present).filter(|found| self.past.access.may_read(found))
+        self.available(found).unwrap_or(present).filter(|found| self.past.access.may_read(found))
     }
 
     /// False if a query of this scope would only read what the caller may not see.
@@ -133,6 +133,17 @@ impl<'a> Inquiry<'a> {
 
     pub(super) fn omit(self, sentence: impl Into<String>) {
         self.account.omissions.borrow_mut().insert(sentence.into());
+    }
+
+    /// The result of a read of the past. The answer mentions a log that cannot be read, but not a
+    /// moment outside the retained history, which the search often meets.
+    pub(super) fn available<T>(self, read: Result<T, api::status::Status>) -> Option<T> {
+        if let Err(error) = &read
+            && error.code >= 500
+        {
+            self.omit(format!("A part of the history is left out: {}.", error.message));
+        }
+        read.ok()
     }
 
     pub(super) fn name(self, key: &Key) -> String {

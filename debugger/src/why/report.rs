@@ -114,7 +114,8 @@ fn end_of(
         later
     });
     let last = repairs.max_by_key(edit::Edit::revision).map(|edit| edit.change);
-    let last = last.or_else(|| crate::operation::change_at(inquiry.past, end.revision).ok())?;
+    let last = last
+        .or_else(|| inquiry.available(crate::operation::change_at(inquiry.past, end.revision)))?;
     let mut summary = effect::summarize(inquiry, &last);
     summary.fields.retain(|field| !field.starts_with("status"));
     Some(summary)

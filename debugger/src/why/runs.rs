@@ -52,7 +52,8 @@ impl Reading {
 impl Run {
     /// What the run has certainly read.
     pub(super) fn earliest(&self, inquiry: Inquiry<'_>) -> Reading {
-        let by_clock = self.started.and_then(|time| moment::at_time(inquiry.past, time).ok());
+        let by_clock =
+            self.started.and_then(|time| inquiry.available(moment::at_time(inquiry.past, time)));
         let start = by_clock.unwrap_or_default().clamp(self.previous, self.pod.revision);
         Reading { pod_start: self.pod_started, ..Reading::at(&self.pod, start) }
     }

@@ -51,7 +51,7 @@ pub(super) fn of_bound(diagnosis: &mut Diagnosis<'_>, pod: &Object) -> Option<Sc
         return None;
     }
     // The findings stand without the scores.
-    let view = inquiry.past.view_at(bind.command.read, &[Scope::default()]).ok()?;
+    let view = inquiry.available(inquiry.past.view_at(bind.command.read, &[Scope::default()]))?;
     decide(inquiry, &view, key)
 }
 

@@ -71,7 +71,8 @@ pub(super) fn follow(case: &mut Case<'_>) {
 
 /// Describes the fields of an object that writers have recently set back and forth.
 pub(super) fn fights(inquiry: Inquiry<'_>, key: &Key) -> Option<String> {
-    let after = moment::at_time(inquiry.past, inquiry.past.now - WHY_RECENT_CHANGE).ok()?;
+    let after =
+        inquiry.available(moment::at_time(inquiry.past, inquiry.past.now - WHY_RECENT_CHANGE))?;
     let query = ChangeQuery { after, ..ChangeQuery::newest(Scope::object(key), WHY_VERSIONS_MAX) };
     let mut writes: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for change in

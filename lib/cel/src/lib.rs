@@ -15,6 +15,7 @@
 //! assert_eq!(program.evaluate_bool(&bindings, &mut budget), Ok(true));
 //! # Ok::<(), cel::CompileError>(())
 //! ```
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod bindings;
 mod check;
 mod environment;

@@ -1,5 +1,6 @@
 //! The client of the Kubernetes API for the command line, the ingress proxy and the benchmarks
 //! (client-go: `clientcmd`, `rest` and `Reflector`). kube-rs would add 46 CPU seconds to a build.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod connection;
 mod credentials;
 mod error;

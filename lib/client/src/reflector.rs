@@ -163,6 +163,7 @@ pub async fn resume(
             if !piece.ends_with(b"\n") {
                 continue;
             }
+            // A malformed event has no type, so the watch fails below and the caller lists again.
             let event: WatchEvent = serde_json::from_slice(&line.take()).unwrap_or_default();
             match event.r#type.as_str() {
                 "ADDED" | "MODIFIED" => handle(CollectionChange::Written(&event.object)),

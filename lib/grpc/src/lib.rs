@@ -1,4 +1,5 @@
 //! gRPC through tonic, without generated code: for CRI, CSI, devices, probes and cloud providers.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod client;
 mod codec;
 mod fixed_headers;

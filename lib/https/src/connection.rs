@@ -6,6 +6,7 @@ use hyper::body::{Body, Incoming};
 use hyper::client::conn::{TrySendError, http1, http2};
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use rt::IgnoreError as _;
 use std::error::Error;
 use std::io;
 use std::time::Duration;
@@ -67,7 +68,9 @@ where
     let mut http2 = http2::Builder::new(TokioExecutor::new());
     match protocol {
         Protocol::Http1 | Protocol::Http2 => {}
-        Protocol::Http1Limited { head_bytes_max } => _ = http1.max_buf_size(head_bytes_max),
+        Protocol::Http1Limited { head_bytes_max } => {
+            http1.max_buf_size(head_bytes_max);
+        }
         Protocol::Http2Pinged { interval } => {
             http2.timer(TokioTimer::new());
             http2.keep_alive_interval(interval).keep_alive_timeout(interval);
@@ -112,8 +115,7 @@ impl<B: Body + 'static> Sender<B> {
     ) -> Result<Response<Incoming>, Box<TrySendError<Request<B>>>> {
         match self {
             Self::Http1(sender) => {
-                // A closed connection also fails the next step, which returns the request.
-                let _ = sender.ready().await;
+                sender.ready().await.ignore_error("a closed connection also fails the next step");
                 sender.try_send_request(request).await.map_err(Box::new)
             }
             Self::Http2(sender) => sender.try_send_request(request).await.map_err(Box::new),

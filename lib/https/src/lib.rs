@@ -2,6 +2,7 @@
 //! reuses connections, and the frames of a connection that is upgraded to SPDY. Servers and
 //! clients also share the reader of bodies.
 //! Sessions between members and nodes have their own settings, in `link`.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 pub mod body;
 mod bundle;
 mod client;

@@ -1,7 +1,8 @@
 //! The CA certificates of this machine, which may include private CAs.
 use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 
 /// Paths of the CA bundle in Linux distributions.
 const BUNDLES: [&str; 5] = [
@@ -17,19 +18,35 @@ pub(crate) fn bundles() -> Vec<PathBuf> {
     let file = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
     let file = file.or_else(|| BUNDLES.iter().map(PathBuf::from).find(|path| path.is_file()));
     let dirs = std::env::var_os("SSL_CERT_DIR").unwrap_or_default();
-    let listed = std::env::split_paths(&dirs)
-        .filter_map(|dir| std::fs::read_dir(dir).ok())
-        .flatten()
-        .flatten();
-    file.into_iter().chain(listed.map(|entry| entry.path())).collect()
+    let mut bundles = Vec::from_iter(file);
+    for dir in std::env::split_paths(&dirs) {
+        match files_in(&dir) {
+            Ok(files) => bundles.extend(files),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => {
+                tracing::warn!(?dir, %error, "cannot list CA bundles, skipping them")
+            }
+        }
+    }
+    bundles
+}
+
+fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let paths = std::fs::read_dir(dir)?.map(|entry| Ok(entry?.path()));
+    let mut paths = paths.collect::<io::Result<Vec<_>>>()?;
+    paths.retain(|path| !path.is_dir());
+    Ok(paths)
 }
 
 pub(crate) fn roots(bundles: &[PathBuf]) -> RootCertStore {
     let mut roots = RootCertStore::empty();
     for path in bundles {
-        match CertificateDer::pem_file_iter(path) {
-            // Skip old certificates in a bundle that cannot be parsed.
-            Ok(found) => _ = roots.add_parsable_certificates(found.filter_map(Result::ok)),
+        match std::fs::read(path) {
+            Ok(pem) => {
+                // Skip old certificates in a bundle that cannot be parsed.
+                let found = CertificateDer::pem_reader_iter(&pem[..]).filter_map(Result::ok);
+                roots.add_parsable_certificates(found);
+            }
             Err(error) => {
                 tracing::warn!(
                     path = %path.display(), %error, "cannot read a CA bundle, skipping it"

@@ -2,6 +2,7 @@
 //! implements. Datagrams may be lost, duplicated and reordered.
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
+use rt::IgnoreError as _;
 use std::fmt::Debug;
 use std::io::{self, IoSliceMut};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -74,8 +75,9 @@ pub(crate) fn udp(address: SocketAddr) -> io::Result<std::net::UdpSocket> {
 }
 
 pub(crate) fn enlarge_receive_buffer(socket: &std::net::UdpSocket) {
-    // A smaller buffer only costs retransmissions.
-    let _ = socket2::SockRef::from(socket).set_recv_buffer_size(crate::limits::UDP_RECEIVE_BYTES);
+    socket2::SockRef::from(socket)
+        .set_recv_buffer_size(crate::limits::UDP_RECEIVE_BYTES)
+        .ignore_error("a smaller buffer only costs retransmissions");
 }
 
 /// Binds a UDP socket to an ephemeral port: dual-stack if the machine has IPv6, otherwise IPv4.

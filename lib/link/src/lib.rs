@@ -1,5 +1,6 @@
 //! QUIC sessions between members, and between nodes and members. Peers are identified by
 //! certificate. Only this crate uses quinn.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod address_validation;
 pub mod copy;
 pub mod datagrams;

@@ -25,6 +25,7 @@ use quinn::{
     AsyncUdpSocket, ClientConfig, ConnectionError, EndpointConfig, MtuDiscoveryConfig,
     Runtime as _, ServerConfig, TransportConfig, TransportErrorCode, VarInt,
 };
+use rt::IgnoreError as _;
 use rt::fair::{Slot, Slots, address_holder};
 use rustls::crypto::CryptoProvider;
 use rustls_pki_types::CertificateDer;
@@ -293,8 +294,7 @@ impl Endpoint {
             }
             let is_busy = self.handshakes.taken() >= UNVALIDATED_HANDSHAKES_MAX;
             if verdict == Some(Verdict::Retry) || is_busy && validated.is_none() {
-                // The peer reconnects with the Retry token. If no Retry can be sent, it is refused.
-                let _ = incoming.retry();
+                incoming.retry().ignore_error("the peer is refused if it can get no Retry token");
                 continue;
             }
             match self.handshakes.acquire_busy(address_holder(address)) {
@@ -328,7 +328,7 @@ impl Endpoint {
             }
         };
         // Limit the wait, because a peer may be unreachable.
-        let _ = rt::timeout(CONNECT_MAX, idle).await;
+        rt::timeout(CONNECT_MAX, idle).await;
     }
 }
 

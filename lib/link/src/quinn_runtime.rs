@@ -42,7 +42,7 @@ impl Runtime for QuinnRuntime {
         socket: std::net::UdpSocket,
     ) -> std::io::Result<Arc<dyn AsyncUdpSocket>> {
         self.spawner.enter(|| {
-            let _ = tokio::runtime::Handle::try_current().map_err(std::io::Error::other)?;
+            tokio::runtime::Handle::try_current().map_err(std::io::Error::other)?;
             TokioRuntime.wrap_udp_socket(socket)
         })
     }

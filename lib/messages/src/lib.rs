@@ -1,5 +1,6 @@
 //! The messages between a node and a member, and the headers of streams. Each message is one frame
 //! of JSON, except for a compressed batch; objects are embedded unchanged.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod batch;
 mod features;
 pub mod frame;

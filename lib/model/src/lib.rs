@@ -2,6 +2,7 @@
 //! knows no kind, so a change of a kind does not rebuild store, consensus or link. It uses no
 //! clock, random numbers or I/O.
 #![warn(missing_docs)]
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 pub mod answers;
 pub mod backoff;
 pub mod cluster;

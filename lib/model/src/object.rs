@@ -218,12 +218,12 @@ impl Object {
 
 fn fill(head: &[u8], tail: &[u8], uid: Uid, created: Millis, revision: Revision) -> (Bytes, u32) {
     let mut middle = String::with_capacity(160);
-    // Writing to a string cannot fail.
-    let _ = write!(
+    write!(
         middle,
         "\"creationTimestamp\":\"{}\",\"resourceVersion\":\"{revision}\",\"uid\":\"{uid}\",",
         created.rfc3339()
-    );
+    )
+    .expect("a String accepts every write");
     let end = head.len() + middle.len();
     let mut bytes = Vec::with_capacity(end + tail.len());
     bytes.extend_from_slice(head);

@@ -100,10 +100,10 @@ impl CertificateRequest {
         let (_, request) = X509CertificationRequest::from_der(&block.contents)
             .map_err(|why| bad(why.to_string()))?;
         let subject = &request.certification_request_info.subject;
+        // The certificate gets the whole subject, so the approver must see a group in any encoding.
         let groups = subject
             .iter_organization()
-            .filter_map(|group| group.as_str().ok())
-            .map(str::to_owned)
+            .map(|group| String::from_utf8_lossy(group.as_slice()).into_owned())
             .collect();
         let name = subject
             .iter_common_name()
@@ -207,6 +207,7 @@ fn hosts(request: &X509CertificationRequest<'_>) -> Vec<SanType> {
     let mut hosts = Vec::new();
     for extension in request.requested_extensions().into_iter().flatten() {
         let ParsedExtension::SubjectAlternativeName(names) = extension else { continue };
+        // A malformed name is left out of the certificate, so it grants nothing.
         hosts.extend(names.general_names.iter().filter_map(|name| {
             match name {
                 GeneralName::DNSName(name) => (*name).try_into().ok().map(SanType::DnsName),
@@ -434,5 +435,16 @@ mod tests {
         for bad in [b"".as_slice(), b"x", forged.as_bytes(), &[0xff, 0xfe]] {
             assert!(authority.grant(bad, &usages, None, now, &[]).is_err());
         }
+    }
+
+    #[test]
+    fn a_group_in_a_legacy_encoding_is_not_hidden_from_the_approver() {
+        let mut params = rcgen::CertificateParams::default();
+        let group = rcgen::DnValue::BmpString("system:masters".try_into().expect("it is ASCII"));
+        params.distinguished_name.push(rcgen::DnType::OrganizationName, group);
+        let key = rcgen::KeyPair::generate().expect("a key");
+        let pem = params.serialize_request(&key).and_then(|csr| csr.pem()).expect("a request");
+
+        assert_eq!(CertificateRequest::read(pem.as_bytes()).expect("reads").groups.len(), 1);
     }
 }

@@ -1,5 +1,6 @@
 //! One interface for the controllers, which have no state, and the scheduler, whose cache is owned
 //! here. The leader and the debugger make their decisions through it. This crate is pure.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 pub mod cluster_model;
 
 use controllers::framework::admission::{Admission, OpenQuestion};

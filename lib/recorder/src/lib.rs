@@ -1,5 +1,6 @@
 //! Copies the changes of any Kubernetes cluster into a member's log, so that the debugger can read
 //! them. Each start lists all objects, and records the time since the last one as a gap.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod author;
 mod backlog;
 mod error;

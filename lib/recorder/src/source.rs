@@ -101,7 +101,9 @@ impl Source {
             match answer {
                 Ok(list) => found.kinds.extend(version.kinds_in(items(&list, "resources"))),
                 Err(error) if version.group.is_empty() => return Err(error),
-                Err(_) => drop(found.failed.insert(version.group)),
+                Err(_) => {
+                    found.failed.insert(version.group);
+                }
             }
         }
         found.kinds.retain(|kind| !found.failed.contains(&kind.group));
@@ -158,6 +160,7 @@ impl SourceKind {
     }
 
     fn kinds_in(&self, resources: &[Value]) -> Vec<Self> {
+        // All fields have defaults, so only an entry that is no `APIResource` is skipped.
         let all: Vec<_> = resources.iter().filter_map(|one| Self::deserialize(one).ok()).collect();
         let watched = all.iter().filter(|kind| kind.verbs.iter().any(|verb| verb == "watch"));
         let complete = |kind: &Self| Self {

@@ -13,6 +13,7 @@ use consensus::Member;
 use futures::FutureExt as _;
 use futures::future::RemoteHandle;
 use model::recording::Interruption;
+use rt::IgnoreError as _;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -156,6 +157,7 @@ impl Watchers {
     }
 
     async fn await_lists(&self) {
-        drop(self.first_lists.acquire_many(REQUESTS_MAX as u32).await);
+        let all_turns = self.first_lists.acquire_many(REQUESTS_MAX as u32).await;
+        all_turns.ignore_error("the semaphore is never closed");
     }
 }

@@ -1,5 +1,6 @@
 //! Changes files so that a power loss leaves either the old or the new content, and the new one
 //! once the call has returned. The calls block. Simulated processes do not use them.
+use crate::IgnoreError as _;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
@@ -36,13 +37,13 @@ pub fn write_through(
     let mut file =
         File::options().write(true).create_new(true).mode(readers as u32).open(temporary)?;
     if let Ok(old) = fs::symlink_metadata(path) {
-        // Only root can give a file away.
-        let _ = fchown(&file, Some(old.uid()), None);
+        fchown(&file, Some(old.uid()), None).ignore_error("only root can give a file away");
     }
 
     let written = file.write_all(bytes).and_then(|()| file.sync_all());
-    // The first error is the one to report.
-    written.and_then(|()| rename(temporary, path)).inspect_err(|_| _ = fs::remove_file(temporary))
+    written.and_then(|()| rename(temporary, path)).inspect_err(|_| {
+        fs::remove_file(temporary).ignore_error("the first error is the one to report");
+    })
 }
 
 /// Gives a newly written file or tree its final name.
@@ -50,7 +51,7 @@ pub fn write_through(
 /// # Errors
 /// On an I/O error.
 pub fn commit(temporary: &Path, path: &Path) -> io::Result<()> {
-    if temporary.is_dir() {
+    if fs::metadata(temporary)?.is_dir() {
         // One call is much faster than one for each file of a large tree.
         nix::unistd::syncfs(File::open(parent(temporary))?)?;
     } else {

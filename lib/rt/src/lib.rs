@@ -4,8 +4,10 @@
 //! different clients, and `turns` shares CPU time. `monitor` holds metrics and problems.
 //! `durable` writes files that survive a power loss.
 #![warn(missing_docs)]
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 pub mod durable;
 pub mod fair;
+mod ignore_error;
 pub mod monitor;
 mod polling;
 mod print;
@@ -14,6 +16,7 @@ mod race;
 mod runtime;
 mod spawner;
 pub mod turns;
+pub use ignore_error::IgnoreError;
 pub use polling::{when_woken, with_long_turns, yield_now};
 pub use race::race;
 pub use runtime::{

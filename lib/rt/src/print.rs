@@ -6,7 +6,8 @@
 macro_rules! println {
     ($($argument:tt)*) => {{
         let line = format!($($argument)*) + "\n";
-        let _ = std::io::Write::write_all(&mut std::io::stdout(), line.as_bytes());
+        let written = std::io::Write::write_all(&mut std::io::stdout(), line.as_bytes());
+        $crate::IgnoreError::ignore_error(written, "a lost message must not end the process");
     }};
 }
 
@@ -15,6 +16,7 @@ macro_rules! println {
 macro_rules! eprintln {
     ($($argument:tt)*) => {{
         let line = format!($($argument)*) + "\n";
-        let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
+        let written = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
+        $crate::IgnoreError::ignore_error(written, "a lost message must not end the process");
     }};
 }

@@ -39,7 +39,7 @@ pub fn usage() -> Option<Usage> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     let boot = fs::read_to_string("/proc/stat").ok()?;
     let boot = boot.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse().ok())?;
-    let open_files = fs::read_dir("/proc/self/fd").map_or(0, |entries| entries.count() as u64);
+    let open_files = fs::read_dir("/proc/self/fd").ok()?.count() as u64;
     Some(Usage { open_files, ..read(&stat, &fs::read_to_string("/proc/self/status").ok()?, boot)? })
 }
 

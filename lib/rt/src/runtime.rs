@@ -3,6 +3,7 @@
     clippy::disallowed_methods,
     reason = "this is the one place that takes clock, random and spawn from the system"
 )]
+use crate::IgnoreError as _;
 use model::revision::Millis;
 use std::cell::RefCell;
 use std::future::Future;
@@ -175,15 +176,18 @@ type BoxedFuture<T = ()> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 fn with_handle<T: Send + 'static>(future: BoxedFuture<T>) -> (BoxedFuture, JoinHandle<T>) {
     let (send, receive) = tokio::sync::oneshot::channel();
-    // The handle may have been dropped.
-    let task = Box::pin(async move { _ = send.send(future.await) });
+    let task = Box::pin(async move {
+        send.send(future.await).ignore_error("the handle may have been dropped");
+    });
     (task, JoinHandle(receive))
 }
 
 fn start_task(name: &'static str, task: BoxedFuture) {
     match world() {
         Some(world) => world.spawn(name, task),
-        None => _ = tokio::spawn(task),
+        None => {
+            tokio::spawn(task);
+        }
     }
 }
 
@@ -194,15 +198,17 @@ pub fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
     let (send, receive) = tokio::sync::oneshot::channel();
-    // The handle may have been dropped.
-    start_blocking(name, Box::new(move || _ = send.send(work())));
+    let work = move || send.send(work()).ignore_error("the handle may have been dropped");
+    start_blocking(name, Box::new(work));
     JoinHandle(receive)
 }
 
 fn start_blocking(name: &'static str, work: Box<dyn FnOnce() + Send>) {
     match world() {
         Some(world) => world.spawn(name, Box::pin(async move { work() })),
-        None => _ = tokio::task::spawn_blocking(work),
+        None => {
+            tokio::task::spawn_blocking(work);
+        }
     }
 }
 
@@ -235,6 +241,7 @@ fn start_may_block(name: &'static str, mut task: BoxedFuture) {
             let poll = move || {
                 task.as_mut().poll(&mut Context::from_waker(&waker)).is_pending().then_some(task)
             };
+            // After a panic, the task's handle returns `JoinError`.
             let Ok(Some(unfinished)) = tokio::task::spawn_blocking(poll).await else { return };
             task = unfinished;
             woken.0.notified().await;

@@ -1,5 +1,6 @@
 //! Starts tasks on another runtime than the caller's. `PriorityThread` is a runtime for tasks that
 //! the load of a process must not delay.
+use crate::IgnoreError as _;
 use crate::runtime::{JoinHandle, simulated, spawn};
 use nix::libc;
 use std::future::Future;
@@ -60,8 +61,7 @@ impl PriorityThread {
         let thread = std::thread::Builder::new().name(name.to_owned()).stack_size(stack_bytes);
         let started = thread.spawn(move || {
             raise_priority();
-            // The channel carries no value: it only closes.
-            let _ = runtime.block_on(dropped);
+            runtime.block_on(dropped).ignore_error("the channel carries no value: it only closes");
         });
         started.expect("the operating system can create a thread");
         Self { spawner, _running: running }

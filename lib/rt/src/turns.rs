@@ -7,6 +7,7 @@
 //! client does not read, delays nobody.
 //!
 //! In a simulation computing takes no time, so nothing waits.
+use crate::IgnoreError as _;
 use crate::runtime::{Instant, now, simulated, spawn};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
@@ -78,7 +79,7 @@ impl<K: Ord + Clone + Send + 'static> Turns<K> {
         rotation.push(holder, send);
         let tasks = Arc::strong_count(&rotation.tasks) - 1;
         if tasks < self.0.threads.min(rotation.requests) {
-            drop(spawn("turns", self.clone().grant(rotation.tasks.clone())));
+            spawn("turns", self.clone().grant(rotation.tasks.clone()));
         }
         Some(receive)
     }
@@ -94,8 +95,9 @@ impl<K: Ord + Clone + Send + 'static> Turns<K> {
                     // Under the lock, so that the next request starts a new task.
                     return drop(running);
                 }
-                // The request may have ended.
-                let _ = rotation.pop().map(|next| next.send(()));
+                if let Some(next) = rotation.pop() {
+                    next.send(()).ignore_error("the request may have ended");
+                }
             }
             next_yield = yield_core(next_yield);
         }
@@ -163,8 +165,7 @@ impl<K: Ord + Clone + Send + 'static> Pace<K> {
             return;
         }
         if let Some(granted) = self.turns.enqueue(&self.holder, self.turn_ends.is_none()) {
-            // The sender is only dropped unused when the runtime stops.
-            let _ = granted.await;
+            granted.await.ignore_error("the sender is only dropped unused when the runtime stops");
         }
         self.turn_ends = Some(now().after(self.turns.0.length));
     }

@@ -18,6 +18,7 @@ use hyper::{Request, StatusCode, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use routing::Router;
+use rt::IgnoreError as _;
 use rt::fair::{Slots, address_holder};
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -126,7 +127,11 @@ fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
 
 impl ProxyServer {
     async fn stopped(&self) {
-        drop(self.stopping.subscribe().wait_for(|stopping| *stopping).await);
+        self.stopping
+            .subscribe()
+            .wait_for(|stopping| *stopping)
+            .await
+            .ignore_error("`self` owns the sender, so the channel is open");
     }
 
     async fn accept(self: &Arc<Self>, listener: TcpListener, tls: bool) {
@@ -194,12 +199,9 @@ impl ProxyServer {
         }]);
         if let Either::Right((stopped, _)) = select(connection.as_mut(), closing.next()).await {
             connection.as_mut().graceful_shutdown();
-            // An error concerns only this client.
-            let _ = rt::timeout(
-                if stopped == Some(true) { IDLE_TIMEOUT } else { DRAIN_DELAY },
-                connection,
-            )
-            .await;
+            let wait = if stopped == Some(true) { IDLE_TIMEOUT } else { DRAIN_DELAY };
+            let closed = rt::timeout(wait, connection).await;
+            closed.transpose().ignore_error("the error concerns only this client");
         }
     }
 }

@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use render::{CONFIG_FILE, RenderInput, VERSION_HOST};
+use rt::IgnoreError as _;
 use std::collections::VecDeque;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -84,7 +85,7 @@ impl ExternalProxy {
         let executable = executable.ok_or(ProxyError::NotInstalled { program: name })?;
         let dir = dir.join(name);
         // The directory exists only after a restart of the container.
-        let _ = std::fs::remove_dir_all(&dir);
+        std::fs::remove_dir_all(&dir).ignore_error("if it remains, its creation fails");
         let created = std::fs::DirBuilder::new().mode(0o700).create(&dir);
         created.map_err(|source| ProxyError::File {
             operation: "create",
@@ -152,8 +153,8 @@ impl ExternalProxy {
     }
 
     fn discard(&self, version: &str) {
-        // The next start of the container removes what remains.
-        let _ = std::fs::remove_dir_all(self.dir.join(version));
+        std::fs::remove_dir_all(self.dir.join(version))
+            .ignore_error("the next start of the container removes what remains");
     }
 
     fn start(&self) -> Result<(), ProxyError> {
@@ -184,6 +185,7 @@ impl ExternalProxy {
         let children = self.process.get().and_then(|pid| {
             std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).ok()
         });
+        // Without the list, old workers are not stopped early, and end with their connections.
         children
             .unwrap_or_default()
             .split_whitespace()
@@ -203,6 +205,8 @@ impl ExternalProxy {
                 break;
             }
             let loaded = async {
+                // The program refuses connections while it starts. The timeout reports a lasting
+                // error.
                 while !self.served_version().await.is_ok_and(|response| response.ends_with(version))
                 {
                     rt::sleep(POLL_INTERVAL).await;
@@ -244,8 +248,7 @@ impl IngressProxy for ExternalProxy {
                 && let Some(oldest) = history.workers.pop_front()
             {
                 for worker in self.workers().into_iter().filter(|worker| oldest.contains(worker)) {
-                    // The worker may have just exited.
-                    let _ = kill(worker, Signal::SIGTERM);
+                    kill(worker, Signal::SIGTERM).ignore_error("the worker may have just exited");
                 }
             }
             Ok(())

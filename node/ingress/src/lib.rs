@@ -1,6 +1,7 @@
 //! The ingress proxy interface, and the program `rutter ingress` that feeds it from the API. The
 //! program runs in an ordinary pod, not in the agent: a process that the internet can reach must
 //! not be root on the node.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod api_client;
 pub mod certificate;
 pub mod config;

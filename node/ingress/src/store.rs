@@ -27,12 +27,14 @@ pub(super) struct SavedConfigFile(pub(super) PathBuf);
 
 impl ConfigStore for SavedConfigFile {
     fn load(&self) -> Option<ProxyConfig> {
-        let parsed = serde_json::from_slice(&std::fs::read(&self.0).ok()?);
-        parsed
-            .inspect_err(
-                |error| tracing::warn!(%error, "the saved configuration is damaged and is ignored"),
-            )
-            .ok()
+        match std::fs::read(&self.0).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+            Ok(config) => Some(config),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+            Err(error) => {
+                tracing::warn!(%error, "cannot read the saved configuration; ignoring it");
+                None
+            }
+        }
     }
 
     fn save<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), SaveError>> {

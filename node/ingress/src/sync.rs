@@ -52,10 +52,10 @@ pub async fn run(
     futures::future::join3(
         configure(api, proxy, store, cluster_ips, changes),
         follow(api, &table, &|change| {
-            _ = objects.send_if_modified(|objects| objects.update_table(change))
+            objects.send_if_modified(|objects| objects.update_table(change));
         }),
         follow(api, slices, &|change| {
-            _ = objects.send_if_modified(|objects| objects.update_endpoints(change))
+            objects.send_if_modified(|objects| objects.update_endpoints(change));
         }),
     )
     .await;
@@ -152,7 +152,9 @@ impl WatchedObjects {
     /// controller restores it.
     fn update_table(&mut self, change: CollectionChange<'_>) -> bool {
         let parse = |config_map: &Value| {
-            serde_json::from_str(ConfigMap::new(config_map).data().get(TABLE_KEY)?).ok()
+            serde_json::from_str(ConfigMap::new(config_map).data().get(TABLE_KEY)?)
+                .inspect_err(|error| tracing::warn!(%error, "ignoring a damaged table of routes"))
+                .ok()
         };
         let table = match change {
             CollectionChange::Listed(all) => all.next().as_ref().and_then(parse),

@@ -41,6 +41,7 @@ use node::agent::resource_settings::ResourceSettings;
 use node::agent::{Agent, AgentParts, IdentityFiles, NodeIdentity, PodInterfaces, Renewal};
 use node::agent::{ImageSharing, KnownMembers, NodeSettings, PullRecords};
 use node::dns::{ClusterDns, NoDns};
+use node::network::NetworkError;
 use node::network::PodNetwork;
 use node::network::policy::{PolicyFilter, PolicyTable};
 use node::network::routes::{NoRoutes, Routes};
@@ -50,6 +51,7 @@ use node::service_proxy::ServiceProxy;
 use node::state_file::StateFile;
 use node::volume::driver::VolumeDriver;
 use std::collections::BTreeMap;
+use std::fs::TryLockError;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -313,7 +315,8 @@ fn lock_dir(dir: &Path) -> Result<std::fs::File, AgentError> {
     let file = opened.at(&path)?;
     match file.try_lock() {
         Ok(()) => Ok(file),
-        Err(_) => Err(AgentError::DirectoryInUse { dir: dir.to_owned() }),
+        Err(TryLockError::WouldBlock) => Err(AgentError::DirectoryInUse { dir: dir.to_owned() }),
+        Err(TryLockError::Error(error)) => Ok(Err(error).cannot_on("lock", &path)?),
     }
 }
 
@@ -339,12 +342,12 @@ fn open_plugins(
     let records = dir.join(plugins::DIR);
     let other = |network| AgentError::OtherNetwork { dir: dir.to_owned(), network };
     let Some(paths) = config.cni.clone() else {
-        return if records.exists() { Err(other("cni")) } else { Ok(None) };
+        return if records.try_exists().at(&records)? { Err(other("cni")) } else { Ok(None) };
     };
     if !may_run_oci(config) {
         return Err(AgentError::CniWithoutOci);
     }
-    if bridge.was_used() {
+    if bridge.was_used()? {
         return Err(other("bridge"));
     }
     create_private_dir(&records)?;
@@ -425,8 +428,9 @@ fn may_run_oci(config: &Config) -> bool {
 
 /// A node that has run containers, or whose flags need them, never gives up their isolation.
 fn when_to_use_processes(config: &Config, dir: &Path, identity: &NodeIdentity) -> Processes {
+    let may_have_run_containers = dir.join("network").try_exists().unwrap_or(true);
     let needs_containers =
-        config.cni.is_some() || !config.runtime_handlers.is_empty() || dir.join("network").exists();
+        config.cni.is_some() || !config.runtime_handlers.is_empty() || may_have_run_containers;
     let is_local = |member: &String| {
         member.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback())
     };
@@ -472,7 +476,7 @@ async fn open_runtime_to_purge(
     let mut trial = pods.trial(dir, binary, &ImageSettings::default())?;
     trial.remove().await?;
 
-    if !dir.join("network").exists() {
+    if !dir.join("network").try_exists().at(dir)? {
         trial.engine = Engine::Process;
     } else if let Some(denial) = privileges::denial() {
         return Err(AgentError::ContainersDenied(denial));
@@ -599,7 +603,7 @@ pub fn purge<'a>(
         let _lock = lock_dir(&dir)?;
         DiskStateFile::new(&dir).remove().await?;
         DiskStateFile::cluster(&dir).remove().await?;
-        if dir.join(plugins::DIR).exists() {
+        if dir.join(plugins::DIR).try_exists().at(&dir)? {
             // First, because a plug-in may need its own pod.
             let id = agent_id(&identity.node, &dir);
             CniNetwork::new(CniPaths::default(), &dir, &id).purge().await;
@@ -608,7 +612,7 @@ pub fn purge<'a>(
             open_runtime_to_purge(&dir, binary, &identity).await?;
         let (network, routes) = open_network(network, cni, &identity, &dir, "", RoutingMode::None);
         let proxy =
-            if network.is_some() { ProxyChoice::last(&dir) } else { ProxyChoice::Userspace };
+            if network.is_some() { ProxyChoice::last(&dir)? } else { ProxyChoice::Userspace };
         let services = proxy.open(&agent_id(&identity.node, &dir));
         let volumes = Directory::new(&dir);
         let (plugins, csi) = volumes::open_plugins(&identity.node, &dir, "").await?;
@@ -628,14 +632,17 @@ pub fn purge<'a>(
         volumes.release()?;
         services.remove().await?;
         routes.remove().await?;
-        if dir.join(supervisor::DIR).exists() {
+        if dir.join(supervisor::DIR).try_exists().at(&dir)? {
             name_server(&identity.node, &dir, binary, false).remove().await?;
         }
         if let Some(network) = network {
             network.purge().await;
-            // A machine without nft has no rules.
-            let _ = open_policies(&identity.node, &dir).apply(&PolicyTable::default()).await;
-            oci::remove_empty_cgroups();
+            match open_policies(&identity.node, &dir).apply(&PolicyTable::default()).await {
+                Ok(()) => {}
+                Err(NetworkError::Nft(error)) if crate::nft::is_unavailable(&error) => {}
+                Err(error) => tracing::warn!(%error, "the rules of NetworkPolicies stay in effect"),
+            }
+            oci::remove_empty_cgroups()?;
         }
         Ok(pods)
     })

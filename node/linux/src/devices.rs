@@ -62,7 +62,8 @@ pub(crate) fn start(
 
     let dir = layout.device_plugins();
     crate::volume::mount::directory(&dir, 0o750).at(&dir)?;
-    for entry in std::fs::read_dir(&dir).at(&dir)?.flatten() {
+    for entry in std::fs::read_dir(&dir).at(&dir)? {
+        let entry = entry.at(&dir)?;
         if entry.file_type().is_ok_and(|kind| kind.is_socket()) {
             crate::tree::remove(&entry.path()).at(&dir)?;
         }
@@ -120,7 +121,9 @@ impl DeviceManager {
 
         let plugin =
             Arc::new(DevicePlugin::connect(&self.layout.device_plugins().join(endpoint)).await?);
-        let saved = self.assignments.update(|all| _ = all.entry(name.clone()).or_default());
+        let saved = self.assignments.update(|all| {
+            all.entry(name.clone()).or_default();
+        });
         saved.map_err(|error| Status::internal(error.to_string()))?;
         self.offers.lock().entry(name.clone()).or_default().plugin = Some(plugin.clone());
         tracing::info!(resource = name, "registered a device plug-in");

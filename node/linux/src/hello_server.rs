@@ -8,6 +8,7 @@ use nix::sys::socket::{
     AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, SockaddrIn6, SockaddrLike, bind,
     setsockopt, socket, sockopt,
 };
+use rt::IgnoreError as _;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv6Addr, SocketAddrV6, TcpListener, TcpStream};
 use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
@@ -70,12 +71,13 @@ fn serve(listener: &TcpListener, stop: BorrowedFd<'_>, page: &str) {
         }
         let mut sources =
             [listener.as_fd(), stop].map(|source| PollFd::new(source, PollFlags::POLLIN));
-        let _ = match left {
+        let polled = match left {
             None => poll(&mut sources, PollTimeout::NONE),
             Some(left) => {
                 poll(&mut sources[..1], PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO))
             }
         };
+        polled.ignore_error("no source is ready then, so the loop polls again");
         let [connected, stopped] = sources.map(|source| source.any() == Some(true));
         if stopped {
             deadline = Some(rt::now().after(DRAIN_MAX));
@@ -88,7 +90,9 @@ fn serve(listener: &TcpListener, stop: BorrowedFd<'_>, page: &str) {
 }
 
 fn respond(mut stream: TcpStream, page: &str) {
-    let _ = stream.set_read_timeout(Some(Duration::from_secs(5)));
+    stream
+        .set_read_timeout(Some(Duration::from_secs(5)))
+        .ignore_error("only a timeout of zero is refused");
     let mut request = Vec::new();
     let mut buffer = [0; 1024];
     while !request.windows(4).any(|end| end == b"\r\n\r\n") && request.len() < 16 * 1024 {
@@ -106,7 +110,7 @@ fn respond(mut stream: TcpStream, page: &str) {
          connection: close\r\n\r\n{page}",
         page.len()
     );
-    let _ = stream.write_all(response.as_bytes());
+    stream.write_all(response.as_bytes()).ignore_error("the error concerns only this client");
 }
 
 fn fetch(other: &str) -> std::io::Result<String> {

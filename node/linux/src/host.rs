@@ -1,5 +1,6 @@
 //! Reads facts about the host.
 use crate::limits::SYSTEMD_WAIT;
+use crate::tree;
 use node::agent::machine::Machine;
 use node::runtime::Dns;
 use std::net::IpAddr;
@@ -8,7 +9,13 @@ use std::path::Path;
 /// Reads the static facts. The disk is the one that holds `dir`.
 #[must_use]
 pub fn detect(ip: IpAddr, dir: &Path) -> Machine {
-    let text = |path: &str| std::fs::read_to_string(path).unwrap_or_default().trim().to_owned();
+    let text = |path: &str| match tree::read_text(Path::new(path)) {
+        Ok(text) => text.unwrap_or_default().trim().to_owned(),
+        Err(error) => {
+            tracing::warn!(%error, "a fact about the machine is unknown until the agent restarts");
+            String::new()
+        }
+    };
     let release = text("/etc/os-release");
     let pretty =
         release.lines().find_map(|line| line.strip_prefix("PRETTY_NAME=")).unwrap_or("Linux");

@@ -1,5 +1,6 @@
 //! Implements the agent's interfaces on Linux: runtimes and their shim, images, the pod network,
 //! Service proxies, the DNS server and volumes. It takes no decisions about pods.
+#![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 #[macro_use]
 extern crate rt;
 

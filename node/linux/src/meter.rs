@@ -90,7 +90,7 @@ impl ResourceMeter for HostMeter {
     }
 
     fn pod_threads(&self, uid: &str) -> u64 {
-        let dirs = cgroup::dirs(&pod_cgroup(uid));
+        let dirs = pod_cgroup_dirs(uid);
         dirs.iter().find_map(|dir| read(dir.join("pids.current")).trim().parse().ok()).unwrap_or(0)
     }
 
@@ -99,7 +99,7 @@ impl ResourceMeter for HostMeter {
         let size = |path: &Path| statvfs(path).ok().map(|disk| disk.blocks());
         let sizes = [size(&self.volume_dir), self.image_dir.as_deref().and_then(size)];
 
-        let cgroups = cgroup::dirs(&pod_cgroup(uid));
+        let cgroups = pod_cgroup_dirs(uid);
         let containers = cgroups.iter().find(|dir| dir.join("pids.current").exists());
         let mut files = BTreeMap::new();
         for container in containers.into_iter().flat_map(|dir| entries(dir)) {
@@ -132,8 +132,15 @@ fn pod_cgroup(uid: &str) -> String {
     cgroup::of_pod(&format!("pod{uid}")).expect("the name is not empty")
 }
 
-/// Processes and cgroups can disappear at any time.
+fn pod_cgroup_dirs(uid: &str) -> Vec<PathBuf> {
+    cgroup::dirs(&pod_cgroup(uid)).unwrap_or_else(|error| {
+        tracing::warn!(uid, %error, "cannot measure a pod's processes; they count as none");
+        Vec::new()
+    })
+}
+
 fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    // Processes and cgroups can disappear at any time. Too low a usage evicts no pod by itself.
     std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
@@ -146,6 +153,7 @@ fn is_deleted(descriptor: &Path) -> bool {
 /// The fourth field of `loadavg` is `runnable/existing` threads. Each thread uses a PID.
 fn parse_pids(loadavg: &str, limits: &[String]) -> Option<Availability> {
     let used: u64 = loadavg.split_whitespace().nth(3)?.split_once('/')?.1.parse().ok()?;
+    // A sandboxed kernel may lack one of the limits.
     let total: u64 = limits.iter().filter_map(|limit| limit.trim().parse().ok()).min()?;
     Some(Availability { free: total.saturating_sub(used), total })
 }

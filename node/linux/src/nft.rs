@@ -48,6 +48,28 @@ async fn run(arguments: &[&str], text: &str) -> Result<(), NftError> {
     }
 }
 
+/// Applies a script that deletes rules, for a caller that must go on after a failure.
+pub(crate) async fn remove_or_warn(script: &str) {
+    if let Err(error) = apply(script).await
+        && !is_unavailable(&error)
+    {
+        tracing::warn!(%error, "cannot remove nftables rules; they stay in effect");
+    }
+}
+
+/// Whether the program, the kernel's support or the right is missing, so that the agent cannot have
+/// written such rules either.
+pub(crate) fn is_unavailable(error: &NftError) -> bool {
+    const CAUSES: [&str; 3] = ["not supported", "not permitted", "No such file"];
+    match error {
+        NftError::Start(error) => error.kind() == std::io::ErrorKind::NotFound,
+        // The program has exited before it read the script, as it does without netlink.
+        NftError::Pipe(error) => error.kind() == std::io::ErrorKind::BrokenPipe,
+        NftError::Rejected { output } => CAUSES.iter().any(|cause| output.contains(cause)),
+        NftError::TimedOut => false,
+    }
+}
+
 /// Whether the table exists. Returns true if nft fails: the next write reports that error.
 pub(crate) async fn table_exists(family: &str, table: &str) -> bool {
     // `nft list tables` reads the elements of all sets, which takes seconds in a large cluster.

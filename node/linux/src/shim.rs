@@ -25,6 +25,7 @@ pub use pause::reap_forever;
 use crate::context::Context as _;
 use error::ShimError;
 use protocol::{Engine, SandboxRecord};
+use rt::IgnoreError as _;
 use std::path::{Path, PathBuf};
 
 /// Runs the shim for the sandbox directory in `args`, and returns the exit code when the sandbox
@@ -54,8 +55,8 @@ fn run(dir: &Path) -> Result<(), ShimError> {
     // open.
     // SAFETY: this process has no open files of its own yet, so no owned descriptor is closed.
     unsafe { nix::libc::close_range(3, u32::MAX, 0) };
-    // Leave the agent's session and terminal. This fails harmlessly for a process group leader.
-    let _ = nix::unistd::setsid();
+    // Leave the agent's session and terminal.
+    nix::unistd::setsid().ignore_error("only a leader of its own process group is refused");
     nix::sys::prctl::set_child_subreaper(true).cannot("become a child subreaper")?;
     let _lock = protocol::lock(&dir.join(protocol::LOCK_FILE)).map_err(ShimError::Locked)?;
     let engine = engine::ShimEngine::open(dir, &record)?;

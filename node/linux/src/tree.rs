@@ -1,8 +1,11 @@
 //! Removes a directory tree, or changes its group. A pod or an image decides how deep the tree is,
 //! so nothing here is recursive. A container may change the tree meanwhile, so every step goes
-//! through an open handle and no symlink is followed.
+//! through an open handle and no symlink is followed. It also has the helpers that tell a missing
+//! file from an unreadable one.
+use crate::context::Context as _;
 use crate::limits::{REMOVAL_DEPTH_MAX, VOLUME_DEPTH_MAX};
 use nix::fcntl::OFlag;
+use node::system_error::SystemError;
 use std::fs::{self, File, Metadata, Permissions, ReadDir};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd as _;
@@ -66,7 +69,54 @@ pub(crate) fn has_group(meta: &Metadata, group: u32) -> bool {
 
 /// Treats a missing file as success.
 pub(crate) fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    if_present(result).map(drop)
+}
+
+/// Turns the error of a missing file into `None`.
+pub(crate) fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Whether a file is missing or its content is damaged, so that no retry can read it.
+pub(crate) fn is_lost(kind: ErrorKind) -> bool {
+    use ErrorKind::{InvalidData, NotADirectory, NotFound, UnexpectedEof};
+    matches!(kind, NotFound | NotADirectory | InvalidData | UnexpectedEof)
+}
+
+/// The text of a file, with invalid UTF-8 replaced. `None` if the file is missing.
+pub(crate) fn read_text(path: &Path) -> Result<Option<String>, SystemError> {
+    let bytes = if_present(fs::read(path)).cannot_on("read", path)?;
+    Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+}
+
+/// The paths in a directory. A missing directory has none.
+pub(crate) fn entries(dir: &Path) -> Result<Vec<PathBuf>, SystemError> {
+    let paths = fs::read_dir(dir).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
+    Ok(if_present(paths).cannot_on("list", dir)?.unwrap_or_default())
+}
+
+/// The names of the [`entries`], without those that are not UTF-8: the agent creates none.
+pub(crate) fn names(dir: &Path) -> Result<Vec<String>, SystemError> {
+    let name = |path: &PathBuf| Some(path.file_name()?.to_str()?.to_owned());
+    Ok(entries(dir)?.iter().filter_map(name).collect())
+}
+
+/// Like [`names`], for a measurement or a search for leftovers, which must go on after an error.
+pub(crate) fn names_or_warn(dir: &Path) -> Vec<String> {
+    names(dir).unwrap_or_else(|error| {
+        tracing::warn!(%error, "skipping a directory: its files are not measured or cleaned up");
+        Vec::new()
+    })
+}
+
+/// Like [`remove`], for leftovers that only take space.
+pub(crate) fn remove_or_warn(path: &Path) {
+    if let Err(error) = remove(path) {
+        tracing::warn!(path = %path.display(), %error, "cannot remove unused files; they stay");
+    }
 }
 
 /// The permissions that an `fsGroup` adds. New files inherit the group of a directory with the

@@ -1,8 +1,10 @@
 //! The user namespace of a pod with `hostUsers: false` (KEP-127). It is created together with the
 //! pod's network namespace, which keeps it alive.
 use crate::context::Context as _;
+use crate::tree;
 use nix::sched::{CloneFlags, setns, unshare};
 use node::system_error::SystemError;
+use rt::IgnoreError as _;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
@@ -23,12 +25,12 @@ pub(crate) fn reserve(dir: &Path) -> Result<u32, SystemError> {
     let all = dir.parent().unwrap_or(dir);
     let lock = File::open(all).at(all)?;
     lock.lock().at(all)?;
-    let sandboxes = std::fs::read_dir(all).at(all)?.flatten();
-    let taken: BTreeSet<u32> = sandboxes
-        .filter_map(|entry| {
-            std::fs::read_to_string(entry.path().join(RANGE_FILE)).ok()?.parse().ok()
-        })
-        .collect();
+    let mut taken = BTreeSet::new();
+    for sandbox in tree::entries(all)? {
+        let text = tree::read_text(&sandbox.join(RANGE_FILE))?;
+        // The file is incomplete only if its sandbox has not started, or after a reboot.
+        taken.extend(text.and_then(|text| text.parse::<u32>().ok()));
+    }
 
     // The random start keeps agents that share a machine apart.
     let start = (rt::random() % u64::from(RANGES)) as u32;
@@ -82,7 +84,22 @@ impl NamespaceHolder {
 
 impl Drop for NamespaceHolder {
     fn drop(&mut self) {
-        // This closes its input, so it ends. An error means that it has ended already.
-        let _ = self.0.wait();
+        // This closes its input, so it ends.
+        self.0.wait().ignore_error("the process has ended already");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_range_is_reserved_while_that_of_another_sandbox_is_unreadable() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let new = dir.path().join("new");
+        std::fs::create_dir(&new).expect("a directory");
+        assert!(reserve(&new).is_ok());
+        std::fs::create_dir_all(dir.path().join("old").join(RANGE_FILE)).expect("a directory");
+        assert!(reserve(&new).is_err());
     }
 }

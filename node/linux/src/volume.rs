@@ -200,12 +200,12 @@ impl Volumes for Directory {
     }
 
     fn uids(&self) -> Vec<String> {
-        let entries = std::fs::read_dir(self.layout.pods()).into_iter().flatten().flatten();
-        let mut uids: Vec<String> = entries
-            .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
-            .filter_map(|entry| entry.file_name().into_string().ok())
-            .filter(|name| path_component(name).is_ok())
-            .collect();
+        let pods = self.layout.pods();
+        let mut uids = tree::names_or_warn(&pods);
+        uids.retain(|name| {
+            path_component(name).is_ok()
+                && pods.join(name).symlink_metadata().is_ok_and(|meta| meta.is_dir())
+        });
         uids.sort();
         uids
     }
@@ -222,10 +222,9 @@ impl Volumes for Directory {
         }
 
         // With a CRI runtime, the files that containers can write are beside their logs.
-        for entry in std::fs::read_dir(logs).into_iter().flatten().flatten() {
-            let name = entry.file_name();
-            let files = disk_usage::of(&entry.path());
-            match name.to_str().and_then(|name| pod.container(name)) {
+        for name in tree::names_or_warn(logs) {
+            let files = disk_usage::of(&logs.join(&name));
+            match pod.container(&name) {
                 Some(container) => usage.add_container(&container.name, files),
                 None => usage.add_shared(files),
             }

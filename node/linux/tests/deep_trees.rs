@@ -43,7 +43,7 @@ fn an_unused_layer_of_50000_levels_is_removed() {
     let dir = scratch();
     let images = ImageStore::open(dir.path(), &shim()).expect("opens");
     nest(&dir.path().join("layers").join("0123456789abcdef".repeat(4)));
-    assert_eq!(images.remove_unused(BTreeSet::new).expect("removes"), 1);
+    assert_eq!(images.remove_unused(|| Ok(BTreeSet::new())).expect("removes"), 1);
     assert_eq!(std::fs::read_dir(dir.path().join("coming")).expect("lists").count(), 0);
 }
 

@@ -481,3 +481,16 @@ async fn containerd() {
     let Some(fixture) = RuntimeFixture::containerd().await else { return };
     check_runtime(fixture, 8080).await;
 }
+
+#[tokio::test]
+async fn a_sandbox_with_an_unreadable_record_does_not_count_as_gone() {
+    let Some(fixture) = RuntimeFixture::process() else { return };
+    let runtime = fixture.open().await.expect("opens");
+    let record = fixture.dir().join("sandboxes/a-1").join(node_linux::shim::protocol::SANDBOX_FILE);
+    std::fs::create_dir_all(&record).expect("a directory blocks the file");
+
+    assert!(runtime.list(Some("a")).await.is_err());
+    assert!(runtime.remove_sandbox("a-1").await.is_err());
+    assert!(runtime.list(Some("b")).await.is_ok(), "other pods are not affected");
+    assert!(fixture.open().await.is_ok() && record.exists(), "a restart keeps the sandbox");
+}

@@ -33,6 +33,7 @@ use error::{SetUpError, SourceError};
 use model::injected_bugs::{Bug, injected};
 use model::reserved_names::API_SERVERS_VARIABLE;
 use prober::{ProbeError, ProbeTarget};
+use rt::IgnoreError as _;
 use runtime_spec::{StartOptions, log_dir, log_dir_name};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -369,13 +370,13 @@ pub(crate) async fn remove(
 /// Removes a pod whose containers have exited. Its files go first, because the runtime may need
 /// free space to stop a sandbox.
 async fn remove_data(interfaces: &PodInterfaces, pod: &Pod) -> Result<(), RemoveError> {
+    const REPEATED: &str = "`remove` repeats this step, and returns its error";
     let uid = &pod.metadata.uid;
-    // `remove` repeats these steps, and returns their errors.
-    let _ = interfaces.volumes.remove(uid);
-    let _ = interfaces.volumes.remove_logs(&log_dir(&interfaces.logs, pod));
+    interfaces.volumes.remove(uid).ignore_error(REPEATED);
+    interfaces.volumes.remove_logs(&log_dir(&interfaces.logs, pod)).ignore_error(REPEATED);
     for sandbox in interfaces.runtime.list(Some(uid)).await? {
         for container in sandbox.containers {
-            let _ = interfaces.runtime.remove(&container.id).await;
+            interfaces.runtime.remove(&container.id).await.ignore_error(REPEATED);
         }
     }
     remove(interfaces, uid, Some(pod)).await
@@ -395,8 +396,9 @@ async fn release_volumes(interfaces: &PodInterfaces, uid: &str) -> Result<(), Re
 
 impl ActionRequest {
     fn record_event(&self, event: Event) {
-        // The receiver is closed when the agent stops.
-        let _ = self.events.send((self.pod.metadata.uid.clone(), event));
+        self.events
+            .send((self.pod.metadata.uid.clone(), event))
+            .ignore_error("the receiver closes only when the agent stops");
     }
 
     fn probe_target<'a>(

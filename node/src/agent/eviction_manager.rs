@@ -157,6 +157,7 @@ impl EvictionManager {
         now: Millis,
     ) -> ImageCollection {
         let active = pods.iter().filter(|one| one.admission.is_none() || one.holds_resources());
+        // The agent starts no container of a pod that it cannot decode.
         let active = active.filter_map(|state| state.pod.as_deref().ok());
         ImageCollection {
             needed: active.flat_map(images_of).collect(),
@@ -172,6 +173,7 @@ impl EvictionManager {
         let signal = shortage.signal;
         let is_disk = signal.pressure() == Pressure::Disk;
         let collection = is_disk.then(|| self.collection(None, pods, context, now));
+        // A pod that the agent cannot decode is never evicted, so it is not measured.
         let measured = pods.iter().filter(|state| !state.removed).filter_map(|state| {
             let requests = pods.volume_requests(state, context).into_values().flatten();
             let can_write = state.holds_resources() && state.observed.evicted.is_none();

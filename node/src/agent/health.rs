@@ -170,7 +170,9 @@ async fn list_images(
 ) {
     loop {
         match with_timeout(runtime.images()).await {
-            Ok(images) => _ = send(HealthUpdate::Images(images)),
+            Ok(images) => {
+                send(HealthUpdate::Images(images));
+            }
             Err(error) => tracing::warn!(
                 %error,
                 "listing images failed; the Node keeps its old list until the retry"

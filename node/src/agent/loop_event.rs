@@ -12,6 +12,7 @@ use crate::runtime::{RuntimeError, SandboxView};
 use crate::volume::{DriverError, VolumeError};
 use futures::FutureExt as _;
 use messages::{CsiNodeDriver, ToNode};
+use rt::IgnoreError as _;
 use serde_json::Value;
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -73,8 +74,9 @@ impl Tasks {
         let events = self.0.clone();
         rt::spawn_may_block(name, async move {
             let result = AssertUnwindSafe(call).catch_unwind().await;
-            // If the agent has stopped, the next one finds the effect in the runtime.
-            let _ = events.send(result.unwrap_or_else(LoopEvent::Panicked));
+            events
+                .send(result.unwrap_or_else(LoopEvent::Panicked))
+                .ignore_error("if the agent has stopped, the next one finds the effect");
         });
     }
 }

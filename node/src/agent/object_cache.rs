@@ -168,7 +168,10 @@ impl ObjectCache {
                 _ => self.text(&key).is_some(),
             };
             if !is_known {
-                keys.extend(self.insert(resource, &json).ok());
+                match self.insert(resource, &json) {
+                    Ok(key) => keys.push(key),
+                    Err(error) => tracing::warn!(%error, "ignoring an unreadable saved object"),
+                }
             }
         }
         self.unconfirmed.extend(keys.iter().cloned());

@@ -523,7 +523,9 @@ impl PodState {
     ) {
         self.observed.busy.remove(&key);
         match result {
-            Ok(()) => _ = self.observed.failures.remove(&key),
+            Ok(()) => {
+                self.observed.failures.remove(&key);
+            }
             Err(error) => self.fail(key, reason, error.to_string(), now),
         }
     }

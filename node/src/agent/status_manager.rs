@@ -14,6 +14,7 @@ use messages::FromNode;
 use model::backoff::doubling;
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
+use rt::IgnoreError as _;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -59,8 +60,10 @@ impl StatusManager {
         if let Some(status) = &status {
             let previous = state.status.as_ref().map(PodStatus::new);
             for event in back_offs(previous, PodStatus::new(status)) {
-                // The loop owns the receiver, so it is open.
-                let _ = context.pod_events.send((state.uid.clone(), event));
+                context
+                    .pod_events
+                    .send((state.uid.clone(), event))
+                    .ignore_error("the loop owns the receiver, so it is open");
             }
             state.status = Some(status.clone());
         }

@@ -36,6 +36,7 @@ use api::typed::AnyObject;
 use api::typed::core_v1::{Node, Pod};
 use messages::{FromNode, IssuedToken, ToNode};
 use model::revision::Millis;
+use rt::IgnoreError as _;
 use std::collections::BTreeSet;
 use std::panic::resume_unwind;
 use std::pin::Pin;
@@ -264,8 +265,7 @@ impl SyncLoop {
 
     fn handle_eviction(&mut self, event: EvictionEvent) {
         if self.evictions.handle(event, &mut self.pods, &mut self.context, clock::now()) {
-            // A full channel means that a listing is already requested.
-            let _ = self.relist_images.try_send(());
+            self.relist_images.try_send(()).ignore_error("a listing is already requested");
         }
     }
 
@@ -287,7 +287,9 @@ impl SyncLoop {
                     self.handle_change(&key);
                 }
             }
-            ToNode::Unchanged { .. } => drop(cache.apply(&self.context.interfaces.node, message)),
+            ToNode::Unchanged { .. } => {
+                cache.apply(&self.context.interfaces.node, message);
+            }
             ToNode::Batch(messages) => messages.into_iter().for_each(|it| self.handle_message(it)),
             ToNode::Through { revision, .. } => self.handle_bookmark(revision),
             ToNode::Reported { id, result, .. } => {
@@ -439,8 +441,7 @@ impl SyncLoop {
             ActionResult::Image(_, Ok(image)) => {
                 self.evictions.record_image_use(&image.id, clock::now());
                 if image.pulled {
-                    // A full channel means that a listing is already requested.
-                    let _ = self.relist_images.try_send(());
+                    self.relist_images.try_send(()).ignore_error("a listing is already requested");
                 }
             }
             _ => {}

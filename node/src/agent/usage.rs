@@ -5,6 +5,7 @@ use super::pressure::ResourceMeter;
 use crate::runtime::{ContainerStats, Counters, Runtime};
 use messages::FromNode;
 use model::usage::{Sample, Usage, UsageReport};
+use rt::IgnoreError as _;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -45,8 +46,7 @@ impl UsageReporter {
 
     /// Requests an early report, because a container has started or the member may be new.
     pub(crate) fn report_soon(&self) {
-        // A full channel means that a report is already requested.
-        let _ = self.requests.try_send(());
+        self.requests.try_send(()).ignore_error("a report is already requested");
     }
 }
 
@@ -76,8 +76,7 @@ async fn run(
         }
         let (report, complete) =
             readings.add(rt::now(), meter.counters(), containers.unwrap_or_default());
-        // If the outbox is full, the next report replaces this one.
-        let _ = outbox.try_send(FromNode::Usage(report));
+        outbox.try_send(FromNode::Usage(report)).ignore_error("the next report replaces this one");
         if !complete {
             pause = Duration::ZERO;
         }

@@ -34,6 +34,7 @@ pub(crate) struct Upkeep {
 
 /// Only checks are due without `may_change`.
 pub(super) fn plan(cache: &ObjectCache, requests: VolumeRequests, may_change: bool) -> Vec<Task> {
+    // The error is the reason why the pod cannot use the volume, which its setup reports.
     let tasks = requests.into_iter().filter_map(|(name, request)| {
         let request = request.ok()?;
         let republish = CSIDriver::new(&request.csi_driver).spec().requires_republish();

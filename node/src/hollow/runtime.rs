@@ -20,6 +20,7 @@ use api::typed::core_v1;
 use futures::future::{BoxFuture, ready};
 use model::revision::Millis;
 use parking_lot::{Mutex, MutexGuard};
+use rt::IgnoreError as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -92,8 +93,9 @@ impl HollowRuntime {
         let sandbox_id = id.split_once('/').map_or(id, |(sandbox, _)| sandbox);
         let Some(sandbox) = state.sandboxes.get_mut(sandbox_id) else { return false };
         change(sandbox);
-        // The agent may have ended.
-        let _ = self.events.send(sandbox.uid.clone());
+        self.events
+            .send(sandbox.uid.clone())
+            .ignore_error("the receiver closes only when the agent stops");
         true
     }
 

@@ -241,15 +241,12 @@ pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
             }
         }
         Stage::DeadlineExceeded => {
-            _ = terminate_pod(
-                pod,
-                observed,
-                now,
-                "the pod was active longer than its deadline",
-                &mut plan,
-            )
+            let reason = "the pod was active longer than its deadline";
+            terminate_pod(pod, observed, now, reason, &mut plan);
         }
-        Stage::Evicted => _ = terminate_pod(pod, observed, now, "the node ends the pod", &mut plan),
+        Stage::Evicted => {
+            terminate_pod(pod, observed, now, "the node ends the pod", &mut plan);
+        }
         Stage::Done { .. } => {
             let reason = "the pod's other containers have ended";
             // Until the final phase is stored, a restarted agent could run the pod again.

@@ -221,6 +221,7 @@ fn add_file(path: &str, file: File, files: &mut Tree) -> Result<(), String> {
 /// `data` and `binaryData` of a config map, `data` of a secret.
 fn bytes(object: &Value) -> BTreeMap<String, Vec<u8>> {
     let binary = ConfigMap::new(object).binary_data().iter();
+    // The API server accepts only valid base64.
     let binary =
         binary.filter_map(|(key, text)| Some((key.to_owned(), STANDARD.decode(text).ok()?)));
     env::data(object).chain(binary).collect()

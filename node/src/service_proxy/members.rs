@@ -26,11 +26,13 @@ impl Members {
             let slice = decode_text(text);
             let slice = EndpointSlice::new(&slice);
             let port = slice.ports().first().and_then(|port| port.port()?.try_into().ok());
+            // The proxy handles only IPv4, so it skips other addresses.
             members.api.extend(slice.endpoints().iter().filter_map(|endpoint| {
                 Some(SocketAddrV4::new(endpoint.addresses().first()?.parse().ok()?, port?))
             }));
 
             let links = slice.metadata().annotations().get(LINK_ADDRESSES).unwrap_or_default();
+            // An entry without a port names nothing that a Service could capture.
             members.link.extend(links.split(',').filter_map(|link| {
                 let (host, port) = link.rsplit_once(':')?;
                 let ip = host.parse().unwrap_or(Ipv4Addr::UNSPECIFIED);

@@ -494,6 +494,7 @@ fn policy(policy: typed::TrafficPolicy) -> TrafficPolicy {
 }
 
 fn addresses<'a>(addresses: List<'a, &'a str>) -> BTreeSet<Ipv4Addr> {
+    // The proxy handles only IPv4, so it skips IPv6 addresses and `None`.
     addresses.iter().filter_map(|ip| ip.parse().ok()).collect()
 }
 

@@ -27,7 +27,9 @@ impl LogFiles {
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while let Some(file) = self.files.front_mut() {
             match file.read(buffer) {
-                Ok(0) if self.files.len() > 1 => _ = self.files.pop_front(),
+                Ok(0) if self.files.len() > 1 => {
+                    self.files.pop_front();
+                }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 other => return other,
             }

@@ -38,6 +38,7 @@ struct ContainerImage {
 
 impl NodeInfo {
     pub(crate) fn read(object: &Arc<Object>) -> Self {
+        // An image that does not decode only lowers the node's score.
         let images = raw::items(images(object))
             .filter_map(|image| serde_json::from_slice::<ContainerImage>(image).ok());
         let sizes = |image: ContainerImage| {

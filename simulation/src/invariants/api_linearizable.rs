@@ -258,7 +258,14 @@ mod tests {
         let second_two = format!("/asof/1970-01-01T00:00:02Z{ALL}");
         let first = json!({"metadata": {"resourceVersion": "1"}, "items": [version(1)]});
         let review = "/reviews?dependsOnAccount=deleted";
-        let cases: [(ApiCall, &[u64]); 10] = [
+        let refusal =
+            |path: &str, code, text| call(1, "POST", path, code, json!({"message": text}));
+        let cases: [(ApiCall, &[u64]); 15] = [
+            (refusal(ONE, 422, "field is immutable when `immutable` is set"), &[]),
+            (refusal(ONE, 422, "no new finalizers can be added"), &[]),
+            (refusal(ALL, 403, "because it is being terminated"), &[]),
+            (refusal(ALL, 403, "exceeded quota: q, requested: pods=1"), &[]),
+            (refusal(&format!("{ONE}/eviction"), 429, "the pod's disruption budget"), &[1, 2]),
             (conflict, &[1, 3]),
             (call(1, "PATCH", &format!("{ONE}/status"), 404, missing), &[3]),
             (call(1, "DELETE", ONE, 200, json!({})), &[]),

@@ -6,7 +6,7 @@
 use crate::evidence::Evidence;
 use crate::evidence::api_calls::{ApiCall, PathTarget, parse_path};
 use crate::evidence::commands::AppliedCommand;
-use crate::workloads::{HOSTILE, VERBS_NAMESPACE};
+use crate::workloads::{ACCOUNT_PARAMETER, HOSTILE, VERBS_NAMESPACE};
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,6 +43,10 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 
 /// Checks that a restricted user succeeded only on the ConfigMaps of the permitted namespace.
 fn check_call(one: &ApiCall) -> Result<(), String> {
+    // These accounts have other rights, which change. `api_linearizable` judges their calls.
+    if one.parameter(ACCOUNT_PARAMETER).is_some() {
+        return Ok(());
+    }
     let own = match parse_path(&one.path) {
         PathTarget::One(key) => *key.resource == *MAPS && *key.namespace == *VERBS_NAMESPACE,
         PathTarget::All { resource, namespace } => {

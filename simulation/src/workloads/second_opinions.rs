@@ -1,8 +1,8 @@
 //! Clients that change something through one member, and at once ask all members about it. Other
 //! clients stay with their member, so they rarely know more than it does.
 //!
-//! None of these questions changes the log, so a member can answer them wrongly from an old view.
-//! The invariants `api_linearizable` and `api_fresh` judge the answers.
+//! No condition in the log decides these questions, so a member can answer them wrongly from an old
+//! view. The invariants `api_linearizable` and `api_fresh` judge the answers.
 use super::verbs::VERBS_NAMESPACE;
 use super::worker::{Workload, WorkloadClient};
 use crate::harness::api_client::{ApiRequest, ApiResponse};
@@ -22,6 +22,7 @@ pub(crate) const ACCOUNT_PARAMETER: &str = "dependsOnAccount";
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const ACCOUNTS: &str = "/api/v1/namespaces/verbs/serviceaccounts";
+const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/verbs/leases";
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/verbs";
 /// The client leaves a member that takes longer, so that it reaches the majority during a fault.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -38,10 +39,13 @@ async fn act(worker: &mut WorkloadClient) {
     }
 }
 
-/// Replaces a terminating ConfigMap by a new one of the same name.
+/// Replaces a terminating, immutable ConfigMap by a new one of the same name.
 async fn replace_object(worker: &mut WorkloadClient, name: &str) -> Option<()> {
     let path = format!("{MAPS}/{name}");
-    let blocked = json!({"metadata": {"name": name, "finalizers": ["sim.rutter.dev/wait"]}});
+    let blocked = json!({
+        "metadata": {"name": name, "finalizers": ["sim.rutter.dev/wait"]},
+        "immutable": true,
+    });
     change(worker, "POST", MAPS, blocked).await?;
     change(worker, "DELETE", &path, Value::Null).await?;
     rt::sleep(PAUSE).await;
@@ -57,6 +61,7 @@ async fn replace_object(worker: &mut WorkloadClient, name: &str) -> Option<()> {
     let questions = [
         ApiRequest::json("PUT", &path, object),
         ApiRequest::json("DELETE", &dry_run, same_uid),
+        ApiRequest::json("PATCH", &dry_run, json!({"data": {"key": "value"}})),
         get(&format!("{MAPS}?limit=1&continue={token}")),
         get(&format!("{MAPS}?resourceVersion=0")),
         get(&format!("/asof/{revision}{MAPS}")),
@@ -78,8 +83,10 @@ async fn revoke_access(worker: &mut WorkloadClient, name: &str) -> Option<()> {
     // A refusal means that these two exist, or makes a later step fail.
     change(worker, "POST", "/api/v1/namespaces", json!({"metadata": {"name": VERBS_NAMESPACE}}))
         .await;
-    let rule = json!({"apiGroups": [""], "resources": ["configmaps"], "verbs": ["list"]});
-    let role = json!({"metadata": {"name": "opinions"}, "rules": [rule]});
+    let role = json!({"metadata": {"name": "opinions"}, "rules": [
+        {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["list"]},
+        {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["create"]},
+    ]});
     change(worker, "POST", &format!("{RBAC}/roles"), role).await;
     change(worker, "GET", &format!("{RBAC}/roles/opinions"), Value::Null).await?;
 
@@ -101,12 +108,14 @@ async fn revoke_access(worker: &mut WorkloadClient, name: &str) -> Option<()> {
     Some(())
 }
 
-fn access_questions(name: &str, token: &str) -> [ApiRequest; 4] {
+fn access_questions(name: &str, token: &str) -> [ApiRequest; 5] {
     let query = format!("?{ACCOUNT_PARAMETER}={name}");
     let post = |path: &str, spec| {
         ApiRequest::json("POST", &format!("{path}{query}"), json!({"spec": spec}))
     };
     let list = get(&format!("/api/v1/namespaces/{VERBS_NAMESPACE}/configmaps{query}"));
+    let lease = json!({"metadata": {"generateName": "opinion-"}});
+    let create = ApiRequest::json("POST", &format!("{LEASES}{query}"), lease);
     let access = json!({
         "user": format!("system:serviceaccount:{VERBS_NAMESPACE}:{name}"),
         "resourceAttributes": {
@@ -115,6 +124,7 @@ fn access_questions(name: &str, token: &str) -> [ApiRequest; 4] {
     });
     [
         ApiRequest { token: token.into(), ..list },
+        ApiRequest { token: token.into(), ..create },
         post(&format!("{ACCOUNTS}/{name}/token"), json!({})),
         post("/apis/authentication.k8s.io/v1/tokenreviews", json!({"token": token})),
         post("/apis/authorization.k8s.io/v1/subjectaccessreviews", access),

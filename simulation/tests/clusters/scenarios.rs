@@ -78,6 +78,7 @@ scenarios! {
     restore,
     restored_volumes,
     returning_leader,
+    revoked_rights,
     rolling_updates,
     rolling_upgrade,
     shared_disk,

@@ -262,7 +262,7 @@ impl Disk for RealDisk {
 
 fn locked(path: &Path, lock: &mut File) -> DiskError {
     let mut owner = String::new();
-    // The process id serves only the error message.
+    #[expect(clippy::let_underscore_must_use, reason = "the id serves only the error message")]
     let _ = lock.read_to_string(&mut owner);
     DiskError::Locked(format!("{}, process {}", path.display(), owner.trim()))
 }

@@ -129,7 +129,7 @@ impl Reader {
                 log_index.is_active_damaged = true;
             }
         }
-        // The caller reports the first error.
+        #[expect(clippy::let_underscore_must_use, reason = "the caller reports the first error")]
         let _ = self.verify(name);
     }
 }

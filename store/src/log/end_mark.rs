@@ -32,7 +32,10 @@ impl EndMark {
     }
 
     pub(super) fn write(self, disk: &dyn Disk) {
-        // The log must go on with a full disk, and an older mark stays true.
+        #[expect(
+            clippy::let_underscore_must_use,
+            reason = "the log must go on with a full disk, and an older mark stays true"
+        )]
         let _ = disk.overwrite(NAME, &self.encode());
     }
 

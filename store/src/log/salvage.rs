@@ -51,6 +51,7 @@ pub fn newest_base(disk: &Arc<dyn Disk>) -> Result<Option<BaseSnapshot>, DiskErr
 pub fn entries(disk: &dyn Disk, next: u64, chain: ChainHash) -> Result<Salvaged, DiskError> {
     let sequences = sequences(disk)?;
     let begins_before = |sequence: &u64| {
+        // Without this header the scan begins earlier, and reads the file again.
         let bytes = disk.read_at(&name(*sequence), 0, HEADER_BYTES_MAX).unwrap_or_default();
         let header = SegmentHeader::read(&name(*sequence), &bytes);
         matches!(header, Ok(Some((header, _))) if header.next <= next)

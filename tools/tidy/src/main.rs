@@ -9,6 +9,8 @@ mod cycles;
 #[cfg(test)]
 mod documents;
 #[cfg(test)]
+mod dropped_errors;
+#[cfg(test)]
 mod durable_files;
 #[cfg(test)]
 mod kind_names;

@@ -35,6 +35,7 @@ pub fn check_pod(
 fn pod_addresses(pod: &Value) -> Vec<IpAddr> {
     let status = Pod::new(pod).status();
     let all = status.pod_ips().iter().take(2).map(|item| item.ip()).chain([status.pod_ip()]);
+    // Validation refuses a text that is no address.
     all.filter_map(|address| Some(address.parse::<IpAddr>().ok()?.to_canonical())).collect()
 }
 

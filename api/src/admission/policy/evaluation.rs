@@ -120,6 +120,7 @@ impl<'a> PolicyEvaluation<'a> {
     /// The variables of all expressions but the match conditions.
     pub(super) fn bindings<'b>(&'b self, object: &'b Value, params: &'b Value) -> Bindings<'b> {
         let variables = self.programs.variables.iter();
+        // A variable that does not compile stays unbound, so an expression that reads it fails.
         let variables = variables
             .filter_map(|(name, variable)| Some((name.as_str(), variable.program.as_ref().ok()?)));
         self.request

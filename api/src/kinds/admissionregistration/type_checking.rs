@@ -42,6 +42,7 @@ pub fn check(cluster: &dyn ObjectReader, spec: ValidatingAdmissionPolicySpec<'_>
             (index, "messageExpression", one.message_expression()),
         ]
     });
+    // Validation reports an expression that does not compile.
     let warnings =
         sources.filter(|(_, _, source)| !source.is_empty()).filter_map(|(index, field, source)| {
             let program = environment.compile(source).ok()?;

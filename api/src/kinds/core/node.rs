@@ -64,6 +64,7 @@ pub fn pod_cidrs(node: &Object) -> impl Iterator<Item = &[u8]> {
 /// Whether `address` is in a pod CIDR of `node`.
 #[must_use]
 pub fn has_pod_address(node: &Object, address: IpAddr) -> bool {
+    // Stored JSON is UTF-8, and validation has checked the ranges.
     let mut ranges =
         pod_cidrs(node).filter_map(|range| ip::parse_cidr(str::from_utf8(range).ok()?));
     ranges.any(|(first, bits)| {

@@ -170,6 +170,7 @@ pub(super) async fn changed(
     let next = |filter| {
         Box::pin(async move {
             if let Ok(mut watch) = state.member().watch(filter, revision) {
+                // An error counts as a change, after the pause below.
                 while let Ok(batch) = watch.next().await {
                     if !batch.events.is_empty() {
                         return;

@@ -34,14 +34,15 @@ pub(crate) struct Forwarded<'a> {
 /// # Errors
 /// 400 if the server could read the path as another one than that which was authorized.
 pub(crate) fn check_path(path: &str, target: Option<&RequestInfo>) -> Result<(), Status> {
-    let decoded = info::unescape(path, false).unwrap_or_default();
+    let invalid = || Status::bad_request(format!("a segment of the path {path:?} is not valid"));
+    let decoded = info::unescape(path, false).ok_or_else(invalid)?;
     let has_dots = decoded.split('/').any(|segment| matches!(segment, "." | ".."));
     let has_slash =
         target.is_some_and(|RequestInfo { namespace, resource, name, subresource, .. }| {
             [namespace, resource, name, subresource].iter().any(|segment| segment.contains('/'))
         });
     if has_dots || has_slash {
-        return Err(Status::bad_request(format!("a segment of the path {path:?} is not valid")));
+        return Err(invalid());
     }
     Ok(())
 }

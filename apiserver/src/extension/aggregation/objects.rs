@@ -175,6 +175,7 @@ impl Item {
         let owned = view
             .all()
             .filter(|one| one.facet.owners.iter().any(|owner| names.contains(&*owner.kind)));
+        // An object whose metadata does not decode is not collected, so nothing is lost.
         let items = owned.filter_map(|object| {
             let kind = kinds.by_resource(&object.key.resource)?;
             let root = format!(

@@ -54,6 +54,7 @@ struct MachineAgent {
 impl MachineAgent {
     async fn run(mut self, id: String, state: watch::Receiver<CloudState>) {
         let mut failures = 0;
+        // The only error is that the provider has stopped and dropped the sender.
         while state.has_changed().is_ok() {
             let machine = state.borrow().machines.get(&self.name).cloned();
             let Some(machine) = machine.filter(|machine| machine.id == id) else { break };
@@ -67,7 +68,10 @@ impl MachineAgent {
                 }
             }
             let mut state = state.clone();
-            let closed = async { while state.changed().await.is_ok() {} };
+            let closed = async {
+                // The error is the awaited event: the provider has stopped.
+                while state.changed().await.is_ok() {}
+            };
             rt::timeout(model::backoff::doubling(POLL, failures, RETRY_MAX), closed).await;
         }
         self.stop().await;
@@ -109,7 +113,8 @@ impl MachineAgent {
     /// Stops the agent, and removes its pods, mounts and rules with `rutter purge`.
     async fn power_off(&mut self) -> Result<(), Failure> {
         self.stop().await;
-        if !self.home().exists() {
+        // The purge reports a directory that cannot be examined.
+        if matches!(self.home().try_exists(), Ok(false)) {
             return Ok(());
         }
         let mut purge = ChildProcess::start(ProcessSpec {

@@ -3,7 +3,9 @@
 use super::guard;
 use super::upstream::Upstream;
 use crate::client::Connection;
-use crate::forwarding::{ProxyBody, ProxyResponse, new_secret, read_body, refusal, whole};
+use crate::forwarding::{
+    ProxyBody, ProxyResponse, new_secret, next_connection, read_body, refusal, whole,
+};
 use api::status::Status;
 use bytes::Bytes;
 use hyper::body::Incoming;
@@ -13,6 +15,7 @@ use hyper::upgrade::OnUpgrade;
 use hyper::{Request, Response, StatusCode, Uri};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
+use rt::IgnoreError as _;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +23,6 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// How long a browser may take to start.
 const TICKET_LIFETIME: Duration = Duration::from_secs(60);
-/// The pause after a failed `accept`, in which other connections can close.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) struct ConsoleProxy {
     upstream: Arc<Upstream>,
@@ -55,21 +56,13 @@ impl ConsoleProxy {
     /// Serves connections forever.
     pub(super) async fn accept(self: Arc<Self>, listener: TcpListener) {
         loop {
-            match listener.accept().await {
-                Ok((socket, _)) => {
-                    rt::spawn("console connection", self.clone().serve(socket));
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection; retrying");
-                    rt::sleep(ACCEPT_PAUSE).await;
-                }
-            }
+            let socket = next_connection(&listener).await;
+            rt::spawn("console connection", self.clone().serve(socket));
         }
     }
 
     async fn serve(self: Arc<Self>, socket: TcpStream) {
-        // A failure only costs latency.
-        let _ = socket.set_nodelay(true);
+        socket.set_nodelay(true).ignore_error("a failure only costs latency");
         // Each connection of the browser has its own to the cluster.
         let kept = Arc::new(tokio::sync::Mutex::new(None::<Connection>));
         let service = hyper::service::service_fn(move |request: Request<Incoming>| {
@@ -157,5 +150,7 @@ async fn relay(browser: OnUpgrade, cluster: OnUpgrade) {
     let Ok(cluster) = cluster.await else { return };
     let mut browser = TokioIo::new(browser);
     let mut cluster = TokioIo::new(cluster);
-    let _ = tokio::io::copy_bidirectional(&mut browser, &mut cluster).await;
+    tokio::io::copy_bidirectional(&mut browser, &mut cluster)
+        .await
+        .ignore_error("the page sees the closed connection, and connects again");
 }

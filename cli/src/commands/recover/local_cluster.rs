@@ -1,6 +1,7 @@
 //! A recovery in the directory of `rutter up`. The other members' directories are moved aside, so
 //! that `rutter up` starts none of them, and adds new members instead.
 use crate::commands::up::lock::is_locked;
+use crate::directory::folders;
 use crate::failure::Failure;
 use control::directory::Directory;
 use control::recovery::directory::check_target;
@@ -34,20 +35,21 @@ impl LocalCluster {
     }
 
     /// The members' directories, without those that were moved aside.
-    pub(super) fn members(&self) -> Vec<PathBuf> {
-        let mut members = folders(&self.dir.join("members"));
+    pub(super) fn members(&self) -> Result<Vec<PathBuf>, Failure> {
+        let mut members = folders(&self.dir.join("members"))?;
         members.retain(|member| member.extension().is_none());
-        members
+        Ok(members)
     }
 
     /// Checks that no member and no node belongs to another cluster.
     pub(super) fn check_cluster(&self, cluster: &str) -> Result<(), Failure> {
         // A damaged identity names no cluster.
         let members = self
-            .members()
+            .members()?
             .into_iter()
             .filter_map(|member| Some(Directory::at(&member).unchecked_identity().ok()??.cluster));
-        let nodes = folders(&self.dir.join("nodes")).into_iter();
+        let nodes = folders(&self.dir.join("nodes"))?.into_iter();
+        // A damaged node must not prevent the recovery, which changes none of its files.
         let nodes = nodes.filter_map(|node| Some(NodeIdentity::read(&node).ok()??.cluster));
         let Some(other) = members.chain(nodes).find(|found| found != cluster) else {
             return Ok(());
@@ -63,7 +65,7 @@ impl LocalCluster {
     pub(super) fn move_members_aside(&self, target: &Path, is_backup: bool) -> Result<(), Failure> {
         // The target of a backup need not exist.
         let target = target.canonicalize().ok();
-        for member in self.members() {
+        for member in self.members()? {
             let is_target = target.is_some() && member.canonicalize().ok() == target;
             if !is_target || is_backup && check_target(&member).is_err() {
                 move_aside(&member)?;
@@ -80,15 +82,6 @@ fn move_aside(member: &Path) -> Result<(), Failure> {
     rt::durable::rename(member, &aside).map_err(|error| {
         Failure::new(format!("{}: {error}", member.display()), "move that directory away by hand")
     })
-}
-
-/// Sorted by name. A missing directory has none.
-fn folders(dir: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let mut folders: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
-    folders.retain(|path| path.is_dir());
-    folders.sort();
-    folders
 }
 
 #[cfg(test)]
@@ -109,7 +102,7 @@ mod tests {
             assert!(cluster.move_members_aside(&members.join("m2"), false).is_ok());
         }
         assert_eq!(
-            folders(&members),
+            folders(&members).expect("lists"),
             ["m1.old-1", "m1.old-2", "m2"].map(|name| members.join(name))
         );
     }

@@ -198,8 +198,12 @@ pub(super) fn flatten(object: &Object) -> BTreeMap<String, String> {
                 }
             }
             Value::Null => {}
-            Value::String(text) => drop(found.insert(path[1..].into(), text.clone())),
-            other => drop(found.insert(path[1..].into(), other.to_string())),
+            Value::String(text) => {
+                found.insert(path[1..].into(), text.clone());
+            }
+            other => {
+                found.insert(path[1..].into(), other.to_string());
+            }
         }
     }
     found

@@ -9,6 +9,7 @@ use control::single::test_cluster::{
     STRICTER_PLUGINS, ServerIdentity, TestCluster, TestConfig, controller_names, plugin_names,
 };
 use futures::FutureExt as _;
+use rt::IgnoreError as _;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -57,8 +58,8 @@ pub(super) fn make_assets(folder: Option<&Path>) -> Result<PathBuf, Failure> {
         .map(|dir| dir.join("kubectl"))
         .find(|file| file.is_absolute() && file.exists())
     {
-        // Few tests use it, and the link may exist.
-        let _ = std::os::unix::fs::symlink(kubectl, folder.join("kubectl"));
+        std::os::unix::fs::symlink(kubectl, folder.join("kubectl"))
+            .ignore_error("few tests use it, and the link may exist");
     }
     folder.canonicalize().map_err(failed)
 }

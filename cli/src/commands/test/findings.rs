@@ -105,7 +105,9 @@ pub(super) fn repeat_command(fault: &Fault) -> String {
     let mut given = std::env::args().skip(1);
     while let Some(word) = given.next().filter(|word| word != "--") {
         match word.as_str() {
-            "--fault" => drop(given.next()),
+            "--fault" => {
+                given.next();
+            }
             _ if word == "--faults" || word.starts_with("--fault=") => {}
             _ => words.push(word),
         }

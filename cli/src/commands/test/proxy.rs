@@ -4,7 +4,9 @@ use super::fault::{Activity, Fault, FaultKind};
 use super::limits::{BURST_PAUSE, DELAY, HELD_PIECES_MAX};
 use crate::client::ApiClient;
 use crate::failure::Failure;
-use crate::forwarding::{ProxyBody, ProxyResponse, new_secret, read_body, refusal, whole};
+use crate::forwarding::{
+    ProxyBody, ProxyResponse, new_secret, next_connection, read_body, refusal, whole,
+};
 use crate::stopped::TemporaryFile;
 use api::status::Status;
 use bytes::Bytes;
@@ -16,6 +18,7 @@ use hyper::{Method, Request, header};
 use hyper_util::rt::TokioIo;
 use model::revision::Revision;
 use parking_lot::Mutex;
+use rt::IgnoreError as _;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -85,9 +88,9 @@ impl FaultProxy {
     }
 
     async fn accept(self: Arc<Self>, listener: TcpListener) {
-        while let Ok((socket, _)) = listener.accept().await {
-            // A failure only costs latency.
-            let _ = socket.set_nodelay(true);
+        loop {
+            let socket = next_connection(&listener).await;
+            socket.set_nodelay(true).ignore_error("a failure only costs latency");
             let proxy = self.clone();
             let service = hyper::service::service_fn(move |request| {
                 proxy

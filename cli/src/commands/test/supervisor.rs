@@ -7,6 +7,7 @@ use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, getpid, getppid, setpgid};
+use rt::IgnoreError as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 
@@ -43,8 +44,8 @@ pub(crate) fn main(arguments: &[String]) -> i32 {
     unsafe { command.args(arguments).pre_exec(move || Ok(signals.thread_unblock()?)) };
     let code = match prepared.map_err(Into::into).and_then(|()| command.spawn()) {
         Ok(child) => {
-            // In its own group, it survives a SIGKILL of the job. Only a group's leader fails here.
-            let _ = setpgid(getpid(), getpid());
+            // In its own group, it survives a SIGKILL of the job.
+            setpgid(getpid(), getpid()).ignore_error("only a group's leader fails here");
             wait_for(Pid::from_raw(child.id().cast_signed()), signals)
         }
         Err(error) => {
@@ -68,23 +69,21 @@ fn wait_for(child: Pid, signals: SigSet) -> i32 {
             Ok(WaitStatus::Signaled(pid, signal, _)) if pid == child => {
                 return SIGNAL_EXIT_BASE + signal as i32;
             }
-            Ok(WaitStatus::StillAlive) | Err(_) => {
-                match signals.wait() {
-                    Ok(KILL) => return SIGNAL_EXIT_BASE + Signal::SIGKILL as i32,
-                    Ok(signal @ (Signal::SIGTERM | Signal::SIGHUP)) => {
-                        // The command may have exited.
-                        let _ = kill(child, signal);
-                        nix::unistd::alarm::set(GRACE_SECONDS);
-                    }
-                    _ => {}
+            Ok(WaitStatus::StillAlive) | Err(_) => match signals.wait() {
+                Ok(KILL) => return SIGNAL_EXIT_BASE + Signal::SIGKILL as i32,
+                Ok(signal @ (Signal::SIGTERM | Signal::SIGHUP)) => {
+                    kill(child, signal).ignore_error("the command may have exited");
+                    nix::unistd::alarm::set(GRACE_SECONDS);
                 }
-            }
+                _ => {}
+            },
             Ok(_) => {}
         }
     }
 }
 
 fn children() -> impl Iterator<Item = Pid> {
+    // Other entries are no processes, and a process may exit while the list is read.
     std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| {
         let pid = entry.file_name().to_str()?.parse().ok()?;
         let status = std::fs::read(entry.path().join("status")).ok()?;

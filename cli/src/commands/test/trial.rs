@@ -13,6 +13,7 @@ use futures::FutureExt as _;
 use model::backoff::doubling;
 use nix::sys::signal::kill;
 use nix::unistd::Pid;
+use rt::IgnoreError as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
@@ -41,8 +42,8 @@ struct Supervised(tokio::process::Child);
 impl Drop for Supervised {
     fn drop(&mut self) {
         if let Some(pid) = self.0.id() {
-            // It may have exited.
-            let _ = kill(Pid::from_raw(pid.cast_signed()), supervisor::KILL);
+            kill(Pid::from_raw(pid.cast_signed()), supervisor::KILL)
+                .ignore_error("the supervisor may have exited");
         }
     }
 }

@@ -80,7 +80,12 @@ impl<'a> Wait<'a> {
         {
             // An error must not prevent the repair. All problems then count.
             let found = rt::timeout(ROUND_MAX, dependent_namespaces(scope, &plan.objects)).await;
-            affected = found.and_then(Result::ok).unwrap_or_default();
+            match found {
+                Some(Ok(found)) => affected = found,
+                Some(Err(_)) | None => output::remark(
+                    "Other namespaces cannot be examined, so --wait leaves them out.",
+                ),
+            }
             let found =
                 rt::timeout(ROUND_MAX, unrelated_problems(scope, &plan.objects, &affected)).await;
             unrelated = found.and_then(Result::ok).unwrap_or_default();

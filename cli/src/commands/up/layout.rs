@@ -86,10 +86,7 @@ impl Layout {
     }
 
     pub(crate) fn directory_state(&self, number: u16) -> DirectoryState {
-        let text = std::fs::read_to_string(self.member_dir(number).join("identity.json"));
-        let Ok(text) = text else { return DirectoryState::Empty };
-        let identity: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
-        if identity["removed"] == true { DirectoryState::Removed } else { DirectoryState::Member }
+        DirectoryState::read(&self.member_dir(number))
     }
 
     /// The members that have already joined the cluster.
@@ -139,12 +136,31 @@ impl Layout {
 }
 
 /// The contents of a member's directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum DirectoryState {
     Empty,
     Member,
     /// A member that was removed from the cluster.
     Removed,
+    /// Reading the identity has failed with this message. The member may still be intact.
+    Unreadable(String),
+}
+
+impl DirectoryState {
+    fn read(member: &Path) -> Self {
+        use std::io::ErrorKind::{InvalidData, NotADirectory, NotFound};
+        let path = member.join("identity.json");
+        let text = match std::fs::read_to_string(&path) {
+            Ok(text) => text,
+            Err(error) if matches!(error.kind(), NotFound | NotADirectory | InvalidData) => {
+                return Self::Empty;
+            }
+            Err(error) => return Self::Unreadable(format!("{}: {error}", path.display())),
+        };
+        // The member itself reports invalid JSON when it starts.
+        let identity: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+        if identity["removed"] == true { Self::Removed } else { Self::Member }
+    }
 }
 
 pub(crate) enum StartMode {
@@ -175,5 +191,14 @@ mod tests {
         assert!(!is_member_of_up("m1", "127.0.0.1:6443", "127.0.0.1:6543"));
         assert!(!is_member_of_up("m1", "0.0.0.0:6444", "127.0.0.1:6544"));
         assert!(!is_member_of_up("host", "127.0.0.1:6444", "127.0.0.1:6544"));
+    }
+
+    #[test]
+    fn a_member_whose_identity_cannot_be_read_does_not_count_as_lost() {
+        let dir = tempfile::tempdir().expect("a directory");
+        assert_eq!(DirectoryState::read(dir.path()), DirectoryState::Empty);
+
+        std::fs::create_dir(dir.path().join("identity.json")).expect("creates");
+        assert!(matches!(DirectoryState::read(dir.path()), DirectoryState::Unreadable(_)));
     }
 }

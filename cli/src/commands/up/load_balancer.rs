@@ -1,5 +1,7 @@
 //! The TCP load balancer of `rutter up`: gives the kubeconfig one address and forwards each
 //! connection to a running member. It does not terminate TLS.
+use crate::forwarding::next_connection;
+use rt::IgnoreError as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,10 +20,7 @@ pub(crate) async fn serve(listener: TcpListener, members: Vec<SocketAddr>) {
     let members: Arc<[SocketAddr]> = members.into();
     let preferred = Arc::new(AtomicUsize::new(0));
     loop {
-        let Ok((client, _)) = listener.accept().await else {
-            rt::sleep(CONNECT_WAIT).await;
-            continue;
-        };
+        let client = next_connection(&listener).await;
         let members = members.clone();
         let preferred = preferred.clone();
         rt::spawn("load balancer connection", async move {
@@ -39,9 +38,13 @@ async fn forward(mut client: TcpStream, members: &[SocketAddr], preferred: &Atom
                 rt::timeout(CONNECT_WAIT, TcpStream::connect(members[at])).await
             {
                 preferred.store(at, Ordering::Relaxed);
-                // Errors only end this connection.
-                let _ = (client.set_nodelay(true), member.set_nodelay(true));
-                let _ = copy_bidirectional(&mut client, &mut member).await;
+                client
+                    .set_nodelay(true)
+                    .and(member.set_nodelay(true))
+                    .ignore_error("a failure only costs latency");
+                copy_bidirectional(&mut client, &mut member)
+                    .await
+                    .ignore_error("TLS shows both peers that the connection has broken");
                 return;
             }
         }

@@ -1,14 +1,15 @@
 //! Starts the members of `rutter up` and waits until they are ready. The directory's contents
 //! decide whether a member founds, resumes or joins the cluster.
-use super::layout::{Layout, POLL, StartMode};
+use super::layout::{DirectoryState, Layout, POLL, StartMode};
 use super::process::{ChildProcess, last_line};
 use super::replace;
 use crate::client::ApiClient;
+use crate::directory::{entries, folders};
 use crate::failure::{EXIT_DATA_LOST, EXIT_REMOVED, Failure};
 use crate::{kubeconfig, operator};
 use api::format::shell;
 use api::parts::Part;
-use std::path::PathBuf;
+use std::path::Path;
 use std::time::Duration;
 
 /// Timeout for a member or the nodes to become ready.
@@ -73,14 +74,15 @@ pub async fn start(
 /// Refuses to found a second cluster in a used directory, or to start fewer members than it has.
 fn check(layout: &Layout, joined: &[u16]) -> Result<(), Failure> {
     let dir = layout.dir.display();
-    let entries = |dir: PathBuf| {
-        std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
-    };
-    // Only a node that has run has files. Directories alone may be mount points for a new cluster.
-    let used = layout.dir.join("kubeconfig").exists()
-        || entries(layout.dir.join("nodes")).flat_map(entries).any(|path| path.is_file());
+    for number in 1..=layout.members {
+        if let DirectoryState::Unreadable(error) = layout.directory_state(number) {
+            let next = "make it readable, or move the member's directory away to replace it";
+            return Err(Failure::new(error, next));
+        }
+    }
+
     match joined.last() {
-        None if used => Err(Failure::new(
+        None if is_used(&layout.dir)? => Err(Failure::new(
             format!("{dir} belongs to a cluster, but no member is left: its data is lost"),
             format!(
                 "run `{}`, or start over: run `{}` and move the directory away",
@@ -95,6 +97,20 @@ fn check(layout: &Layout, joined: &[u16]) -> Result<(), Failure> {
         }
         _ => Ok(()),
     }
+}
+
+/// Whether a cluster has run in `dir`.
+fn is_used(dir: &Path) -> Result<bool, Failure> {
+    if dir.join("kubeconfig").exists() {
+        return Ok(true);
+    }
+    // Only a node that has run has files. Directories alone may be mount points for a new cluster.
+    for node in folders(&dir.join("nodes"))? {
+        if entries(&node)?.iter().any(|path| path.is_file()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Waits until member `number` is ready (`true`) or exits because it must be replaced (`false`).

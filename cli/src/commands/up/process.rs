@@ -2,6 +2,7 @@
 use crate::failure::Failure;
 use crate::flags::join_token::TOKEN_VARIABLE;
 use node_linux::volume::layout::PRIVATE_KUBELET_DIR;
+use rt::IgnoreError as _;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -92,8 +93,7 @@ impl ChildProcess {
     /// Restarts an exited child once its backoff has passed, and describes the exit.
     /// It also keeps the child's log short.
     pub(crate) fn restart_if_due(&mut self) -> Option<String> {
-        // The next call tries again.
-        let _ = rotate_log(&self.process.log);
+        rotate_log(&self.process.log).ignore_error("the next call tries again");
         let ended = self.exit_message()?;
         let uptime = rt::now().since(self.started);
         if uptime > BACKOFF_RESET {
@@ -118,11 +118,11 @@ impl ChildProcess {
     /// node then stops its pods first, and systemd limits the time.
     pub async fn stop(&mut self) {
         if let Some(pid) = self.child.id().and_then(|pid| i32::try_from(pid).ok()) {
-            // The child may have exited already.
-            let _ = nix::sys::signal::kill(
+            nix::sys::signal::kill(
                 nix::unistd::Pid::from_raw(pid),
                 nix::sys::signal::Signal::SIGTERM,
-            );
+            )
+            .ignore_error("the child may have exited already");
         }
         if rt::timeout(STOP_WAIT, self.child.wait()).await.is_none() {
             if node_linux::host::is_shutting_down().await && self.child.wait().await.is_ok() {
@@ -134,8 +134,7 @@ impl ChildProcess {
 
     /// Sends SIGKILL.
     pub async fn kill(&mut self) {
-        // The child may have exited already.
-        let _ = self.child.kill().await;
+        self.child.kill().await.ignore_error("the child may have exited already");
     }
 }
 
@@ -185,7 +184,11 @@ fn rotate_log(path: &Path) -> std::io::Result<()> {
 }
 
 pub fn last_line(log: &Path) -> String {
-    let text = std::fs::read_to_string(log).unwrap_or_default();
+    let bytes = match std::fs::read(log) {
+        Ok(bytes) => bytes,
+        Err(error) => return format!("its log cannot be read: {error}"),
+    };
+    let text = String::from_utf8_lossy(&bytes);
     text.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("its log is empty").to_owned()
 }
 
@@ -211,5 +214,13 @@ mod tests {
         assert_eq!(std::fs::read_to_string(&path).expect("reads"), "new\n");
         assert_eq!(older.metadata().expect("it exists").len(), LOG_BYTES_MAX);
         assert_eq!(last_line(&older), "old");
+    }
+
+    #[test]
+    fn a_log_with_invalid_utf8_has_a_last_line() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("m1.log");
+        std::fs::write(&path, b"\xff\nthe reason\n").expect("writes");
+        assert_eq!(last_line(&path), "the reason");
     }
 }

@@ -90,6 +90,7 @@ fn request_path(dir: &Path, name: &str) -> PathBuf {
 /// Reads and removes a pending replacement request, and returns its token.
 pub(crate) fn take_request(layout: &Layout, number: u16) -> Option<String> {
     let path = request_path(&layout.dir, &format!("m{number}"));
+    // After an error the file stays, and the supervisor's next round tries again.
     let token = std::fs::read_to_string(&path).ok()?;
     std::fs::remove_file(&path).ok()?;
     Some(token)

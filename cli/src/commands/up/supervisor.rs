@@ -115,10 +115,8 @@ async fn supervise_member(
     }
     let reason = match layout.directory_state(number) {
         DirectoryState::Empty => "its directory is lost",
-        DirectoryState::Member | DirectoryState::Removed if code == Some(EXIT_DATA_LOST) => {
-            "its directory is damaged"
-        }
-        DirectoryState::Member | DirectoryState::Removed => {
+        _ if code == Some(EXIT_DATA_LOST) => "its directory is damaged",
+        DirectoryState::Member | DirectoryState::Removed | DirectoryState::Unreadable(_) => {
             replacements.remove(&number);
             return restart_if_due(child, report);
         }

@@ -77,7 +77,7 @@ async fn one(full: &Arc<AtomicBool>) -> RaftNode {
     .await
     .expect("starts");
     node.bootstrap().await.expect("founds");
-    let outcome = node.submitter.submit(command(1), None).await;
+    let outcome = node.submitter.submit(command(1), Proposer::AnyLeader).await;
     assert!(matches!(outcome, Ok(Outcome::Done { .. })), "{outcome:?}");
     node
 }
@@ -87,7 +87,7 @@ async fn a_member_with_a_full_disk_is_unhealthy_and_refuses_requests() {
     let full = Arc::default();
     let node = one(&full).await;
     full.store(true, Ordering::SeqCst);
-    let outcome = node.submitter.submit(command(2), None).await;
+    let outcome = node.submitter.submit(command(2), Proposer::AnyLeader).await;
     assert!(
         matches!(outcome, Err(SubmitError::Unknown(_))),
         "the command was proposed but not acknowledged: {outcome:?}"
@@ -95,7 +95,7 @@ async fn a_member_with_a_full_disk_is_unhealthy_and_refuses_requests() {
     let Health::Disk(error) = node.status().health else { panic!("{:?}", node.status()) };
     assert!(error.contains("full"), "{error}");
     assert!(matches!(
-        node.submitter.submit(command(3), None).await,
+        node.submitter.submit(command(3), Proposer::AnyLeader).await,
         Err(SubmitError::Unavailable(_))
     ));
     assert!(node.reader.linearizable().await.is_err());
@@ -116,7 +116,7 @@ async fn a_member_that_differs_from_the_majority_stops_serving() {
     assert!(matches!(node.status().health, Health::Diverged { .. }), "{:?}", node.status());
     assert!(node.reader.linearizable().await.is_err());
     assert!(matches!(
-        node.submitter.submit(command(3), None).await,
+        node.submitter.submit(command(3), Proposer::AnyLeader).await,
         Err(SubmitError::Unavailable(_))
     ));
 }
@@ -126,7 +126,10 @@ async fn an_oversized_command_is_refused_before_it_is_proposed() {
     let node = one(&Arc::default()).await;
     let mut large = command(2);
     large.note = "x".repeat(crate::limits::COMMAND_BYTES_MAX + 1).into();
-    assert!(matches!(node.submitter.submit(large, None).await, Err(SubmitError::TooLarge(_))));
+    assert!(matches!(
+        node.submitter.submit(large, Proposer::AnyLeader).await,
+        Err(SubmitError::TooLarge(_))
+    ));
 }
 
 /// Members that call each other directly.
@@ -181,7 +184,7 @@ async fn a_member_joins_by_snapshot_and_restarts_from_its_checkpoint() {
     let first = join(&members, 1, MemoryDisk::default()).await;
     first.bootstrap().await.expect("founds");
     for id in 1..=40 {
-        assert!(first.submitter.submit(command(id), None).await.is_ok());
+        assert!(first.submitter.submit(command(id), Proposer::AnyLeader).await.is_ok());
     }
     // Raft purges the entries before the checkpoint, so a new member needs the snapshot.
     let applied = first.shared.applied.reached();
@@ -200,7 +203,7 @@ async fn a_member_joins_by_snapshot_and_restarts_from_its_checkpoint() {
         disk.contents().keys()
     );
     // The snapshot includes the outcomes, so a retry gets the first one.
-    let again = second.submitter.submit(command(7), None).await;
+    let again = second.submitter.submit(command(7), Proposer::AnyLeader).await;
     assert!(matches!(again, Ok(Outcome::Done { .. })), "{again:?}");
     let before = second.status();
     second.stop().await;
@@ -223,7 +226,7 @@ async fn a_member_without_its_checkpoint_rebuilds_the_state_from_the_log() {
     let first = join(&members, 1, disk.clone()).await;
     first.bootstrap().await.expect("founds");
     for id in 1..=40 {
-        assert!(first.submitter.submit(command(id), None).await.is_ok());
+        assert!(first.submitter.submit(command(id), Proposer::AnyLeader).await.is_ok());
     }
     let applied = first.shared.applied.reached();
     first.checkpoint().await.expect("it is made");
@@ -243,7 +246,7 @@ async fn a_member_without_its_checkpoint_rebuilds_the_state_from_the_log() {
     let again = join(&members, 1, disk).await;
     let view = again.reader.linearizable().await.expect("reads");
     assert_eq!((view.revision(), view.hash()), (before.revision, before.hash.1));
-    let retry = again.submitter.submit(command(7), None).await;
+    let retry = again.submitter.submit(command(7), Proposer::AnyLeader).await;
     assert!(
         matches!(retry, Ok(Outcome::Done { .. })),
         "a retry finds its first outcome: {retry:?}"

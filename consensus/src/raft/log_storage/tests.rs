@@ -67,6 +67,15 @@ async fn a_checkpoint_is_never_ahead_of_the_durable_log() {
 }
 
 #[tokio::test]
+async fn no_checkpoint_is_built_if_the_hash_of_the_log_cannot_be_read() {
+    let (log, mut machine) = member_with(&[1, 1, 1], 3).await;
+    log.store().purge(super::position_of(log_id(2, 9)), None).expect("purges");
+    log.store().flush().expect("flushes");
+    assert!(log.store().reader().chain_at(2).is_err());
+    assert!(machine.get_snapshot_builder().await.build_snapshot().await.is_err());
+}
+
+#[tokio::test]
 async fn uncommitted_entries_are_not_history_after_a_snapshot_is_installed() {
     let (_leader_log, mut leader) = member_with(&[1, 1, 2, 2], 4).await;
     let sent = leader.get_snapshot_builder().await.build_snapshot().await.expect("builds");

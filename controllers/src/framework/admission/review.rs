@@ -45,7 +45,9 @@ pub fn record(
         });
 
         match admitted {
-            Ok(admitted) => _ = answers.admitted.insert(key.clone(), admitted),
+            Ok(admitted) => {
+                answers.admitted.insert(key.clone(), admitted);
+            }
             Err(message) => {
                 stopped.extend((action == Action::Create).then(|| key.resource.clone()));
                 answers.refused.insert((key.clone(), action), stable(&question, message));

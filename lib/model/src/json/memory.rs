@@ -86,7 +86,9 @@ fn skip_string(rest: &mut impl Iterator<Item = u8>) {
     while let Some(byte) = rest.next() {
         match byte {
             b'"' => return,
-            b'\\' => _ = rest.next(),
+            b'\\' => {
+                rest.next();
+            }
             _ => {}
         }
     }

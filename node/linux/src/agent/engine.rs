@@ -6,6 +6,8 @@ use crate::runtime::embedded_storage::SANDBOXES;
 use crate::runtime::handler::{self, HandlerError, HandlerFlag};
 use crate::runtime::process;
 use crate::shim::protocol::{self, Engine, SANDBOX_FILE, SandboxRecord};
+use crate::tree;
+use node::system_error::SystemError;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -37,7 +39,7 @@ pub(super) async fn choose(
     processes: Processes,
     handlers: &[HandlerFlag],
 ) -> Result<ChosenEngine, AgentError> {
-    let running = running_engine(&containers.dir);
+    let running = running_engine(&containers.dir)?;
     let cause = match (processes, privileges::denial()) {
         (Processes::Always, _) => Some("--runtime process".to_owned()),
         (Processes::Never, Some(denial)) => return Err(AgentError::ContainersDenied(denial)),
@@ -75,16 +77,22 @@ async fn choose_processes(containers: Trial, cause: &str) -> ChosenEngine {
 
 /// One failed trial must not take running pods out of their Services, so their node has none.
 async fn first_problem(trial: &Trial) -> Option<String> {
-    if running_engine(&trial.dir).is_some() {
-        return None;
+    match running_engine(&trial.dir) {
+        Ok(Some(_)) => None,
+        Ok(None) => trial.run().await.err().map(|error| error.to_string()),
+        Err(error) => Some(error.to_string()),
     }
-    trial.run().await.err().map(|error| error.to_string())
 }
 
 /// The engine of a pod that still runs in the agent's directory.
-fn running_engine(dir: &Path) -> Option<Engine> {
-    let sandboxes = std::fs::read_dir(dir.join(SANDBOXES)).into_iter().flatten().flatten();
-    let mut running = sandboxes.map(|entry| entry.path()).filter(|path| protocol::alive(path));
-    let record = running.find_map(|path| protocol::read_file(&path.join(SANDBOX_FILE)).ok());
-    record.map(|record: SandboxRecord| record.engine)
+fn running_engine(dir: &Path) -> Result<Option<Engine>, SystemError> {
+    for sandbox in tree::entries(&dir.join(SANDBOXES))? {
+        if protocol::alive(&sandbox)?
+            && let Some(SandboxRecord { engine, .. }) =
+                protocol::read_record(&sandbox.join(SANDBOX_FILE))?
+        {
+            return Ok(Some(engine));
+        }
+    }
+    Ok(None)
 }

@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use node::agent::machine::Machine;
 use node::agent::{KnownMembers, NodeAddress, NodeIdentity};
 use node::runtime::Runtime;
+use rt::IgnoreError as _;
 use std::future::pending;
 use std::net::IpAddr;
 use std::path::Path;
@@ -65,8 +66,9 @@ pub(super) async fn serve(
 
             listener = kubelet_port::listen(&ip.to_string(), wanted_port).await;
             let kubelet_port = port_number(listener.as_ref());
-            // The agent runs for as long as this future.
-            let _ = sender.send(NodeAddress { ip: ip.to_string(), kubelet_port });
+            sender
+                .send(NodeAddress { ip: ip.to_string(), kubelet_port })
+                .ignore_error("the agent runs for as long as this future");
         }
     };
     Served { port, moves, running: running.boxed() }

@@ -2,6 +2,7 @@
 //! The caller chooses the servers.
 use super::answer::{cache_ttl, is_conclusive, is_response_to, server_failure};
 use crate::limits::{DNS_ASKED_MAX, DNS_FRESH_MAX, DNS_KEPT_MAX, DNS_STALE_MAX, DNS_UPSTREAM_WAIT};
+use crate::tree;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, WeakShared};
 use node::dns::config::parse_nameservers;
@@ -59,10 +60,12 @@ impl Forwarder {
             let version = std::fs::metadata(&self.file)
                 .ok()
                 .map(|file| (file.ino(), file.mtime(), file.mtime_nsec(), file.size()));
-            if version != state.version {
+            // After a failed read the last servers stay, and the next check reads the file again.
+            if version != state.version
+                && let Ok(text) = tree::read_text(&self.file)
+            {
                 state.version = version;
-                state.machine =
-                    parse_nameservers(&std::fs::read_to_string(&self.file).unwrap_or_default());
+                state.machine = parse_nameservers(&text.unwrap_or_default());
             }
         }
         state.machine.clone()
@@ -265,5 +268,15 @@ mod tests {
         let query = query("fast");
         let reply = forwarder.resolve([10, 0, 0, 9].into(), &upstream_address, &query, false).await;
         assert!(is_response_to(&query, &reply) && is_conclusive(&reply), "{reply:?}");
+    }
+
+    #[tokio::test]
+    async fn an_unreadable_resolv_conf_keeps_the_last_servers() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let forwarder = Forwarder::new(dir.path().to_owned());
+        let servers = parse_nameservers("nameserver 192.0.2.1\n");
+        forwarder.state.lock().machine.clone_from(&servers);
+        assert_eq!(forwarder.host_servers(), servers);
+        assert!(forwarder.state.lock().version.is_none(), "the file is read again");
     }
 }

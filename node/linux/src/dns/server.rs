@@ -14,6 +14,7 @@ use node::dns::config::{PORT, ServerConfig};
 use node::dns::zone::ZoneChange;
 use node::system_error::SystemError;
 use parking_lot::Mutex;
+use rt::IgnoreError as _;
 use rt::fair::{Slot, Slots};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener, UdpSocket};
@@ -52,6 +53,8 @@ pub(super) fn read_config(dir: &Path) -> std::io::Result<ServerConfig> {
     let content = std::fs::read(dir.join(CONFIG_FILE))?;
     let mut parser = serde_json::Deserializer::from_slice(&content);
     let mut config = ServerConfig::deserialize(&mut parser)?;
+    // A crash or a full disk can tear the last change. The agent then replaces the whole file, and
+    // until then older records are better than no server.
     for change in parser.into_iter().map_while(Result::ok) {
         config.zone.update(change);
     }
@@ -96,8 +99,8 @@ fn run(dir: &Path, resolver: PathBuf) -> Result<(), ServerError> {
     let config = read_config(dir).cannot("read the DNS configuration")?;
     // SAFETY: this process has no open files of its own yet, so no owned descriptor is closed.
     unsafe { nix::libc::close_range(3, u32::MAX, 0) };
-    // Leave the agent's session and terminal. This fails harmlessly for a process group leader.
-    let _ = nix::unistd::setsid();
+    // Leave the agent's session and terminal.
+    nix::unistd::setsid().ignore_error("only a leader of its own process group is refused");
     let (udp, tcp, port) = listen(config.address)?;
     stop_previous(dir);
     let agent = protocol::listen(dir).cannot("listen on the control socket")?;
@@ -174,11 +177,15 @@ pub(super) fn listen_at(
 fn stop_previous(dir: &Path) {
     use std::io::{Read as _, Write as _};
     let Ok(mut previous) = protocol::connect(dir) else { return };
-    let _ = previous.set_read_timeout(Some(Duration::from_secs(2)));
+    previous
+        .set_read_timeout(Some(Duration::from_secs(2)))
+        .ignore_error("only a timeout of zero is refused");
     if let Ok(mut line) = serde_json::to_vec(&ControlRequest::End) {
         line.push(b'\n');
-        // It may have exited already.
-        let _ = previous.write_all(&line).and_then(|()| previous.read(&mut [0]));
+        previous
+            .write_all(&line)
+            .and_then(|()| previous.read(&mut [0]))
+            .ignore_error("the previous server may have exited already");
     }
 }
 
@@ -225,8 +232,9 @@ impl DnsServer {
                 continue;
             }
             match self.answer(&buffer[..length], false) {
-                // The client may be unreachable by now.
-                QueryAction::Reply(reply) => _ = socket.send_to(&reply, client).await,
+                QueryAction::Reply(reply) => {
+                    socket.send_to(&reply, client).await.ignore_error("the client asks again")
+                }
                 QueryAction::Ignore => {}
                 step => {
                     let server = self.clone();
@@ -234,8 +242,10 @@ impl DnsServer {
                     let question = buffer[..length].to_vec();
                     rt::spawn("question", async move {
                         if let Some(reply) = server.respond(step, &question, client, false).await {
-                            // As above.
-                            let _ = socket.send_to(&reply, client).await;
+                            socket
+                                .send_to(&reply, client)
+                                .await
+                                .ignore_error("the client asks again");
                         }
                     });
                 }
@@ -289,6 +299,7 @@ impl DnsServer {
     /// Serves queries in order until the client closes the connection or is idle.
     async fn serve_connection(&self, mut stream: TcpStream, client: SocketAddr, slot: &Slot) {
         let idle = DNS_IDLE_MAX;
+        // An error concerns only this client, which sees its connection close without an answer.
         while let Some(Ok(Some(question))) = rt::timeout(idle, read(&mut stream)).await {
             let _busy = slot.busy();
             let step = self.answer(&question, true);
@@ -312,8 +323,7 @@ impl DnsServer {
                         let end = end.clone();
                         rt::spawn("agent", async move {
                             if server.serve_agent(stream).await {
-                                // Another connection may have requested the exit already.
-                                let _ = end.send(()).await;
+                                end.send(()).await.ignore_error("the server is already exiting");
                             }
                         });
                     }
@@ -330,6 +340,7 @@ impl DnsServer {
     async fn serve_agent(&self, stream: UnixStream) -> bool {
         let mut stream = BufReader::new(stream);
         let mut line = String::new();
+        // After an error the agent gets no reply, so it knows that its request has failed.
         while stream.read_line(&mut line).await.is_ok_and(|length| length > 0) {
             // Parse on another thread, so that a large zone does not delay queries.
             let text = std::mem::take(&mut line);

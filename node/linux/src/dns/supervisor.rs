@@ -7,6 +7,7 @@ use crate::limits::{
     DNS_START_WAIT_MAX, SHIM_WAIT,
 };
 use crate::shim::protocol;
+use crate::tree;
 use crate::{conntrack, nft};
 use model::backoff::doubling;
 use node::dns::DnsError;
@@ -16,6 +17,7 @@ use node::dns::{ClusterDns, DnsInputs};
 use node::network::NetworkFuture;
 use node::network::nft::NftError;
 use node::service_objects::ServiceMap;
+use rt::IgnoreError as _;
 use std::io::Write as _;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::MetadataExt as _;
@@ -110,12 +112,18 @@ async fn supervise(server: Weak<ServerProcess>) {
         if let Ok(mut stream) = one.connect() {
             drop(one);
             // The server only writes replies, so this read returns when it exits.
-            let _ = stream.read(&mut [0]).await;
+            stream.read(&mut [0]).await.ignore_error("the next connection shows whether it runs");
             failures = 0;
             continue;
         }
         let mut last = one.last.lock().await;
-        if let Ok(config) = read_config(&one.dir)
+        // Without the file, the server is not meant to run.
+        let saved = tree::if_present(read_config(&one.dir));
+        if let Err(error) = &saved {
+            failures += 1;
+            tracing::warn!(%error, "cannot read the DNS server's configuration, will retry");
+        }
+        if let Ok(Some(config)) = saved
             && one.connect().is_err()
         {
             match one.ensure_running(config, &mut last).await {
@@ -288,8 +296,7 @@ impl ServerProcess {
         let out = child.stdout.take().expect("stdout is piped");
         let read = rt::timeout(SHIM_WAIT, BufReader::new(out).read_line(&mut line)).await;
         if !line.starts_with("ready ") {
-            // It may have exited already.
-            let _ = child.start_kill();
+            child.start_kill().ignore_error("the process may have exited already");
             let stderr = std::fs::read_to_string(&path).unwrap_or_default().trim().to_owned();
             return Err(match read {
                 Some(_) => DnsError::Exited { stderr },
@@ -312,7 +319,11 @@ impl ServerProcess {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
             result => result.at(&self.dir)?,
         }
-        if let Ok(mut stream) = self.connect() {
+        let running = match self.connect() {
+            Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => None,
+            result => tree::if_present(result).cannot("connect to the DNS server")?,
+        };
+        if let Some(mut stream) = running {
             let end = async {
                 send(&mut stream, &ControlRequest::End).await?;
                 stream.read(&mut [0]).await
@@ -322,13 +333,12 @@ impl ServerProcess {
             }
         }
         if std::mem::take(&mut *last).port != Some(PORT) {
-            // A machine without nft has no rules.
-            let _ = nft::apply(&delete_table(&self.table)).await;
+            nft::remove_or_warn(&delete_table(&self.table)).await;
             if let Ok(config) = saved {
                 delete_flows_to_other_ports(config.address, PORT).await;
             }
         }
-        let _ = crate::tree::remove(&self.dir);
+        tree::remove_or_warn(&self.dir);
         Ok(())
     }
 }

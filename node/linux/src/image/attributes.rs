@@ -113,7 +113,7 @@ fn extended_names(path: &Path) -> io::Result<Vec<CString>> {
     })?;
     let list = list.unwrap_or_default();
     let names = list.split_inclusive(|byte| *byte == 0);
-    Ok(names.filter_map(|name| CStr::from_bytes_with_nul(name).ok()).map(CStr::to_owned).collect())
+    names.map(|name| CString::from_vec_with_nul(name.to_vec()).map_err(io::Error::other)).collect()
 }
 
 /// Makes a system call twice: with an empty buffer, for which it returns the size, and to fill one.

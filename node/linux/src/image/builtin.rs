@@ -35,7 +35,7 @@ pub(super) fn image(
         fill(&temporary, binary).cannot("create the built-in image")?;
         let committed = sizes.commit_layer(&temporary, &layer_dir);
         // It is left if another pull was faster.
-        let _ = tree::remove(&temporary);
+        tree::remove_or_warn(&temporary);
         committed?;
     }
     let config = ImageConfig {
@@ -66,7 +66,7 @@ pub fn install(root: &Path, binary: &Path) -> std::io::Result<()> {
     }
     let temporary = root.with_extension(format!("{:016x}", rt::random()));
     let installed = fill(&temporary, binary).and_then(|()| rt::durable::commit(&temporary, root));
-    installed.inspect_err(|_| _ = tree::remove(&temporary))
+    installed.inspect_err(|_| tree::remove_or_warn(&temporary))
 }
 
 fn fill(root: &Path, binary: &Path) -> std::io::Result<()> {

@@ -40,9 +40,10 @@ impl ImageStore {
             return;
         };
         // The built-in image is made without the lock, under a name with an extension.
-        let left = files(&self.dir.join("coming")).unwrap_or_default();
-        for path in left.iter().filter(|path| path.extension().is_none()) {
-            if let Err(error) = remove(path) {
+        let dir = self.dir.join("coming");
+        let left = tree::names_or_warn(&dir).into_iter().map(|name| dir.join(name));
+        for path in left.filter(|path| path.extension().is_none()) {
+            if let Err(error) = remove(&path) {
                 tracing::warn!(%error,
                     "cannot remove a part of an unfinished image; the next start tries again"
                 );
@@ -57,7 +58,7 @@ impl ImageStore {
     /// If the store cannot be read or changed.
     pub fn remove_unused(
         &self,
-        used: impl FnOnce() -> BTreeSet<PathBuf>,
+        used: impl FnOnce() -> Result<BTreeSet<PathBuf>, SystemError>,
     ) -> Result<usize, ImageError> {
         let lock = self.lock_file()?;
         match lock.try_lock() {
@@ -66,7 +67,7 @@ impl ImageStore {
         }
         let file_name =
             |path: &PathBuf| path.file_stem().map(|name| name.to_string_lossy().into_owned());
-        let mut layers: BTreeSet<String> = used().iter().filter_map(file_name).collect();
+        let mut layers: BTreeSet<String> = used()?.iter().filter_map(file_name).collect();
         let mut blobs = BTreeSet::new();
         // Image volumes mount layers too.
         let mounts = std::fs::read("/proc/self/mountinfo").cannot("read the mounts")?;
@@ -77,7 +78,13 @@ impl ImageStore {
             let Ok(image) = serde_json::from_slice::<Image>(&bytes) else { continue };
             layers.extend(image.lowers.iter().filter_map(file_name));
             let Some((_, digest)) = image.id.split_once('@') else { continue };
-            let Ok(manifest) = self.read_json::<Manifest>(digest) else { continue };
+            let manifest = match self.read_json::<Manifest>(digest) {
+                Ok(manifest) => manifest,
+                Err(ImageError::System(error)) if !tree::is_lost(error.kind()) => {
+                    return Err(error.into());
+                }
+                Err(_) => continue,
+            };
             let content =
                 manifest.layers.iter().chain([&manifest.config]).map(|blob| blob.digest.as_str());
             for digest in content.chain([digest]) {
@@ -154,10 +161,14 @@ mod tests {
             .expect("a name");
         let used = BTreeSet::from([layer(&in_use)]);
         let temporary = images.hold().expect("holds");
-        assert_eq!(images.remove_unused(|| used.clone()).ok(), Some(0), "an image is being added");
+        assert_eq!(
+            images.remove_unused(|| Ok(used.clone())).ok(),
+            Some(0),
+            "an image is being added"
+        );
         assert!(images.is_locked());
         drop(temporary);
-        assert_eq!(images.remove_unused(|| used.clone()).ok(), Some(2), "a layer and a blob");
+        assert_eq!(images.remove_unused(|| Ok(used.clone())).ok(), Some(2), "a layer and a blob");
         assert!(
             layer(&named).is_dir()
                 && layer(&in_use).is_dir()
@@ -166,5 +177,11 @@ mod tests {
         );
         let blob = |digest: &str| images.blob(digest).expect("a digest").exists();
         assert!(blob(&named) && blob(&digest) && !blob(&old));
+
+        let manifest = images.blob(&digest).expect("a digest");
+        std::fs::remove_file(&manifest).expect("removes");
+        std::fs::create_dir(&manifest).expect("a directory blocks the file");
+        assert!(images.remove_unused(|| Ok(used)).is_err());
+        assert!(blob(&named), "the blobs of an unreadable manifest stay");
     }
 }

@@ -42,7 +42,7 @@ impl NodeImages {
             }
             Self::Embedded(store, dir) => {
                 let image = store.find(name).map_err(RuntimeError::ImageStore)?;
-                (image.map(|image| image.info()), embedded_storage::pod_with_image(dir, is_named))
+                (image.map(|image| image.info()), embedded_storage::pod_with_image(dir, is_named)?)
             }
             Self::Cri(cri) => {
                 let Some(image) = cri.image(name).await? else { return Ok(None) };

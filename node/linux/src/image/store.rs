@@ -14,6 +14,7 @@ use node::image::reference::Reference;
 use node::image::{digest_of, hex};
 use node::runtime::ImageInfo;
 use parking_lot::Mutex;
+use rt::IgnoreError as _;
 use rt::durable::{self, Readers};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -172,12 +173,11 @@ impl ImageStore {
     pub fn all(&self) -> Result<Vec<ImageInfo>, ImageError> {
         let entries = std::fs::read_dir(self.dir.join("names")).cannot("list images")?;
         let mut by_id: BTreeMap<String, ImageInfo> = BTreeMap::new();
-        for entry in entries.flatten() {
-            let Some(Record { image, .. }) =
-                std::fs::read(entry.path()).ok().and_then(|bytes| self.read(&bytes).ok().flatten())
-            else {
-                continue;
-            };
+        for entry in entries {
+            let path = entry.cannot("list images")?.path();
+            let Some(bytes) = tree::if_present(std::fs::read(&path)).at(&path)? else { continue };
+            // A damaged record is no image. `record` logs it when a pod needs the image.
+            let Ok(Some(Record { image, .. })) = self.read(&bytes) else { continue };
             let info = image.info();
             by_id
                 .entry(info.id.clone())
@@ -471,8 +471,7 @@ pub(super) struct TemporaryPath(pub(super) PathBuf);
 
 impl Drop for TemporaryPath {
     fn drop(&mut self) {
-        // The next start removes what remains.
-        let _ = tree::remove(&self.0);
+        tree::remove(&self.0).ignore_error("the next start removes what remains");
     }
 }
 
@@ -625,7 +624,7 @@ mod tests {
         let name = Reference::parse("localhost/a:1").expect("a name").file();
         damage(&dir.path().join("names").join(name));
         assert_eq!(find(), None);
-        open().remove_unused(Default::default).expect("collects");
+        open().remove_unused(|| Ok(Default::default())).expect("collects");
         assert_eq!(std::fs::read_dir(dir.path().join("layers")).expect("lists").count(), 0);
     }
 

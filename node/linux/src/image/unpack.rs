@@ -231,7 +231,9 @@ pub(super) fn normalize(path: &Path) -> PathBuf {
     for part in path.components() {
         match part {
             Component::Normal(name) => normal.push(name),
-            Component::ParentDir => drop(normal.pop()),
+            Component::ParentDir => {
+                normal.pop();
+            }
             _ => {}
         }
     }

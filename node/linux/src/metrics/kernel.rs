@@ -82,6 +82,7 @@ impl Cgroup<'_> {
         let memory = self.file("", "memory.stat");
         let nanos = |label| field(&cpu, label).map(|micros| micros.wrapping_mul(1_000));
         let io = self.file("", "io.stat");
+        // A line without these counters describes no traffic of a disk, and gives no series.
         let disks = io.lines().filter_map(|line| {
             let value =
                 |key: &str| line.split(' ').find_map(|pair| pair.strip_prefix(key)?.parse().ok());
@@ -116,6 +117,7 @@ impl Cgroup<'_> {
         let nanos = |label| field(&ticks, label).map(|ticks| ticks.wrapping_mul(TICK_NANOS));
         let calls = self.file("blkio", "blkio.throttle.io_serviced_recursive");
         let bytes = self.file("blkio", "blkio.throttle.io_service_bytes_recursive");
+        // A line without these counters describes no traffic of a disk, and gives no series.
         let disks = calls.lines().filter_map(|line| {
             let (device, reads) = line.split_once(" Read ")?;
             let value = |text: &str, operation: &str| {
@@ -179,8 +181,10 @@ fn parse_interfaces(table: &str, wanted: impl Fn(&str) -> bool) -> Vec<Interface
         let &[bytes, packets, errors, dropped, ..] = numbers else { return None };
         Some(Traffic { bytes, packets, errors, dropped })
     };
+    // The headings of the table have no counters.
     let interfaces = table.lines().filter_map(|line| {
         let (name, rest) = line.trim_start().split_once(':').filter(|(name, _)| wanted(name))?;
+        // An interface with too few numbers gets no series.
         let numbers: Vec<u64> =
             rest.split_whitespace().map_while(|word| word.parse().ok()).collect();
         let received = traffic(&numbers)?;

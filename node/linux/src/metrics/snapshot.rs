@@ -4,6 +4,7 @@ use crate::limits::{METRICS_WINDOW_MAX, VOLUME_METRICS_WAIT};
 use crate::meter::{Activities, HostMeter};
 use crate::runtime::cgroup::{self, CGROUPS};
 use crate::runtime::stats;
+use crate::tree;
 use crate::volume::layout::Layout;
 use crate::volume::pod_home::CLAIM_LINKS;
 use model::revision::Millis;
@@ -138,9 +139,7 @@ impl Source {
 
     async fn measure_claims(&self, pod: &mut Pod) {
         let links = Layout::of(&self.dir).pods().join(&pod.sandbox.uid).join(CLAIM_LINKS);
-        for link in
-            std::fs::read_dir(links).into_iter().flatten().flatten().map(|entry| entry.path())
-        {
+        for link in tree::names_or_warn(&links).into_iter().map(|name| links.join(name)) {
             if !self.measuring.lock().insert(link.clone()) {
                 continue;
             }

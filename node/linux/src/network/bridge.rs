@@ -3,6 +3,7 @@
 use super::host_ports::{self, UdpPorts};
 use super::{links, netns, source_checks};
 use crate::context::Context as _;
+use crate::tree;
 use crate::{conntrack, nft};
 use api::pod_range::Cidr;
 use node::network::NetworkError;
@@ -74,8 +75,8 @@ impl Bridge {
     }
 
     /// Whether an agent has created the bridge, and no purge has removed it.
-    pub(crate) fn was_used(&self) -> bool {
-        self.dir.join("addresses").exists()
+    pub(crate) fn was_used(&self) -> Result<bool, SystemError> {
+        self.dir.join("addresses").try_exists().at(&self.dir)
     }
 
     /// Creates the bridge, for pods that CNI plug-ins attach.
@@ -124,11 +125,12 @@ impl Bridge {
         Ok(Attachment { netns, ips: vec![ip.to_string()] })
     }
 
-    async fn detach_pod(&self, id: &str) {
+    /// After an error the address stays allocated, because hostPort rules may still lead to it.
+    async fn detach_pod(&self, id: &str) -> Result<(), NetworkError> {
         let netns = self.dir.join("netns").join(id);
-        let allocation = self.allocation(id);
+        let allocation = self.allocation(id)?;
         if !netns.exists() && allocation.is_none() {
-            return;
+            return Ok(());
         }
         // The kernel deletes the link with its namespace, but deleting it first frees the address
         // at once.
@@ -138,29 +140,33 @@ impl Bridge {
         netns::remove(&netns);
 
         let saved = self.dir.join("ports").join(id);
-        if let Ok(rules) = std::fs::read_to_string(&saved) {
+        if let Some(rules) = tree::read_text(&saved)? {
             let _lock = self.state.lock().await;
             let table = &self.table;
             let delete =
                 |chain| format!("add chain ip {table} {chain}\ndelete chain ip {table} {chain}\n");
             let script = format!("add table ip {table}\n{}", port_chains(id).map(delete).concat());
-            if let Err(error) = nft::apply(&script).await {
-                tracing::debug!(id, %error, "cannot remove the hostPort rules of a sandbox");
+            match nft::apply(&script).await {
+                // The rules were saved, but such a machine cannot have applied them.
+                Err(error) if nft::is_unavailable(&error) => {}
+                result => result?,
             }
             delete_flows(&rules, PortRules::Removed).await;
             // Last, so that an agent that stops before this repeats the steps above.
-            let _ = std::fs::remove_file(saved);
+            tree::remove(&saved).cannot_on("remove", &saved)?;
         }
         if let Some(ip) = allocation {
-            let _ = std::fs::remove_file(self.dir.join("addresses").join(ip.to_string()));
+            let file = self.dir.join("addresses").join(ip.to_string());
+            tree::remove(&file).cannot_on("remove", &file)?;
         }
+        Ok(())
     }
 
     /// Restores the rules if a table was deleted, and brings the pods that an earlier process has
     /// attached up to date.
     async fn restore_rules(&self) -> Result<(), NetworkError> {
         let mut state = self.state.lock().await;
-        if !self.dir.join("netns").exists() {
+        if !self.dir.join("netns").try_exists().at(&self.dir)? {
             return Ok(());
         }
         if !nft::table_exists("ip", &self.table).await {
@@ -189,15 +195,15 @@ impl Bridge {
 
     /// The hostPort rules of all pods.
     fn saved_port_rules(&self) -> Result<String, SystemError> {
-        let files = std::fs::read_dir(self.dir.join("ports")).into_iter().flatten().flatten();
-        // After a reboot, the files belong to sandboxes that no longer run.
-        let current = files
-            .filter(|file| netns::is_namespace(&self.dir.join("netns").join(file.file_name())));
-        current
-            .map(|file| {
-                std::fs::read_to_string(file.path()).cannot("read the saved hostPort rules")
-            })
-            .collect()
+        let dir = self.dir.join("ports");
+        let mut rules = String::new();
+        for id in tree::names(&dir)? {
+            // After a reboot, the files belong to sandboxes that no longer run.
+            if netns::is_namespace(&self.dir.join("netns").join(&id)) {
+                rules.extend(tree::read_text(&dir.join(id))?);
+            }
+        }
+        Ok(rules)
     }
 
     /// Makes the source checks cover every allocated address, or removes them if they are off.
@@ -219,11 +225,10 @@ impl Bridge {
 
         links::ignore_router_advertisements(&self.bridge)?;
         if blocks.is_empty() {
-            // A kernel that cannot filter on bridges has no table to remove.
-            let _ = nft::apply(&source_checks::delete_table(&self.table)).await;
+            nft::remove_or_warn(&source_checks::delete_table(&self.table)).await;
         } else {
             let mut running = BTreeMap::new();
-            for (ip, id) in self.allocations() {
+            for (ip, id) in self.allocations()? {
                 let netns = self.dir.join("netns").join(&id);
                 if netns::is_namespace(&netns) {
                     match links::adopt(&veth_names(&id).0, &netns, ip).await {
@@ -231,7 +236,7 @@ impl Bridge {
                         // The pod is being detached.
                         Err(_)
                             if links::index(&links::open()?, &veth_names(&id).0)
-                                .await
+                                .await?
                                 .is_none() => {}
                         Err(error) => return Err(error),
                     }
@@ -246,15 +251,18 @@ impl Bridge {
 
     /// Removes links, namespaces, the bridge and the rules.
     async fn clear(&self) {
-        let entries = std::fs::read_dir(self.dir.join("netns")).into_iter().flatten().flatten();
-        for id in entries.filter_map(|entry| entry.file_name().into_string().ok()) {
-            self.detach_pod(&id).await;
+        for id in tree::names_or_warn(&self.dir.join("netns")) {
+            if let Err(error) = self.detach_pod(&id).await {
+                tracing::warn!(id, %error, "cannot detach a sandbox; its link may stay");
+            }
         }
-        let _ = links::remove(&self.bridge).await;
-        let _ = nft::apply(&format!("add table ip {0}\ndelete table ip {0}\n", self.table)).await;
-        let _ = nft::apply(&source_checks::delete_table(&self.table)).await;
+        if let Err(error) = links::remove(&self.bridge).await {
+            tracing::warn!(bridge = self.bridge, %error, "cannot remove the bridge; it stays");
+        }
+        nft::remove_or_warn(&format!("add table ip {0}\ndelete table ip {0}\n", self.table)).await;
+        nft::remove_or_warn(&source_checks::delete_table(&self.table)).await;
         *self.state.lock().await = State::default();
-        let _ = crate::tree::remove(&self.dir);
+        tree::remove_or_warn(&self.dir);
     }
 
     async fn prepare(&self, range: Cidr) -> Result<(), NetworkError> {
@@ -307,22 +315,23 @@ impl Bridge {
     }
 
     fn addresses(&self) -> Result<BTreeSet<Ipv4Addr>, SystemError> {
-        let entries = std::fs::read_dir(self.dir.join("addresses"));
-        let entries = entries.cannot("read the pod IP allocations")?.flatten();
-        Ok(entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect())
+        let names = tree::names(&self.dir.join("addresses"))?;
+        // Other names belong to temporary files.
+        Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
     }
 
     /// Each allocated address with the id of its sandbox.
-    fn allocations(&self) -> impl Iterator<Item = (Ipv4Addr, String)> {
-        let entries = std::fs::read_dir(self.dir.join("addresses")).into_iter().flatten().flatten();
-        entries.filter_map(|entry| {
-            let ip = entry.file_name().to_str()?.parse().ok()?;
-            Some((ip, std::fs::read_to_string(entry.path()).ok()?))
-        })
+    fn allocations(&self) -> Result<Vec<(Ipv4Addr, String)>, SystemError> {
+        let mut allocations = Vec::new();
+        for ip in self.addresses()? {
+            let owner = tree::read_text(&self.dir.join("addresses").join(ip.to_string()))?;
+            allocations.extend(owner.map(|id| (ip, id)));
+        }
+        Ok(allocations)
     }
 
-    fn allocation(&self, id: &str) -> Option<Ipv4Addr> {
-        self.allocations().find(|(_, owner)| owner == id).map(|(ip, _)| ip)
+    fn allocation(&self, id: &str) -> Result<Option<Ipv4Addr>, SystemError> {
+        Ok(self.allocations()?.into_iter().find(|(_, owner)| owner == id).map(|(ip, _)| ip))
     }
 
     fn allocate(
@@ -332,10 +341,11 @@ impl Bridge {
         wanted: Option<Ipv4Addr>,
     ) -> Result<Ipv4Addr, NetworkError> {
         let dir = self.dir.join("addresses");
-        if let Some(ip) = self.allocation(id) {
+        if let Some(ip) = self.allocation(id)? {
             return Ok(ip);
         }
         let used = self.addresses()?;
+        // This file only delays the reuse of addresses. Without it, any free address is right.
         let last =
             std::fs::read_to_string(self.dir.join("last")).ok().and_then(|text| text.parse().ok());
         let wanted = wanted.filter(|ip| range.is_free(*ip, &used));
@@ -371,10 +381,7 @@ impl PodNetwork for Bridge {
     }
 
     fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, Result<(), NetworkError>> {
-        Box::pin(async move {
-            self.detach_pod(id).await;
-            Ok(())
-        })
+        Box::pin(self.detach_pod(id))
     }
 
     fn uses_pod_cidr(&self) -> bool {
@@ -443,4 +450,23 @@ fn port_chains(id: &str) -> [String; 2] {
 fn veth_names(id: &str) -> (String, String) {
     let mark = short_hash(id);
     (format!("ru{mark}"), format!("rp{mark}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_address_stays_allocated_while_its_host_port_rules_may_remain() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let bridge = Bridge::new(dir.path(), "test", "none");
+        for part in ["addresses", "ports/pod"] {
+            std::fs::create_dir_all(bridge.dir.join(part)).expect("a directory");
+        }
+        let range = Cidr::parse("10.244.0.0/24").expect("a range");
+        let ip = bridge.allocate("pod", range, None).expect("allocates");
+
+        assert!(bridge.detach("pod").await.is_err(), "the rules are unreadable");
+        assert_eq!(bridge.allocation("pod").expect("reads"), Some(ip));
+    }
 }

@@ -8,6 +8,7 @@ mod process;
 
 use super::bridge::Bridge;
 use crate::context::Context as _;
+use crate::tree;
 use api::pod_range::Cidr;
 use node::network::NetworkError;
 use node::network::routes::RoutesError;
@@ -57,16 +58,15 @@ impl CniPaths {
     }
 
     /// The first configuration of another program, if there is one.
-    fn foreign_configuration(&self) -> Option<PathBuf> {
-        let entries = std::fs::read_dir(&self.configurations).into_iter().flatten().flatten();
-        let mut files: Vec<PathBuf> =
-            entries.map(|entry| entry.path()).filter(|path| is_configuration(path)).collect();
+    fn foreign_configuration(&self) -> Result<Option<PathBuf>, SystemError> {
+        let mut files = tree::entries(&self.configurations)?;
+        files.retain(|path| is_configuration(path));
         files.sort();
-        files.into_iter().find(|path| {
+        Ok(files.into_iter().find(|path| {
             let read = std::fs::read(path).ok().and_then(|text| serde_json::from_slice(&text).ok());
             // An unreadable file counts too, because the runtime fails on it.
             read.is_none_or(|read: Value| !only_loopback(&read))
-        })
+        }))
     }
 
     /// The first required plug-in that is not installed.
@@ -162,7 +162,7 @@ impl Cni {
     async fn configure(&self, range: Cidr) -> Result<Option<String>, RoutesError> {
         self.bridge.set_pod_cidr(&range.to_string())?;
         let ours = self.own_file();
-        if let Some(file) = self.paths.foreign_configuration() {
+        if let Some(file) = self.paths.foreign_configuration()? {
             remove(&ours)?;
             self.bridge.write_rules().await?;
             return Ok(check_foreign(&file, &std::fs::read(&file).unwrap_or_default(), range));
@@ -204,7 +204,7 @@ impl Cni {
 
     async fn clear(&self) -> Result<(), RoutesError> {
         remove(&self.own_file())?;
-        let _ = crate::tree::remove(&self.addresses);
+        tree::remove_or_warn(&self.addresses);
         self.routes.remove().await
     }
 }
@@ -232,9 +232,9 @@ impl Routes for Cni {
 impl PodNetwork for Cni {
     /// Rutter's own configuration has no plug-in for that.
     fn limits_bandwidth(&self) -> bool {
-        let file = self.paths.foreign_configuration();
-        let text = file.and_then(|file| std::fs::read(file).ok()).unwrap_or_default();
         // The runtime cannot use a configuration that is unreadable, so that limits nothing.
+        let Ok(Some(file)) = self.paths.foreign_configuration() else { return false };
+        let text = std::fs::read(file).unwrap_or_default();
         let configuration: Value = serde_json::from_slice(&text).unwrap_or_default();
         plugins_of(&configuration).any(|plugin| plugin["capabilities"]["bandwidth"] == true)
     }
@@ -289,14 +289,20 @@ mod tests {
         let write = |name: &str, text: &Value| {
             std::fs::write(dir.path().join(name), text.to_string()).expect("writes")
         };
-        assert_eq!((paths.foreign_configuration(), paths.missing_plugin()), (None, Some("bridge")));
+        assert_eq!(
+            (paths.foreign_configuration().expect("lists"), paths.missing_plugin()),
+            (None, Some("bridge"))
+        );
         write(FILE, &json!({"plugins": [{"type": "bridge"}]}));
         write("200-loopback.conf", &json!({"type": "loopback"}));
         write("readme.txt", &json!({}));
-        assert_eq!(paths.foreign_configuration(), None);
+        assert_eq!(paths.foreign_configuration().expect("lists"), None);
         write("87-podman.conflist", &json!({"plugins": [{"type": "bridge"}]}));
         write("10-flannel.conflist", &json!({"plugins": [{"type": "flannel"}]}));
-        assert_eq!(paths.foreign_configuration(), Some(dir.path().join("10-flannel.conflist")));
+        assert_eq!(
+            paths.foreign_configuration().expect("lists"),
+            Some(dir.path().join("10-flannel.conflist"))
+        );
         let range = Cidr::parse("10.244.3.0/24").expect("a range");
         let checked = |text: &str| check_foreign(Path::new("/f"), text.as_bytes(), range);
         assert_eq!(checked(r#"{"plugins": [{"type": "flannel"}]}"#), None, "the subnet is unknown");
@@ -323,5 +329,11 @@ mod tests {
             CniPaths { configurations: "/c".into(), plugins: vec!["/p".into()] }
         );
         assert_eq!(CniPaths::read(&Value::Null), CniPaths::default());
+    }
+
+    #[test]
+    fn an_unreadable_directory_may_have_a_foreign_configuration() {
+        let paths = CniPaths { configurations: "/dev/null".into(), plugins: Vec::new() };
+        assert!(paths.foreign_configuration().is_err());
     }
 }

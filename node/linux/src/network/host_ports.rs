@@ -3,7 +3,6 @@ use crate::conntrack::Flow;
 use crate::nft;
 use node::runtime::HostPort;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 /// The rules in two chains: one for incoming connections, one for local processes.
@@ -12,7 +11,7 @@ pub(super) fn rules(table: &str, chains: &[String; 2], ip: Ipv4Addr, ports: &[Ho
     // These chains precede those of Services, so that a load balancer does not take the port from
     // the pod.
     for (chain, hook) in chains.iter().zip(["prerouting priority -101", "output priority -101"]) {
-        let _ = writeln!(text, "add chain ip {table} {chain} {{ type nat hook {hook}; }}");
+        text += &format!("add chain ip {table} {chain} {{ type nat hook {hook}; }}\n");
         for port in ports {
             let address = match port.address.as_str() {
                 "" | "0.0.0.0" => String::new(),
@@ -26,9 +25,8 @@ pub(super) fn rules(table: &str, chains: &[String; 2], ip: Ipv4Addr, ports: &[Ho
             };
             let to = format!("fib daddr type local {address}{protocol} dport {}", port.host);
             // Hairpin traffic must be masqueraded.
-            let _ = writeln!(text, "add rule ip {table} {chain} ip saddr {ip} {to} {}", nft::MARK);
-            let _ =
-                writeln!(text, "add rule ip {table} {chain} {to} dnat to {ip}:{}", port.container);
+            text += &format!("add rule ip {table} {chain} ip saddr {ip} {to} {}\n", nft::MARK);
+            text += &format!("add rule ip {table} {chain} {to} dnat to {ip}:{}\n", port.container);
         }
     }
     text

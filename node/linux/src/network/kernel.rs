@@ -357,7 +357,10 @@ impl Routes for KernelRoutes {
 /// The pods' MTU, allowing for the tunnel's overhead; `None` for the default.
 pub async fn mtu(ip: &str, mode: RoutingMode) -> Option<u32> {
     let ip: Ipv4Addr = ip.parse().ok().filter(|ip: &Ipv4Addr| !ip.is_loopback())?;
-    let whole = RoutingTable::read().await.ok()?.mtu(ip)?;
+    let table = RoutingTable::read().await.inspect_err(|error| {
+        tracing::warn!(%error, "cannot read the MTU of the node; pods get the default");
+    });
+    let whole = table.ok()?.mtu(ip)?;
     Some(if mode == RoutingMode::Vxlan { whole - OVERHEAD } else { whole })
 }
 

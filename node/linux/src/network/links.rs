@@ -6,7 +6,7 @@ use api::pod_range::Cidr;
 use futures::TryStreamExt as _;
 use node::network::NetworkError;
 use node::system_error::SystemError;
-use rtnetlink::packet_route::link::LinkAttribute;
+use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 use rtnetlink::{
     Handle, LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVeth,
     RouteMessageBuilder,
@@ -21,19 +21,31 @@ pub(super) fn open() -> Result<Handle, SystemError> {
     Ok(handle)
 }
 
-pub(super) async fn index(handle: &Handle, name: &str) -> Option<u32> {
+/// `None` if no link has the name.
+pub(super) async fn find(handle: &Handle, name: &str) -> Result<Option<LinkMessage>, SystemError> {
     let mut found = handle.link().get().match_name(name.to_owned()).execute();
-    found.try_next().await.ok().flatten().map(|link| link.header.index)
+    match found.try_next().await {
+        Err(rtnetlink::Error::NetlinkError(message))
+            if message.to_io().raw_os_error() == Some(nix::libc::ENODEV) =>
+        {
+            Ok(None)
+        }
+        result => result.cannot(format_args!("look up the network interface {name}")),
+    }
+}
+
+pub(super) async fn index(handle: &Handle, name: &str) -> Result<Option<u32>, SystemError> {
+    Ok(find(handle, name).await?.map(|link| link.header.index))
 }
 
 async fn require_index(handle: &Handle, name: &str) -> Result<u32, NetworkError> {
-    index(handle, name).await.ok_or_else(|| NetworkError::LinkNotFound { name: name.to_owned() })
+    index(handle, name).await?.ok_or_else(|| NetworkError::LinkNotFound { name: name.to_owned() })
 }
 
 /// Creates the bridge and assigns the gateway address. Idempotent.
 pub(super) async fn bridge(name: &str, range: Cidr) -> Result<(), NetworkError> {
     let handle = open()?;
-    if index(&handle, name).await.is_none() {
+    if index(&handle, name).await?.is_none() {
         handle
             .link()
             .add(LinkBridge::new(name).build())
@@ -82,7 +94,7 @@ pub(super) async fn join(
     pod: PodInterface,
 ) -> Result<(), NetworkError> {
     let handle = open()?;
-    if let Some(old) = index(&handle, host).await {
+    if let Some(old) = index(&handle, host).await? {
         handle.link().del(old).execute().await.cannot("remove a stale veth pair")?;
     }
     handle
@@ -165,7 +177,7 @@ pub(super) async fn adopt(
     ip: Ipv4Addr,
 ) -> Result<Option<Vec<u8>>, NetworkError> {
     let handle = open()?;
-    let Some(outer) = index(&handle, host).await else { return Ok(None) };
+    let Some(outer) = index(&handle, host).await? else { return Ok(None) };
     close_port(host)?;
     let port = LinkUnspec::new_with_index(outer).link_group(link_group(ip)).build();
     handle.link().set(port).execute().await.cannot("set the link group of a pod")?;
@@ -174,9 +186,8 @@ pub(super) async fn adopt(
         ignore_router_advertisements("eth0")?;
         // The connection ends with its last handle.
         let handle = open()?;
-        let mut found = handle.link().get().match_name("eth0".to_owned()).execute();
         // A privileged pod may have renamed its link.
-        let attributes = found.try_next().await.ok().flatten().map(|link| link.attributes);
+        let attributes = find(&handle, "eth0").await?.map(|link| link.attributes);
         Ok(attributes.into_iter().flatten().find_map(|attribute| match attribute {
             LinkAttribute::Address(address) => Some(address),
             _ => None,
@@ -215,10 +226,25 @@ pub(super) fn set_parameter(
 /// Removes a link if it exists.
 pub(super) async fn remove(name: &str) -> Result<(), SystemError> {
     let handle = open()?;
-    match index(&handle, name).await {
+    match index(&handle, name).await? {
         Some(index) => {
             handle.link().del(index).execute().await.cannot("remove a network interface")
         }
         None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_missing_link_has_no_index() {
+        let handle = open().expect("opens");
+        assert_eq!(index(&handle, "no-such-link").await.expect("the kernel answers"), None);
+
+        let (connection, closed, _) = rtnetlink::new_connection().expect("opens");
+        drop(connection);
+        assert!(index(&closed, "lo").await.is_err());
     }
 }

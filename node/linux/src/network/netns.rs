@@ -1,8 +1,10 @@
 //! Linux network namespaces, persisted by a bind mount. Only dedicated threads create and enter
 //! them.
 use crate::context::Context as _;
+use crate::tree;
 use crate::user_namespace::NamespaceHolder;
 use node::network::NetworkError;
+use rt::IgnoreError as _;
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
@@ -32,8 +34,10 @@ fn persist(namespace: &Path, mount_point: &Path) -> Result<(), NetworkError> {
 
 /// Unmounts the namespace. The kernel frees it when its last process exits.
 pub(super) fn remove(path: &Path) {
-    let _ = umount2(path, MntFlags::MNT_DETACH);
-    let _ = std::fs::remove_file(path);
+    umount2(path, MntFlags::MNT_DETACH).ignore_error("if a mount remains, the removal below fails");
+    if let Err(error) = tree::ignore_missing(std::fs::remove_file(path)) {
+        tracing::warn!(path = %path.display(), %error, "an unused network namespace stays");
+    }
 }
 
 pub(super) fn is_namespace(path: &Path) -> bool {
@@ -61,7 +65,7 @@ where
             Ok(tokio::runtime::Builder::new_current_thread().enable_all().build()?)
         });
         let done = runtime.map_err(NetworkError::from).and_then(|runtime| runtime.block_on(body()));
-        let _ = send.send(done);
+        send.send(done).ignore_error("the caller was cancelled");
     };
     #[expect(
         clippy::disallowed_methods,

@@ -2,6 +2,7 @@
 use crate::context::Context as _;
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
 use node::system_error::SystemError;
+use rt::IgnoreError as _;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -27,8 +28,10 @@ pub(super) async fn reachable(
     let mut replied = BTreeSet::new();
     for _ in 0..ATTEMPTS {
         for ip in targets.difference(&replied) {
-            // An address without a route counts as unreachable.
-            let _ = socket.send_to(&request(identifier), SocketAddr::new(IpAddr::V4(*ip), 0)).await;
+            socket
+                .send_to(&request(identifier), SocketAddr::new(IpAddr::V4(*ip), 0))
+                .await
+                .ignore_error("an address without a route counts as unreachable");
         }
         let receiving = async {
             let mut buffer = [0; 128];

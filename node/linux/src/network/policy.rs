@@ -8,6 +8,7 @@ use crate::nft;
 use crate::service_proxy::nftables::ruleset::Ruleset;
 use node::network::policy::{PolicyFilter, PolicyTable};
 use node::network::{NetworkError, NetworkFuture};
+use rt::IgnoreError as _;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -62,8 +63,8 @@ async fn filter_bridges() -> Result<(), NetworkError> {
     if !path.exists() {
         let mut command = tokio::process::Command::new("modprobe");
         command.arg("br_netfilter").stdin(Stdio::null()).kill_on_drop(true);
-        // If the module is still missing, the write below fails.
-        let _ = rt::timeout(MODPROBE_TIMEOUT, command.output()).await;
+        let loaded = rt::timeout(MODPROBE_TIMEOUT, command.output()).await;
+        loaded.transpose().ignore_error("if the module is still missing, the write below fails");
     }
     if std::fs::read_to_string(path).is_ok_and(|value| value.trim() == "1") {
         return Ok(());

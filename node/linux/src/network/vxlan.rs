@@ -1,7 +1,7 @@
 //! The VXLAN tunnel: one device for all agents of a cluster on a host. It needs neither learning
 //! nor ARP: each peer has permanent FDB and neighbor entries, with a MAC address derived from its
 //! IP address.
-use super::links::{index, open};
+use super::links::{find, index, open};
 use crate::context::Context as _;
 use crate::context::IntoIoError as _;
 use futures::TryStreamExt as _;
@@ -39,16 +39,7 @@ impl Device {
     /// Creates the device, or replaces it if its settings differ. Returns its link index.
     pub(super) async fn ensure(&self) -> Result<u32, RoutesError> {
         let handle = open()?;
-        let found = handle
-            .link()
-            .get()
-            .match_name(self.name.clone())
-            .execute()
-            .try_next()
-            .await
-            .ok()
-            .flatten();
-        if let Some(link) = found {
+        if let Some(link) = find(&handle, &self.name).await? {
             if self.matches(&link) {
                 return Ok(link.header.index);
             }
@@ -64,7 +55,7 @@ impl Device {
             .execute()
             .await
             .map_err(|error| RoutesError::CreateTunnel { port: PORT, source: error.into_io() })?;
-        index(&handle, &self.name).await.ok_or(RoutesError::TunnelDeleted)
+        index(&handle, &self.name).await?.ok_or(RoutesError::TunnelDeleted)
     }
 
     fn matches(&self, link: &LinkMessage) -> bool {
@@ -99,7 +90,9 @@ pub(super) async fn set_peers(device: u32, wanted: &BTreeSet<Ipv4Addr>) -> Resul
         let mut known = BTreeSet::new();
         for entry in entries(&handle, device, family).await? {
             match peer_of(&entry) {
-                Some(ip) if wanted.contains(&ip) => _ = known.insert(ip),
+                Some(ip) if wanted.contains(&ip) => {
+                    known.insert(ip);
+                }
                 _ if entry.header.state != NeighbourState::Permanent => {}
                 _ => {
                     let deleted = handle.neighbours().del(entry).execute().await;

@@ -1,6 +1,7 @@
 //! Adds the devices of plug-ins to a runtime spec. Some are described by files of the Container
 //! Device Interface (CDI 1.0).
 use crate::context::Context as _;
+use crate::tree;
 use nix::sys::stat::{major, minor};
 use node::runtime::{DeviceGrant, RuntimeError};
 use serde::Deserialize;
@@ -122,12 +123,13 @@ fn read_files(dirs: &[&str]) -> (Vec<CdiFile>, String) {
     let mut files = Vec::new();
     let mut problems = String::new();
     for dir in dirs {
-        let paths: BTreeSet<_> = std::fs::read_dir(dir)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|entry| entry.path())
-            .collect();
+        let paths = match tree::entries(dir.as_ref()) {
+            Ok(paths) => BTreeSet::from_iter(paths),
+            Err(error) => {
+                problems += &format!("; {error}");
+                continue;
+            }
+        };
         for path in paths
             .iter()
             .filter(|path| path.extension().is_some_and(|end| end == "json" || end == "yaml"))

@@ -3,10 +3,12 @@
 mod controllers;
 mod limit;
 
+use crate::tree;
 pub(super) use limit::check_usage;
 pub use limit::limit;
 use node::pod::resources::Limits;
 use node::runtime::{ContainerView, SandboxSpec};
+use node::system_error::SystemError;
 use serde_json::{Value, json};
 use std::io;
 use std::os::unix::fs::symlink;
@@ -43,16 +45,11 @@ pub(crate) fn unified() -> bool {
 }
 
 /// The container's cgroup directories, one per hierarchy that has it.
-pub(crate) fn dirs(path: &str) -> Vec<PathBuf> {
+pub(crate) fn dirs(path: &str) -> Result<Vec<PathBuf>, SystemError> {
     let relative = path.trim_start_matches('/');
     let root = Path::new(CGROUPS);
-    let hierarchies =
-        std::fs::read_dir(root).into_iter().flatten().flatten().map(|entry| entry.path());
-    hierarchies
-        .chain([root.to_owned()])
-        .map(|hierarchy| hierarchy.join(relative))
-        .filter(|dir| dir.is_dir())
-        .collect()
+    let hierarchies = tree::entries(root)?.into_iter().chain([root.to_owned()]);
+    Ok(hierarchies.map(|hierarchy| hierarchy.join(relative)).filter(|dir| dir.is_dir()).collect())
 }
 
 /// The path of a pod's cgroup in each hierarchy; `None` if `cgroup` is empty.
@@ -63,9 +60,10 @@ pub(crate) fn of_pod(cgroup: &str) -> Option<String> {
 /// Sets the limits of the pod's cgroup. CPU shares default to the sum over its containers and its
 /// overhead; otherwise all pods would get equal CPU time on a busy host, whatever they request.
 pub(super) fn limit_pod(pod: &SandboxSpec, containers: &[ContainerView]) {
+    let limit_cgroup = |path: &str, limits| limit(&dirs(path)?, limits);
     if let Some(all) = pod.node_limits
         && let Err(error) =
-            limit(&dirs(ROOT), Limits { cpu_shares: all.cpu_shares.min(CPU_SHARES_MAX), ..all })
+            limit_cgroup(ROOT, Limits { cpu_shares: all.cpu_shares.min(CPU_SHARES_MAX), ..all })
     {
         tracing::warn!(%error, "cannot limit the cgroup of all pods; will retry at the next start");
     }
@@ -78,8 +76,9 @@ pub(super) fn limit_pod(pod: &SandboxSpec, containers: &[ContainerView]) {
     let together = together + pod.overhead_cpu_shares;
     let shares = if pod.limits.cpu_shares == 0 { together } else { pod.limits.cpu_shares };
     let limits = Limits { cpu_shares: shares.min(CPU_SHARES_MAX), ..pod.limits };
-    let dirs = of_pod(&pod.cgroup).map(|cgroup| dirs(&cgroup)).unwrap_or_default();
-    if let Err(error) = limit(&dirs, limits) {
+    if let Some(path) = of_pod(&pod.cgroup)
+        && let Err(error) = limit_cgroup(&path, limits)
+    {
         tracing::warn!(
             pod = format!("{}/{}", pod.namespace, pod.name), %error,
             "cannot set the limits of the pod's cgroup; only container limits apply"

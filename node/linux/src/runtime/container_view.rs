@@ -5,12 +5,20 @@ use crate::shim::protocol::{
 };
 use model::revision::Millis;
 use node::runtime::ContainerView;
+use node::system_error::SystemError;
+use rt::IgnoreError as _;
 use std::path::Path;
 
 /// Reads the container in `dir`. `alive` says whether its shim runs.
-pub(super) fn read(dir: &Path, alive: bool, engine: Engine) -> Option<ContainerView> {
-    let record: ContainerRecord = protocol::read_file(&dir.join(CONTAINER_FILE)).ok()?;
-    let state: Option<StateRecord> = protocol::read_file(&dir.join(STATE_FILE)).ok();
+pub(super) fn read(
+    dir: &Path,
+    alive: bool,
+    engine: Engine,
+) -> Result<Option<ContainerView>, SystemError> {
+    let Some(record) = protocol::read_record::<ContainerRecord>(&dir.join(CONTAINER_FILE))? else {
+        return Ok(None);
+    };
+    let state: Option<StateRecord> = protocol::read_record(&dir.join(STATE_FILE))?;
     let mut end = state.as_ref().and_then(|state| state.end.clone());
     if let (Some(_), None, false) = (&state, &end, alive) {
         // The shim was killed or the host rebooted, so the exit status is unknown.
@@ -29,7 +37,7 @@ pub(super) fn read(dir: &Path, alive: bool, engine: Engine) -> Option<ContainerV
         end.message = termination::message(&dir.join(oci::TERMINATION_FILE), log);
     }
     let limits = Some(record.spec.limits());
-    Some(ContainerView {
+    Ok(Some(ContainerView {
         id: record.id,
         name: record.spec.name,
         attempt: record.spec.attempt,
@@ -48,14 +56,13 @@ pub(super) fn read(dir: &Path, alive: bool, engine: Engine) -> Option<ContainerV
         }),
         started: state.map(|state| state.started),
         end,
-    })
+    }))
 }
 
 /// When the loss of the container's shim was first noticed: the time of a marker file.
 fn lost_since(dir: &Path) -> Millis {
     let mark = dir.join(LOST_FILE);
-    // Fails on later calls, which keeps the first time.
-    let _ = std::fs::File::create_new(&mark);
+    std::fs::File::create_new(&mark).ignore_error("later calls fail, which keeps the first time");
     let noticed = std::fs::metadata(mark).and_then(|meta| meta.modified()).ok();
     noticed
         .and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok())

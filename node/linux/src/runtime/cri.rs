@@ -35,6 +35,7 @@ use node::runtime::{
     container_log,
 };
 use parking_lot::{Mutex, MutexGuard};
+use rt::IgnoreError as _;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -222,7 +223,9 @@ impl Cri {
         ignore_not_found(done)?;
         if let Some(stored) = stored {
             // The runtime removes the containers' cgroups; the agent must remove the pod's.
-            oci::reclaim(&stored.cgroup);
+            if let Err(error) = oci::reclaim(&stored.cgroup) {
+                tracing::warn!(id, %error, "cannot remove the cgroup of a pod; it stays");
+            }
         }
         Ok(())
     }
@@ -251,7 +254,7 @@ impl Cri {
         }
         let ips = spec::sandbox_view(status, Vec::new()).ips;
         let files = write_files(&pod, &spec, &ips).cannot("create the container's files")?;
-        let mut config = spec::container(&pod, &spec, &files);
+        let mut config = spec::container(&pod, &spec, &files)?;
         spec::use_image(&mut config, image);
         if !spec.target.is_empty()
             && let Some(target) = spec.target_in(&self.view(sandbox).await?)?
@@ -302,7 +305,7 @@ impl Cri {
         ignore_not_found(done)?;
         self.resized().remove(id);
         if let Some(last) = last {
-            let _ = std::fs::remove_file(last);
+            std::fs::remove_file(last).ignore_error("the file is also removed with the pod's logs");
         }
         container_log::remove(&spec::container_view(status).log)
     }

@@ -1,7 +1,9 @@
 //! Device nodes and device rules in a container's runtime spec (`linux.devices`,
 //! `linux.resources.devices`).
 use crate::context::Context as _;
+use crate::tree;
 use node::runtime::{ContainerSpec, RuntimeError};
+use node::system_error::SystemError;
 use serde_json::{Value, json};
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::Path;
@@ -25,17 +27,21 @@ pub(super) fn rules(spec: &ContainerSpec) -> Result<Value, RuntimeError> {
 }
 
 /// The machine's device nodes in `dir` and below, which a privileged container gets as they are.
-pub(super) fn host_devices(dir: &Path) -> Vec<Value> {
+pub(super) fn host_devices(dir: &Path) -> Result<Vec<Value>, SystemError> {
     let mut found = Vec::new();
-    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-        let path = entry.path();
-        let name = entry.file_name();
+    let paths = match tree::entries(dir) {
+        // In a user namespace, some directories are closed to the agent and to its containers.
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => Vec::new(),
+        paths => paths?,
+    };
+    for path in paths {
+        let name = path.file_name().unwrap_or_default();
         // A device may be unplugged during the scan.
-        let Ok(meta) = entry.metadata() else { continue };
+        let Ok(meta) = path.symlink_metadata() else { continue };
         let kind = match meta.file_type() {
             _ if OWN.iter().any(|own| name == *own) => continue,
             kind if kind.is_dir() => {
-                found.extend(host_devices(&path));
+                found.extend(host_devices(&path)?);
                 continue;
             }
             kind if kind.is_char_device() => "c",
@@ -47,5 +53,5 @@ pub(super) fn host_devices(dir: &Path) -> Vec<Value> {
         found.push(json!({"path": path, "type": kind, "major": major, "minor": minor,
             "fileMode": meta.mode() & 0o777, "uid": meta.uid(), "gid": meta.gid()}));
     }
-    found
+    Ok(found)
 }

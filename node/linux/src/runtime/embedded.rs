@@ -14,6 +14,7 @@ use crate::shim::protocol::{
     self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, ProcessSpec, SANDBOX_FILE,
     STATE_FILE, SandboxRecord, ShimRequest, StateRecord,
 };
+use crate::tree;
 use crate::user_namespace;
 use model::backoff::doubling;
 use node::network::PodNetwork;
@@ -24,7 +25,9 @@ use node::runtime::{
     BoxDuplex, ContainerSpec, ContainerStats, ContainerView, Counters, Credentials, ExecSpec,
     ImageInfo, Runtime, RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
 };
+use node::system_error::SystemError;
 use parking_lot::Mutex;
+use rt::IgnoreError as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -95,18 +98,21 @@ impl Embedded {
             limitations,
             starts: Arc::default(),
         };
-        for id in runtime.ids() {
-            match runtime.sandbox(&id) {
-                Ok(record) => runtime.watch_shim(&id, &record.spec),
+        for id in runtime.ids()? {
+            match runtime.find_sandbox(&id) {
+                Ok(Some(record)) => runtime.watch_shim(&id, &record.spec),
+                Err(error) => tracing::warn!(id, %error, "cannot read a sandbox; will retry"),
+                Ok(None) if protocol::alive(&runtime.sandbox_dir(&id))? => {
+                    tracing::warn!(id, "a sandbox has lost its record, and runs until a reboot");
+                }
                 // The agent exited while it created this sandbox, and nothing else would clean it
                 // up.
-                Err(_) if !protocol::alive(&runtime.sandbox_dir(&id)) => {
+                Ok(None) => {
                     if runtime.keep_unfinished(&id).is_err() {
                         runtime.network.detach(&id).await?;
                         remove_tree(&runtime.sandbox_dir(&id))?;
                     }
                 }
-                Err(_) => {}
             }
         }
         Ok(runtime)
@@ -141,30 +147,32 @@ impl Embedded {
         Box::pin(async move { step.await.inspect_err(|_| self.starts.failed.notify_one()) })
     }
 
-    fn ids(&self) -> Vec<String> {
-        let entries = std::fs::read_dir(&self.dir).into_iter().flatten().flatten();
-        let mut ids: Vec<_> =
-            entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+    fn ids(&self) -> Result<Vec<String>, SystemError> {
+        let mut ids = tree::names(&self.dir)?;
         ids.sort();
-        ids
+        Ok(ids)
     }
 
     fn sandbox_dir(&self, id: &str) -> PathBuf {
         self.dir.join(id)
     }
 
+    fn find_sandbox(&self, id: &str) -> Result<Option<SandboxRecord>, SystemError> {
+        protocol::read_record(&self.sandbox_dir(id).join(SANDBOX_FILE))
+    }
+
     fn sandbox(&self, id: &str) -> Result<SandboxRecord, RuntimeError> {
-        protocol::read_file(&self.sandbox_dir(id).join(SANDBOX_FILE))
-            .map_err(|_| RuntimeError::NotFound(format!("sandbox {id} not found")))
+        self.find_sandbox(id)?
+            .ok_or_else(|| RuntimeError::NotFound(format!("sandbox {id} not found")))
     }
 
     /// A container's sandbox and directory.
     fn container(&self, id: &str) -> Result<(String, PathBuf), RuntimeError> {
         let missing = || RuntimeError::NotFound(format!("container {id} not found"));
-        let sandbox = self.ids().into_iter().find(|one| container_id::is_in(id, one));
+        let sandbox = self.ids()?.into_iter().find(|one| container_id::is_in(id, one));
         let sandbox = sandbox.ok_or_else(missing)?;
         let dir = self.sandbox_dir(&sandbox).join(CONTAINERS).join(id);
-        if dir.is_dir() { Ok((sandbox, dir)) } else { Err(missing()) }
+        if dir.try_exists().at(&dir)? { Ok((sandbox, dir)) } else { Err(missing()) }
     }
 
     /// Removes unused image layers in the background.
@@ -201,7 +209,7 @@ impl Embedded {
         let out = child.stdout.take().expect("stdout is piped");
         let read = rt::timeout(SHIM_RUNTIME_WAIT, BufReader::new(out).read_line(&mut line)).await;
         if line.trim() != "ready" {
-            let _ = child.start_kill();
+            child.start_kill().ignore_error("the process may have exited already");
             let stderr = std::fs::read_to_string(dir.join("shim.log")).unwrap_or_default();
             let late = if read.is_none() { "it did not become ready in time" } else { "it exited" };
             return Err(RuntimeError::Failed(format!(
@@ -243,18 +251,13 @@ impl Embedded {
                     }
                 }
             };
-            let _ = listen.await;
+            listen.await.ignore_error("the lock shows whether the shim has exited");
             // A killed process closes its files one by one, so the lock may outlast the socket.
             wait_for_exit(&dir).await;
-            if !protocol::alive(&dir) {
-                // Kill its containers, because their exit can no longer be recorded.
-                gvisor::reclaim(&dir);
-                match engine {
-                    Engine::Oci => oci::reclaim_sandbox(&cgroup, &id),
-                    Engine::Process => process::reclaim(&dir),
-                }
+            if let Err(error) = reclaim_if_dead(engine, &dir, &cgroup, &id) {
+                tracing::warn!(id, %error, "cannot check for containers without a shim");
             }
-            let _ = changed.send(uid);
+            changed.send(uid).ignore_error("the agent has stopped");
         });
     }
 
@@ -298,15 +301,16 @@ impl Embedded {
             self.start_shim(&id).await
         };
         if let Err(error) = made.await {
-            gvisor::reclaim(&dir);
-            oci::reclaim_sandbox(&followed.cgroup, &id);
+            let killed = gvisor::reclaim(&dir).and(oci::reclaim_sandbox(&followed.cgroup, &id));
+            if let Err(error) = killed {
+                tracing::warn!(id, %error, "processes of a failed sandbox may remain");
+            }
             match self.network.detach(&id).await {
-                Ok(()) => _ = remove_tree(&dir),
+                Ok(()) => tree::remove_or_warn(&dir),
                 Err(error) => {
                     tracing::warn!(id, %error, "cannot detach a failed sandbox; will retry");
                     self.keep_unfinished(&id).cannot("save the sandbox's record")?;
-                    // The receiver is closed when the agent stops.
-                    let _ = self.changed.send(followed.uid);
+                    self.changed.send(followed.uid).ignore_error("the agent has stopped");
                 }
             }
             return Err(error);
@@ -321,28 +325,29 @@ impl Embedded {
     }
 
     async fn terminate_sandbox(&self, id: &str) -> Result<(), RuntimeError> {
-        let Ok(mut record) = self.sandbox(id) else { return Ok(()) };
+        let Some(mut record) = self.find_sandbox(id)? else { return Ok(()) };
         let dir = self.sandbox_dir(id);
-        if protocol::alive(&dir) {
-            let _ = self.call_shim(id, &ShimRequest::End).await;
+        if protocol::alive(&dir)? {
+            self.call_shim(id, &ShimRequest::End).await.ignore_error("the lock is tested below");
             wait_for_exit(&dir).await;
-            if protocol::alive(&dir) {
+            if protocol::alive(&dir)? {
                 return Err(RuntimeError::Failed(format!(
                     "timed out waiting for the shim of sandbox {id} to exit"
                 )));
             }
         }
-        gvisor::reclaim(&dir);
+        gvisor::reclaim(&dir)?;
         // The pod's cgroup may hold the containers of the sandbox that replaced this one.
-        let replaced = self.ids().iter().any(|other| {
-            other != id
-                && other.starts_with(&prefix(&record.spec.uid))
-                && protocol::alive(&self.sandbox_dir(other))
-        });
+        let mut replaced = false;
+        for other in self.ids()? {
+            if other != id && other.starts_with(&prefix(&record.spec.uid)) {
+                replaced |= protocol::alive(&self.sandbox_dir(&other))?;
+            }
+        }
         match self.engine {
-            Engine::Oci if replaced => oci::reclaim_sandbox(&record.spec.cgroup, id),
-            Engine::Oci => oci::reclaim(&record.spec.cgroup),
-            Engine::Process => process::reclaim(&dir),
+            Engine::Oci if replaced => oci::reclaim_sandbox(&record.spec.cgroup, id)?,
+            Engine::Oci => oci::reclaim(&record.spec.cgroup)?,
+            Engine::Process => process::reclaim(&dir)?,
         }
         for file in oci::POD_FILES {
             // The pod may have filled the disk through these files, and the record needs space.
@@ -364,7 +369,7 @@ impl Embedded {
         sandbox: &str,
         spec: &ContainerSpec,
     ) -> Result<Option<PathBuf>, RuntimeError> {
-        let view = if spec.target.is_empty() { None } else { self.view(sandbox) };
+        let view = if spec.target.is_empty() { None } else { self.view(sandbox)? };
         let Some(target) =
             spec.target_in(&view.unwrap_or_default())?.map(|target| target.id.clone())
         else {
@@ -394,7 +399,8 @@ impl Embedded {
         let dir = self.sandbox_dir(sandbox).join(CONTAINERS).join(&id);
         std::fs::create_dir_all(&dir).cannot("create the container's directory")?;
         if self.engine == Engine::Oci {
-            image_volumes::add(&mut spec, &image, &dir).inspect_err(|_| _ = remove_tree(&dir))?;
+            image_volumes::add(&mut spec, &image, &dir)
+                .inspect_err(|_| tree::remove_or_warn(&dir))?;
         }
         let log = record.spec.log_dir.join(&spec.log_path);
         let made = match self.engine {
@@ -434,7 +440,7 @@ impl Embedded {
             Ok(())
         });
         if let Err(error) = written {
-            let _ = remove_tree(&dir);
+            tree::remove_or_warn(&dir);
             return Err(error);
         }
         Ok(id)
@@ -442,18 +448,17 @@ impl Embedded {
 
     async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), RuntimeError> {
         let (sandbox, dir) = self.container(id)?;
-        let record: ContainerRecord = protocol::read_file(&dir.join(CONTAINER_FILE))
-            .map_err(|error| RuntimeError::NotFound(error.to_string()))?;
-        let ended = || {
-            let state: Option<StateRecord> = protocol::read_file(&dir.join(STATE_FILE)).ok();
-            state.is_none_or(|state| state.end.is_some())
-                || !protocol::alive(&self.sandbox_dir(&sandbox))
+        let record = embedded_storage::container_record(&dir, id)?;
+        let ended = || -> Result<bool, SystemError> {
+            let state: Option<StateRecord> = protocol::read_record(&dir.join(STATE_FILE))?;
+            Ok(state.is_none_or(|state| state.end.is_some())
+                || !protocol::alive(&self.sandbox_dir(&sandbox))?)
         };
         let soft =
             if record.run.stop_signal == 0 { nix::libc::SIGTERM } else { record.run.stop_signal };
         let steps = [(soft, grace), (nix::libc::SIGKILL, SHIM_WAIT)];
         for (signal, wait) in steps {
-            if ended() {
+            if ended()? {
                 return Ok(());
             }
             if wait.is_zero() {
@@ -466,31 +471,31 @@ impl Embedded {
             }
             let until = rt::now().after(wait);
             let mut pause = Duration::from_millis(5);
-            while !ended() && rt::now() < until {
+            while !ended()? && rt::now() < until {
                 rt::sleep(pause).await;
                 pause = doubling(pause, 1, Duration::from_millis(100));
             }
         }
-        if ended() {
+        if ended()? {
             Ok(())
         } else {
             Err(RuntimeError::Failed(format!("container {id} did not exit after SIGKILL")))
         }
     }
 
-    fn view(&self, id: &str) -> Option<SandboxView> {
-        let record = self.sandbox(id).ok()?;
+    fn view(&self, id: &str) -> Result<Option<SandboxView>, SystemError> {
+        let Some(record) = self.find_sandbox(id)? else { return Ok(None) };
         let dir = self.sandbox_dir(id);
-        let alive = protocol::alive(&dir);
-        let entries = std::fs::read_dir(dir.join(CONTAINERS)).into_iter().flatten().flatten();
-        let mut containers: Vec<ContainerView> = entries
-            .filter_map(|entry| container_view::read(&entry.path(), alive, self.engine))
-            .collect();
+        let alive = protocol::alive(&dir)?;
+        let mut containers: Vec<ContainerView> = Vec::new();
+        for container in tree::entries(&dir.join(CONTAINERS))? {
+            containers.extend(container_view::read(&container, alive, self.engine)?);
+        }
         containers.sort_by(|a, b| (&a.name, a.attempt).cmp(&(&b.name, b.attempt)));
         if self.engine == Engine::Process {
             containers.iter_mut().for_each(|container| container.limits = None);
         }
-        Some(SandboxView {
+        Ok(Some(SandboxView {
             id: record.id,
             uid: record.spec.uid,
             name: record.spec.name,
@@ -501,24 +506,21 @@ impl Embedded {
             ips: record.ips,
             created: record.created,
             containers,
-        })
+        }))
     }
 
-    fn container_stats(&self) -> Vec<ContainerStats> {
-        let ids = self.ids().into_iter().filter(|id| protocol::alive(&self.sandbox_dir(id)));
-        let sandboxes: Vec<SandboxRecord> = ids.filter_map(|id| self.sandbox(&id).ok()).collect();
+    fn container_stats(&self) -> Result<Vec<ContainerStats>, RuntimeError> {
+        let mut sandboxes = Vec::new();
+        for id in self.ids()? {
+            if protocol::alive(&self.sandbox_dir(&id))? {
+                sandboxes.extend(self.find_sandbox(&id)?);
+            }
+        }
         let mut running = Vec::new();
         for sandbox in &sandboxes {
-            for entry in std::fs::read_dir(self.sandbox_dir(&sandbox.id).join(CONTAINERS))
-                .into_iter()
-                .flatten()
-                .flatten()
-            {
-                if let Ok(StateRecord { pid, end: None, .. }) =
-                    protocol::read_file(&entry.path().join(STATE_FILE))
-                    && let Ok(container) =
-                        protocol::read_file::<ContainerRecord>(&entry.path().join(CONTAINER_FILE))
-                {
+            for (dir, container) in embedded_storage::containers(&self.sandbox_dir(&sandbox.id))? {
+                let state = protocol::read_record(&dir.join(STATE_FILE))?;
+                if let Some(StateRecord { pid, end: None, .. }) = state {
                     running.push((sandbox, container, pid));
                 }
             }
@@ -548,7 +550,7 @@ impl Embedded {
                     counters,
                 })
             });
-        measured.collect()
+        Ok(measured.collect())
     }
 
     async fn delete_sandbox(&self, id: &str) -> Result<(), RuntimeError> {
@@ -559,14 +561,12 @@ impl Embedded {
     async fn update_limits(&self, id: &str, limits: Limits) -> Result<(), RuntimeError> {
         let (sandbox, dir) = self.container(id)?;
         let path = dir.join(CONTAINER_FILE);
-        let mut container: ContainerRecord = protocol::read_file(&path)
-            .map_err(|error| RuntimeError::NotFound(error.to_string()))?;
+        let mut container = embedded_storage::container_record(&dir, id)?;
         let record = self.sandbox(&sandbox)?;
-        let cgroups = cgroup::dirs(&oci::cgroup(&record, id));
         if record.is_gvisor() {
             return Err(gvisor::refusal("a resize"));
         } else if self.engine == Engine::Oci {
-            cgroup::check_usage(&cgroups, limits)?;
+            cgroup::check_usage(&cgroup::dirs(&oci::cgroup(&record, id))?, limits)?;
             match self.call_shim(&sandbox, &ShimRequest::Update { id: id.into(), limits }).await {
                 // A container that has exited has no limits to change.
                 Ok(_) | Err(RuntimeError::State(_)) => {}
@@ -581,22 +581,40 @@ impl Embedded {
 
     /// Updates the pod's cgroup, which exists once its first container has started.
     fn limit_pod(&self, sandbox: &str) {
-        if let (Engine::Oci, Ok(record), Some(view)) =
-            (self.engine, self.sandbox(sandbox), self.view(sandbox))
-        {
-            cgroup::limit_pod(&record.spec, &view.containers);
+        if self.engine != Engine::Oci {
+            return;
+        }
+        match self.find_sandbox(sandbox).and_then(|record| Ok(record.zip(self.view(sandbox)?))) {
+            Ok(Some((record, view))) => cgroup::limit_pod(&record.spec, &view.containers),
+            Ok(None) => {}
+            Err(error) => tracing::warn!(sandbox, %error, "cannot update the limits of a pod"),
         }
     }
 
     async fn remove_container(&self, id: &str) -> Result<(), RuntimeError> {
-        let Ok((sandbox, dir)) = self.container(id) else { return Ok(()) };
-        if protocol::alive(&self.sandbox_dir(&sandbox)) {
+        let (sandbox, dir) = match self.container(id) {
+            Err(RuntimeError::NotFound(_)) => return Ok(()),
+            found => found?,
+        };
+        if protocol::alive(&self.sandbox_dir(&sandbox))? {
             self.call_shim(&sandbox, &ShimRequest::Discard { id: id.to_owned() }).await?;
         }
-        if let Ok(record) = protocol::read_file::<ContainerRecord>(&dir.join(CONTAINER_FILE)) {
+        if let Some(record) = protocol::read_record::<ContainerRecord>(&dir.join(CONTAINER_FILE))? {
             container_log::remove(&record.log)?;
         }
         remove_tree(&dir)
+    }
+}
+
+/// Kills the containers of a shim that has exited, because their exit can no longer be recorded.
+fn reclaim_if_dead(engine: Engine, dir: &Path, cgroup: &str, id: &str) -> Result<(), SystemError> {
+    if protocol::alive(dir)? {
+        return Ok(());
+    }
+    gvisor::reclaim(dir)?;
+    match engine {
+        Engine::Oci => oci::reclaim_sandbox(cgroup, id),
+        Engine::Process => process::reclaim(dir),
     }
 }
 
@@ -605,7 +623,7 @@ fn prefix(uid: &str) -> String {
 }
 
 fn remove_tree(dir: &Path) -> Result<(), RuntimeError> {
-    Ok(crate::tree::remove(dir).cannot_on("remove", dir)?)
+    Ok(tree::remove(dir).cannot_on("remove", dir)?)
 }
 
 impl Runtime for Embedded {
@@ -727,9 +745,10 @@ impl Runtime for Embedded {
         Box::pin(async move {
             // IDs start with the pod's UID, so other pods' files need not be read.
             let mine = |id: &String| uid.is_none_or(|uid| id.starts_with(&prefix(uid)));
-            let all = self.ids().into_iter().filter(mine).filter_map(|id| self.view(&id));
-            let mut views: Vec<_> =
-                all.filter(|view| uid.is_none_or(|uid| view.uid == uid)).collect();
+            let mut views = Vec::new();
+            for id in self.ids()?.into_iter().filter(mine) {
+                views.extend(self.view(&id)?.filter(|view| uid.is_none_or(|uid| view.uid == uid)));
+            }
             views.sort_by_key(|view| view.attempt);
             Ok(views)
         })
@@ -737,14 +756,14 @@ impl Runtime for Embedded {
 
     fn disk_usage<'a>(&'a self, uid: &'a str) -> RuntimeFuture<'a, DiskUsage> {
         Box::pin(async move {
-            let ids = self.ids().into_iter().filter(|id| id.starts_with(&prefix(uid)));
+            let ids = self.ids()?.into_iter().filter(|id| id.starts_with(&prefix(uid)));
             let dirs: Vec<PathBuf> = ids.map(|id| self.sandbox_dir(&id)).collect();
-            Ok(embedded_storage::disk_usage(&dirs))
+            Ok(embedded_storage::disk_usage(&dirs)?)
         })
     }
 
     fn stats(&self) -> RuntimeFuture<'_, Vec<ContainerStats>> {
-        Box::pin(async move { Ok(self.container_stats()) })
+        Box::pin(async move { self.container_stats() })
     }
 
     fn exec<'a>(&'a self, container: &'a str, spec: ExecSpec) -> RuntimeFuture<'a, BoxDuplex> {

@@ -5,6 +5,8 @@ use crate::shim::protocol::{self, STATE_FILE, SandboxRecord, StateRecord};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use node::runtime::{Confinement, ContainerSpec, Propagation, RuntimeError, SandboxSpec};
+use node::system_error::SystemError;
+use rt::IgnoreError as _;
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -75,14 +77,16 @@ pub(super) fn join_sandbox(spec: &mut Value, sandbox: &SandboxRecord) {
 
 /// Kills the gVisor sandbox in the sandbox's directory `dir`, if there is one. It may be in no
 /// cgroup of the pod. Its file servers exit with it.
-pub(crate) fn reclaim(dir: &Path) {
-    if let Ok(state) = protocol::read_file::<StateRecord>(&dir.join(ROOT_BUNDLE).join(STATE_FILE))
+pub(crate) fn reclaim(dir: &Path) -> Result<(), SystemError> {
+    if let Some(state) =
+        protocol::read_record::<StateRecord>(&dir.join(ROOT_BUNDLE).join(STATE_FILE))?
         && state.ticks.is_some()
         && state.ticks == protocol::start_ticks(state.pid)
     {
-        // It may have exited meanwhile.
-        let _ = kill(Pid::from_raw(state.pid), Signal::SIGKILL);
+        kill(Pid::from_raw(state.pid), Signal::SIGKILL)
+            .ignore_error("the process may have exited already");
     }
+    Ok(())
 }
 
 fn refuse_first(requests: &[(bool, &str)]) -> Result<(), RuntimeError> {

@@ -2,11 +2,15 @@
 //! pod's containers share. Also removes their cgroups.
 use super::cgroup::{self, ROOT};
 use super::{app_armor, cdi, container_id, devices, gvisor, seccomp, user};
+use crate::context::Context as _;
 use crate::image::Image;
 use crate::limits::CONTAINER_PROCESSES_MAX;
 use crate::shim::protocol::{ContainerRecord, ProcessSpec, SandboxRecord, write_private};
+use crate::tree;
 use node::pod::resources::Limits;
 use node::runtime::{ContainerSpec, Propagation, RuntimeError, SandboxSpec};
+use node::system_error::SystemError;
+use rt::IgnoreError as _;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -187,16 +191,15 @@ pub fn cgroup(sandbox: &SandboxRecord, container: &str) -> String {
 }
 
 /// The paths that a container cannot read unless it is privileged.
-pub(super) fn masked_paths() -> Vec<String> {
+pub(super) fn masked_paths() -> Result<Vec<String>, SystemError> {
     let fixed = MASKED_PATHS.iter().map(|&path| path.to_owned());
-    fixed.chain(thermal_throttle_paths(Path::new("/sys/devices/system/cpu"))).collect()
+    Ok(fixed.chain(thermal_throttle_paths(Path::new("/sys/devices/system/cpu"))?).collect())
 }
 
 /// The counters of each CPU's throttling, which show the load of other pods (GHSA-6fw5-f8r9-fgfm).
-fn thermal_throttle_paths(cpus: &Path) -> Vec<String> {
-    let entries = std::fs::read_dir(cpus).into_iter().flatten().flatten();
-    let paths = entries.map(|entry| entry.path().join("thermal_throttle"));
-    paths.filter(|path| path.exists()).map(|path| path.display().to_string()).collect()
+fn thermal_throttle_paths(cpus: &Path) -> Result<Vec<String>, SystemError> {
+    let paths = tree::entries(cpus)?.into_iter().map(|cpu| cpu.join("thermal_throttle"));
+    Ok(paths.filter(|path| path.exists()).map(|path| path.display().to_string()).collect())
 }
 
 /// The limits as `linux.resources` of a runtime spec.
@@ -271,10 +274,10 @@ fn runtime_spec(
     });
     if spec.privileged {
         if !sandbox.spec.own_users {
-            linux["devices"] = devices::host_devices(Path::new("/dev")).into();
+            linux["devices"] = devices::host_devices(Path::new("/dev"))?.into();
         }
     } else if !spec.unmasked {
-        linux["maskedPaths"] = masked_paths().into();
+        linux["maskedPaths"] = masked_paths()?.into();
         linux["readonlyPaths"] = json!(READ_ONLY_PATHS);
     }
     if let Some(filter) = seccomp::filter(spec, &capabilities)? {
@@ -389,17 +392,17 @@ pub(super) fn write_etc_files(
     pod: &SandboxSpec,
     ips: &[String],
 ) -> std::io::Result<()> {
-    std::fs::write(dir.join("hosts"), hosts(pod, ips))?;
+    std::fs::write(dir.join("hosts"), hosts(pod, ips).map_err(std::io::Error::other)?)?;
     std::fs::write(dir.join("hostname"), format!("{}\n", hostname(pod)))?;
     std::fs::write(dir.join("resolv.conf"), resolv_conf(&pod.dns))
 }
 
 /// The pod's `/etc/hosts` in the kubelet's format (`managedHostsFileContent`,
 /// `nodeHostsFileContent`). Other programs check its first line.
-pub(crate) fn hosts(spec: &SandboxSpec, ips: &[String]) -> String {
+pub(crate) fn hosts(spec: &SandboxSpec, ips: &[String]) -> Result<String, SystemError> {
     let mut text = match spec.host_network {
         true => {
-            let machine = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
+            let machine = tree::read_text(Path::new("/etc/hosts"))?.unwrap_or_default();
             format!("# Kubernetes-managed hosts file (host network).\n{machine}")
         }
         false => {
@@ -414,7 +417,7 @@ pub(crate) fn hosts(spec: &SandboxSpec, ips: &[String]) -> String {
     for (ip, names) in &spec.host_aliases {
         text += &format!("{ip}\t{}\n", names.join("\t"));
     }
-    text
+    Ok(text)
 }
 
 /// The host name that the pod's programs see.
@@ -459,7 +462,7 @@ pub fn write_bundle(
         cgroup::view(dir, &cgroup(sandbox, &container.id), container.spec.privileged)
             .map_err(failed)?
     };
-    let mut spec = runtime_spec(pod_dir, dir, sandbox, container, &bounding_set(), limits)?;
+    let mut spec = runtime_spec(pod_dir, dir, sandbox, container, &bounding_set()?, limits)?;
     cdi::apply(&mut spec, &container.spec.devices, &cdi::DIRS)?;
     if sandbox.is_gvisor() {
         gvisor::join_sandbox(&mut spec, sandbox);
@@ -481,67 +484,82 @@ pub fn write_bundle(
 }
 
 /// The agent's capability bounding set. Containers can get only these capabilities.
-fn bounding_set() -> Vec<String> {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+fn bounding_set() -> Result<Vec<String>, SystemError> {
+    let status =
+        std::fs::read_to_string("/proc/self/status").cannot("read the agent's capabilities")?;
     let mask = status
         .lines()
         .find_map(|line| line.strip_prefix("CapBnd:"))
         .and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok())
         .unwrap_or(0);
-    ALL_CAPABILITIES
+    Ok(ALL_CAPABILITIES
         .iter()
         .enumerate()
         .filter(|(bit, _)| mask >> bit & 1 == 1)
         .map(|(_, name)| format!("CAP_{name}"))
-        .collect()
+        .collect())
 }
 
 /// Kills the processes that remain in a pod's cgroup, and removes it.
-pub fn reclaim(cgroup: &str) {
-    for dir in cgroup::of_pod(cgroup).iter().flat_map(|path| cgroup::dirs(path)) {
-        child_cgroups(&dir).iter().chain([&dir]).for_each(|child| kill_and_remove(child));
+pub(super) fn reclaim(cgroup: &str) -> Result<(), SystemError> {
+    let Some(path) = cgroup::of_pod(cgroup) else { return Ok(()) };
+    for dir in cgroup::dirs(&path)? {
+        for child in child_cgroups(&dir)?.iter().chain([&dir]) {
+            kill_and_remove(child)?;
+        }
     }
+    Ok(())
 }
 
 /// Kills the containers of a sandbox whose shim has exited. They are found by their ids, so a
 /// newer sandbox of the pod is not affected.
-pub fn reclaim_sandbox(cgroup: &str, sandbox: &str) {
-    for dir in cgroup::of_pod(cgroup).iter().flat_map(|path| cgroup::dirs(path)) {
+pub(crate) fn reclaim_sandbox(cgroup: &str, sandbox: &str) -> Result<(), SystemError> {
+    let Some(path) = cgroup::of_pod(cgroup) else { return Ok(()) };
+    for dir in cgroup::dirs(&path)? {
         let of_it = |child: &&PathBuf| {
             child
                 .file_name()
                 .and_then(|name| name.to_str())
                 .is_some_and(|name| container_id::is_in(name, sandbox))
         };
-        child_cgroups(&dir).iter().filter(of_it).for_each(|child| kill_and_remove(child));
+        for child in child_cgroups(&dir)?.iter().filter(of_it) {
+            kill_and_remove(child)?;
+        }
     }
+    Ok(())
 }
 
 /// Removes the current and former parent cgroups of pods if they are empty.
-pub fn remove_empty_cgroups() {
+pub(crate) fn remove_empty_cgroups() -> Result<(), SystemError> {
     for child in ["burstable", "besteffort", ""] {
-        for dir in cgroup::dirs(&format!("{ROOT}/{child}")) {
-            // Fails while another node on this host uses it.
-            let _ = std::fs::remove_dir(dir);
+        for dir in cgroup::dirs(&format!("{ROOT}/{child}"))? {
+            std::fs::remove_dir(dir).ignore_error("another node on this host may still use it");
         }
     }
+    Ok(())
 }
 
-fn child_cgroups(dir: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    entries.filter(|path| path.is_dir()).collect()
+fn child_cgroups(dir: &Path) -> Result<Vec<PathBuf>, SystemError> {
+    Ok(tree::entries(dir)?.into_iter().filter(|path| path.is_dir()).collect())
 }
 
-fn kill_and_remove(child: &Path) {
-    let processes = std::fs::read_to_string(child.join("cgroup.procs")).unwrap_or_default();
+fn kill_and_remove(child: &Path) -> Result<(), SystemError> {
+    use nix::libc::{ENODEV, ENOENT, EOPNOTSUPP};
+    let processes = match std::fs::read_to_string(child.join("cgroup.procs")) {
+        // The cgroup has just been removed, or it is threaded and its parent lists the processes.
+        Err(error) if matches!(error.raw_os_error(), Some(ENOENT | ENODEV | EOPNOTSUPP)) => {
+            String::new()
+        }
+        result => result.cannot_on("list the processes of", child)?,
+    };
+    // The kernel writes one number in each line.
     for pid in processes.lines().filter_map(|line| line.parse().ok()) {
-        let _ = nix::sys::signal::kill(
-            nix::unistd::Pid::from_raw(pid),
-            nix::sys::signal::Signal::SIGKILL,
-        );
+        nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL)
+            .ignore_error("the process may have exited already");
     }
-    // Fails until the processes are reaped; the next reclaim retries.
-    let _ = std::fs::remove_dir(child);
+    std::fs::remove_dir(child)
+        .ignore_error("it is busy until the processes are reaped; the next reclaim retries");
+    Ok(())
 }
 
 #[cfg(test)]
@@ -583,7 +601,7 @@ mod tests {
             host_aliases: vec![("192.0.2.7".into(), vec!["foo.local".into(), "bar.local".into()])],
             ..Default::default()
         };
-        let text = hosts(&spec, &["10.244.0.2".into()]);
+        let text = hosts(&spec, &["10.244.0.2".into()]).expect("reads");
         assert!(
             text.starts_with("# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n"),
             "{text}"
@@ -592,7 +610,7 @@ mod tests {
             192.0.2.7\tfoo.local\tbar.local\n";
         assert!(text.ends_with(end), "{text}");
         spec.host_network = true;
-        let text = hosts(&spec, &["192.0.2.1".into()]);
+        let text = hosts(&spec, &["192.0.2.1".into()]).expect("reads");
         assert!(text.starts_with("# Kubernetes-managed hosts file (host network).\n"), "{text}");
         assert!(
             text.ends_with("192.0.2.7\tfoo.local\tbar.local\n") && !text.contains("cluster.local"),
@@ -609,7 +627,8 @@ mod tests {
             std::fs::create_dir_all(cpus.path().join(dir)).expect("creates");
         }
         let expected = cpus.path().join("cpu0/thermal_throttle").display().to_string();
-        assert_eq!(thermal_throttle_paths(cpus.path()), [expected]);
+        assert_eq!(thermal_throttle_paths(cpus.path()).expect("lists"), [expected]);
+        assert!(thermal_throttle_paths(Path::new("/dev/null")).is_err());
     }
 
     #[test]
@@ -625,5 +644,13 @@ mod tests {
         ] {
             assert_eq!(parse_signal(text), number, "{text}");
         }
+    }
+
+    #[test]
+    fn an_unreadable_cgroup_does_not_count_as_empty() {
+        let dir = tempfile::tempdir().expect("a directory");
+        assert!(kill_and_remove(&dir.path().join("removed")).is_ok());
+        std::fs::create_dir(dir.path().join("cgroup.procs")).expect("a directory blocks the file");
+        assert!(kill_and_remove(dir.path()).is_err());
     }
 }

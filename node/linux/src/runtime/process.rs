@@ -5,10 +5,13 @@ use crate::context::Context as _;
 use crate::image::Image;
 use crate::image::layers::Layers;
 use crate::shim::protocol::{self, CONTAINERS, ProcessSpec, STATE_FILE, StateRecord};
+use crate::tree;
 use model::reserved_names::mount_variable;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use node::runtime::{ContainerSpec, RuntimeError};
+use node::system_error::SystemError;
+use rt::IgnoreError as _;
 use std::path::Path;
 
 /// The limitations of this engine, for the node's condition.
@@ -90,18 +93,18 @@ pub fn resolve(
 }
 
 /// Kills the process group of each container of a sandbox whose shim has exited.
-pub fn reclaim(sandbox: &Path) {
-    let containers = std::fs::read_dir(sandbox.join(CONTAINERS)).into_iter().flatten().flatten();
-    for container in containers {
-        let Ok(state) = protocol::read_file::<StateRecord>(&container.path().join(STATE_FILE))
-        else {
+pub(super) fn reclaim(sandbox: &Path) -> Result<(), SystemError> {
+    for container in tree::entries(&sandbox.join(CONTAINERS))? {
+        let Some(state) = protocol::read_record::<StateRecord>(&container.join(STATE_FILE))? else {
             continue;
         };
         if state.end.is_none()
             && state.ticks.is_some()
             && state.ticks == protocol::start_ticks(state.pid)
         {
-            let _ = nix::sys::signal::killpg(Pid::from_raw(state.pid), Signal::SIGKILL);
+            nix::sys::signal::killpg(Pid::from_raw(state.pid), Signal::SIGKILL)
+                .ignore_error("the process may have exited already");
         }
     }
+    Ok(())
 }

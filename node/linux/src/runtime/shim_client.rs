@@ -47,7 +47,8 @@ pub(super) async fn call(
 pub(super) async fn wait_for_exit(dir: &Path) {
     const INTERVAL: Duration = Duration::from_millis(20);
     for _ in 0..SHIM_WAIT.as_millis() / INTERVAL.as_millis() {
-        if !protocol::alive(dir) {
+        // The caller tests the lock again, and handles a lasting error.
+        if matches!(protocol::alive(dir), Ok(false)) {
             break;
         }
         rt::sleep(INTERVAL).await;

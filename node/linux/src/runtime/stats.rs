@@ -47,6 +47,7 @@ pub(crate) fn of_cgroup(root: &Path, path: &str) -> Option<Counters> {
 /// each process that shares it.
 pub(super) fn of_sessions(sessions: &[i32]) -> BTreeMap<i32, Counters> {
     let mut sums: BTreeMap<i32, Counters> = BTreeMap::new();
+    // Without the listing, the sessions get no entry, and their usage is reported as unknown.
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     for process in
         entries.filter(|entry| entry.file_name().as_encoded_bytes().iter().all(u8::is_ascii_digit))
@@ -69,6 +70,7 @@ fn parse_process(stat: &str) -> Option<(i32, u64)> {
     // The name may contain spaces and parentheses. The fields after it start at number 3.
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
     let session = fields.nth(3)?.parse().ok()?;
+    // The kernel writes these four fields as numbers.
     Some((session, fields.skip(7).take(4).filter_map(|ticks| ticks.parse::<u64>().ok()).sum()))
 }
 
@@ -78,6 +80,7 @@ pub(crate) fn of_machine() -> Option<Counters> {
 }
 
 fn parse_machine(stat: &str, meminfo: &str) -> Option<Counters> {
+    // The numbers end at the label of the next line.
     let ticks: Vec<u64> =
         stat.strip_prefix("cpu ")?.split_whitespace().map_while(|word| word.parse().ok()).collect();
     let [user, nice, system, _idle, _io_wait, interrupts, soft_interrupts, ..] = ticks[..] else {

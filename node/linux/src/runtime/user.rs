@@ -95,6 +95,7 @@ struct Line<'a> {
 
 /// The lines that have a name and an ID.
 fn lines(text: &str) -> impl Iterator<Item = Line<'_>> {
+    // The C library skips malformed lines too. The caller refuses a name that it does not find.
     text.lines().filter_map(|line| {
         let mut fields = line.trim().split(':');
         let name = fields.next().filter(|name| !name.is_empty() && !name.starts_with('#'))?;

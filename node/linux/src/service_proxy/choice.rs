@@ -6,6 +6,7 @@ use super::userspace::Userspace;
 use crate::context::Context as _;
 use crate::shim::protocol;
 use node::service_proxy::{ServiceProxy, ServiceProxyError};
+use node::system_error::SystemError;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::Arc;
@@ -41,8 +42,8 @@ impl std::fmt::Display for ProxyChoice {
 
 impl ProxyChoice {
     /// The last proxy of the agent in `dir`, which has a pod network.
-    pub(crate) fn last(dir: &Path) -> Self {
-        protocol::read_file(&dir.join(FILE)).unwrap_or(Self::Nftables)
+    pub(crate) fn last(dir: &Path) -> Result<Self, SystemError> {
+        Ok(protocol::read_record(&dir.join(FILE))?.unwrap_or(Self::Nftables))
     }
 
     pub(crate) fn open(self, agent: &str) -> Arc<dyn ServiceProxy> {
@@ -60,7 +61,7 @@ impl ProxyChoice {
         agent: &str,
         dir: &Path,
     ) -> Result<(), ServiceProxyError> {
-        let last = Self::last(dir);
+        let last = Self::last(dir)?;
         if last != self {
             last.open(agent).remove().await?;
             // Fail before the choice is saved if its programs are missing: it could not be undone.

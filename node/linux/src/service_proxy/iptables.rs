@@ -94,8 +94,8 @@ impl IptablesChains {
             let rule = format!("{built_in} -j {own}");
             let exists = saved.lines().any(|line| line.strip_prefix("-A ") == Some(&rule));
             match (exists, chains.contains_key(&own)) {
-                (false, true) => _ = writeln!(hooks, "-I {rule}"),
-                (true, false) => _ = writeln!(hooks, "-D {rule}"),
+                (false, true) => hooks += &format!("-I {rule}\n"),
+                (true, false) => hooks += &format!("-D {rule}\n"),
                 _ => {}
             }
         }
@@ -112,16 +112,16 @@ fn script(
 ) -> String {
     let mut text = format!("*{table}\n");
     for name in chains.iter().map(|(name, _)| name.as_str()).chain(removed.iter().copied()) {
-        let _ = writeln!(text, ":{name} - [0:0]");
+        writeln!(text, ":{name} - [0:0]").expect("a String accepts every write");
     }
     for (name, rules) in chains {
         for rule in *rules {
-            let _ = writeln!(text, "-A {name} {rule}");
+            writeln!(text, "-A {name} {rule}").expect("a String accepts every write");
         }
     }
     text += hooks;
     for name in removed {
-        let _ = writeln!(text, "-X {name}");
+        writeln!(text, "-X {name}").expect("a String accepts every write");
     }
     text + "COMMIT\n"
 }
@@ -181,7 +181,8 @@ impl PacketFilter for IptablesChains {
                 let own = format!("{}{own}", self.prefix);
                 match self.run("", &["--wait", "-t", table, "-C", built_in, "-j", &own], "").await {
                     Err(ServiceProxyError::IptablesFailed { .. }) => return Ok(false),
-                    result => _ = result?,
+                    Err(error) => return Err(error),
+                    Ok(_) => {}
                 }
             }
             Ok(true)

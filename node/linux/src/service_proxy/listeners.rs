@@ -7,6 +7,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use node::service_proxy::UnservedPort;
 use node::service_proxy::table::{PortTable, Protocol, ServicePort};
+use rt::IgnoreError as _;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -84,7 +85,7 @@ impl Listeners {
         for (_, (sender, task)) in closing {
             drop(sender);
             // Wait, so that the port is free on return.
-            let _ = task.await;
+            task.await.ignore_error("a task that has failed has closed its port too");
         }
         let mut unserved = Vec::new();
         for (address, port) in wanted {
@@ -194,6 +195,6 @@ async fn answer_health_check(client: TcpStream, port: Arc<ServicePort>) {
     });
     let serving =
         http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(client), respond);
-    // An error concerns only this client.
-    let _ = rt::timeout(SERVICE_CONNECT_WAIT, serving).await;
+    let served = rt::timeout(SERVICE_CONNECT_WAIT, serving).await;
+    served.transpose().ignore_error("the error concerns only this client");
 }

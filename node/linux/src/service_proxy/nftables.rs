@@ -109,6 +109,7 @@ impl PacketFilter for NftTable {
 fn listed(output: &Value) -> impl Iterator<Item = Frontend> {
     let objects = output["nftables"].as_array().into_iter().flatten();
     let elements = objects.filter_map(|object| object["map"]["elem"].as_array()).flatten();
+    // An element of another form is no frontend that `render` has written.
     elements.filter_map(|element| {
         let [address @ .., protocol, port] = &element[0]["concat"].as_array()?[..] else {
             return None;

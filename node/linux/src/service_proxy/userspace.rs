@@ -7,6 +7,7 @@ use crate::limits::{SERVICE_CONNECT_WAIT, SERVICE_FORWARDS_MAX};
 use api::pod_range::Cidr;
 use node::service_proxy::table::{Endpoint, PortTable, Protocol, ServicePort, port_table};
 use node::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort};
+use rt::IgnoreError as _;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use tokio::net::TcpStream;
@@ -99,7 +100,7 @@ impl ServiceProxy for Userspace {
 
 /// Forwards to the first endpoint that accepts the connection, beginning with the one whose turn it
 /// is.
-async fn forward(mut client: TcpStream, port: Arc<ServicePort>, count: usize) {
+async fn forward(client: TcpStream, port: Arc<ServicePort>, count: usize) {
     let (Ok(SocketAddr::V4(peer)), Ok(SocketAddr::V4(own))) =
         (client.peer_addr(), client.local_addr())
     else {
@@ -117,11 +118,44 @@ async fn forward(mut client: TcpStream, port: Arc<ServicePort>, count: usize) {
     let (later, first) = targets.split_at(count.checked_rem(targets.len()).unwrap_or(0));
     for target in first.iter().chain(later) {
         let connect = TcpStream::connect((target.ip, target.port));
-        if let Some(Ok(mut upstream)) = rt::timeout(SERVICE_CONNECT_WAIT, connect).await {
-            // An error concerns only the two peers.
-            let _ = client.set_nodelay(true).and(upstream.set_nodelay(true));
-            let _ = tokio::io::copy_bidirectional(&mut client, &mut upstream).await;
-            return;
+        if let Some(Ok(upstream)) = rt::timeout(SERVICE_CONNECT_WAIT, connect).await {
+            return relay(client, upstream).await;
         }
+    }
+}
+
+/// Copies in both directions. If one connection breaks, the other is reset, so that its peer does
+/// not take a part of the data for the whole.
+async fn relay(mut client: TcpStream, mut upstream: TcpStream) {
+    for stream in [&client, &upstream] {
+        stream.set_nodelay(true).ignore_error("the connection is only slower without it");
+    }
+    if tokio::io::copy_bidirectional(&mut client, &mut upstream).await.is_err() {
+        for stream in [client, upstream] {
+            stream.set_zero_linger().ignore_error("an open socket accepts this option");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_reset_of_an_endpoint_reaches_the_client() {
+        use tokio::io::AsyncReadExt as _;
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let pair = async || {
+            let near = TcpStream::connect(address).await.expect("connects");
+            (near, listener.accept().await.expect("accepts").0)
+        };
+        let (mut client, accepted) = pair().await;
+        let (upstream, endpoint) = pair().await;
+
+        endpoint.set_zero_linger().expect("sets the option");
+        drop(endpoint);
+        relay(accepted, upstream).await;
+        assert!(client.read(&mut [0]).await.is_err());
     }
 }

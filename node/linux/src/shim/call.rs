@@ -7,7 +7,9 @@ use crate::context::Context as _;
 use crate::limits::{RUNTIME_CALL_WAIT, TERMINATION_MESSAGE_BYTES};
 use crate::oom;
 use crate::runtime::handler::{Handler, SYSTEM_PATH};
+use crate::tree;
 use node::system_error::SystemError;
+use rt::IgnoreError as _;
 use serde_json::Value;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt as _;
@@ -39,11 +41,11 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // Whatever remains is removed with the sandbox.
-        for entry in std::fs::read_dir(&self.0).into_iter().flatten().flatten() {
-            let _ = std::fs::remove_file(entry.path());
+        const REASON: &str = "whatever remains is removed with the sandbox";
+        for path in tree::entries(&self.0).unwrap_or_default() {
+            std::fs::remove_file(path).ignore_error(REASON);
         }
-        let _ = std::fs::remove_dir(&self.0);
+        std::fs::remove_dir(&self.0).ignore_error(REASON);
     }
 }
 
@@ -101,6 +103,7 @@ impl Call {
     pub(super) fn error(&self, code: i32, scratch: &Scratch, pipes: Option<&Pipes>) -> ShimError {
         // A runtime that cannot parse its flags writes no log.
         let log = std::fs::read_to_string(scratch.0.join(LOG_FILE)).unwrap_or_default();
+        // The call has failed in any case, and the log only gives a better message.
         let mut records = log.lines().rev().filter_map(|line| serde_json::from_str(line).ok());
         let logged = records.find_map(|record: Value| match record["level"].as_str()? {
             "error" | "fatal" => record["msg"].as_str().map(str::to_owned),

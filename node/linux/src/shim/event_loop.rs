@@ -16,6 +16,7 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use node::limits::STREAM_FRAME_MAX;
 use node::runtime::ContainerExit;
+use rt::IgnoreError as _;
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
@@ -254,6 +255,8 @@ impl EventLoop {
     }
 
     fn accept(&mut self) {
+        // The usual error is an empty queue. After any other, the connection stays queued, and
+        // `poll` reports it again.
         while let Ok((stream, _)) = self.listener.accept() {
             if stream.set_nonblocking(true).is_ok() {
                 self.sessions.insert(self.next, Session::new(stream));
@@ -465,7 +468,9 @@ impl EventLoop {
         }
         if let (Some(pipe), false) = (pipe, child.to_stdin.is_empty()) {
             match nix::unistd::write(pipe, &child.to_stdin) {
-                Ok(count) => _ = child.to_stdin.drain(..count),
+                Ok(count) => {
+                    child.to_stdin.drain(..count);
+                }
                 Err(Errno::EAGAIN | Errno::EINTR) => {}
                 Err(_) => {
                     child.to_stdin.clear();
@@ -489,8 +494,7 @@ impl EventLoop {
             Some(Ok(0) | Err(_)) => {
                 *pipe = None;
                 if let Role::Container(Container { log, .. }) = &mut child.role {
-                    // A full disk must not stop the container.
-                    let _ = log.end(is_stderr);
+                    log.end(is_stderr).ignore_error("a full disk must not stop the container");
                 }
                 return 0;
             }
@@ -500,8 +504,7 @@ impl EventLoop {
         let bytes = &buffer[..count];
         match &mut child.role {
             Role::Container(Container { log, record, .. }) => {
-                // Drop output that cannot be written: a full disk must not stop the container.
-                let _ = log.take(is_stderr, bytes);
+                log.take(is_stderr, bytes).ignore_error("a full disk must not stop the container");
                 for session in self.sessions.values_mut() {
                     if session.is_attached_to(&record.id) {
                         session.output.extend_from_slice(&frame(channel, bytes));
@@ -549,10 +552,13 @@ impl EventLoop {
             Ok(count) => session.output.extend_from_slice(&buffer[..count]),
             Err(error)
                 if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
+            // Only earlier agents forward through the shim, and their stream cannot carry an error.
             Err(_) => *peer_ended = true,
         }
         match peer.write(to_peer) {
-            Ok(count) => _ = to_peer.drain(..count),
+            Ok(count) => {
+                to_peer.drain(..count);
+            }
             Err(error)
                 if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
             Err(_) => session.broken = true,
@@ -563,7 +569,9 @@ impl EventLoop {
         for session in self.sessions.values_mut() {
             while !session.output.is_empty() {
                 match session.stream.write(&session.output) {
-                    Ok(count) => _ = session.output.drain(..count),
+                    Ok(count) => {
+                        session.output.drain(..count);
+                    }
                     Err(error) if error.kind() == ErrorKind::Interrupted => {}
                     Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                     Err(_) => {
@@ -575,13 +583,14 @@ impl EventLoop {
             let ended = session.ended;
             if let SessionState::Forward { peer, to_peer, shutdown_sent, .. } = &mut session.state {
                 if !to_peer.is_empty() {
+                    // The bytes stay after an error, so `handle_peer` meets it again.
                     if let Ok(count) = peer.write(to_peer) {
                         to_peer.drain(..count);
                     }
                 } else if ended && !*shutdown_sent {
                     *shutdown_sent = true;
-                    // This fails only on a connection that has ended, which the next read shows.
-                    let _ = peer.shutdown(std::net::Shutdown::Write);
+                    peer.shutdown(std::net::Shutdown::Write)
+                        .ignore_error("the connection has ended, which the next read shows");
                 }
             }
         }

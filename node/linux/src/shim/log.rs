@@ -1,6 +1,7 @@
 //! Writes a container's log in the CRI format, `TIMESTAMP stdout F text`, and rotates it by size.
 //! Parts of a long line and an unterminated last line are tagged `P`.
 use crate::limits::{LOG_FILE_MAX, LOG_LINE_MAX};
+use crate::tree;
 use model::revision::Millis;
 use node::runtime::container_log;
 use std::fs::File;
@@ -11,6 +12,7 @@ pub(super) struct LogWriter {
     path: PathBuf,
     file: File,
     written: u64,
+    has_failed: bool,
     /// The time of the last line, in nanoseconds since the epoch.
     last_nanos: u64,
     /// Unfinished lines of stdout and stderr.
@@ -28,6 +30,7 @@ impl LogWriter {
             path: path.to_owned(),
             file,
             written,
+            has_failed: false,
             last_nanos: 0,
             partial: [Vec::new(), Vec::new()],
         })
@@ -65,13 +68,23 @@ impl LogWriter {
         self.write(&out)
     }
 
+    /// Reports the first failure in the shim's own log.
     fn write(&mut self, out: &[u8]) -> io::Result<()> {
+        self.append(out).inspect_err(|error| {
+            if !std::mem::replace(&mut self.has_failed, true) {
+                eprintln!("cannot write {}; output is lost: {error}", self.path.display());
+            }
+        })
+    }
+
+    fn append(&mut self, out: &[u8]) -> io::Result<()> {
         if out.is_empty() {
             return Ok(());
         }
         if self.written >= LOG_FILE_MAX {
             // A reader that follows holds the old file open and finds the new one by name.
-            std::fs::rename(&self.path, container_log::rotated(&self.path))?;
+            // The file is missing if the last rotation could not create it, as on a full disk.
+            tree::ignore_missing(std::fs::rename(&self.path, container_log::rotated(&self.path)))?;
             self.file = File::options().create(true).append(true).open(&self.path)?;
             self.written = 0;
         }
@@ -86,15 +99,15 @@ fn render(last_nanos: &mut u64, is_stderr: bool, full: bool, line: &[u8], out: &
     let was_clock_set_back = last_nanos.saturating_sub(now) > 1_000_000_000;
     *last_nanos = if was_clock_set_back { now } else { now.max(last_nanos.saturating_add(1)) };
     let stamp = Millis(*last_nanos / 1_000_000).rfc3339();
-    // Writing to memory cannot fail.
-    let _ = write!(
+    write!(
         out,
         "{}.{:09}Z {} {} ",
         &stamp[..19],
         *last_nanos % 1_000_000_000,
         if is_stderr { "stderr" } else { "stdout" },
         if full { "F" } else { "P" }
-    );
+    )
+    .expect("a Vec accepts every write");
     out.extend_from_slice(line);
     out.push(b'\n');
 }
@@ -120,5 +133,17 @@ mod tests {
         assert_eq!(rest[4], "stdout P xxxxx");
         assert!(text.lines().is_sorted_by(|first, second| first[..30] < second[..30]));
         assert_eq!(text.as_bytes()[30], b' ');
+    }
+
+    #[test]
+    fn the_log_continues_after_a_rotation_has_failed_halfway() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("0.log");
+        let mut log = LogWriter::open(&path).expect("opens");
+        log.written = LOG_FILE_MAX;
+        std::fs::rename(&path, container_log::rotated(&path)).expect("renames");
+
+        log.take(false, b"later\n").expect("writes");
+        assert!(std::fs::read_to_string(path).expect("reads").ends_with("F later\n"));
     }
 }

@@ -2,7 +2,10 @@
 //! directory: it follows a symlink there to the host's files (CVE-2026-41579), and binds
 //! `/dev/null` and `/dev/pts/N` over other paths (CVE-2025-31133, CVE-2025-52565).
 use super::error::ShimError;
+use crate::context::Context as _;
 use node::runtime::{ContainerSpec, Mount};
+use node::system_error::SystemError;
+use std::io::ErrorKind::{InvalidInput, NotADirectory, NotFound};
 use std::path::{Component, Path, PathBuf};
 
 /// The symlinks that runc follows in one path.
@@ -24,7 +27,7 @@ pub(super) fn check(rootfs: &Path, shm: &Path, spec: &ContainerSpec) -> Result<(
     let has_termination = spec.termination_path.starts_with('/');
     for mount in has_termination.then_some(&termination).into_iter().chain(&spec.mounts) {
         let mut links_left = LINKS_MAX;
-        let target = tree.resolve("/".into(), Path::new(&mount.target), &mut links_left);
+        let target = tree.resolve("/".into(), Path::new(&mount.target), &mut links_left)?;
         let replaces_dev = ["/", "/dev", "/dev/null"].iter().any(|path| target == Path::new(path))
             || target.starts_with("/dev/pts");
         // A hostPath volume may show the host's devices at their usual paths.
@@ -46,33 +49,47 @@ struct Tree<'a> {
 impl Tree<'_> {
     /// Follows `path` from the directory `current`. The result has no symlinks. If `links_left`
     /// runs out, the runtime refuses the path.
-    fn resolve(&self, mut current: PathBuf, path: &Path, links_left: &mut usize) -> PathBuf {
+    fn resolve(
+        &self,
+        mut current: PathBuf,
+        path: &Path,
+        links_left: &mut usize,
+    ) -> Result<PathBuf, SystemError> {
         for component in path.components() {
             match component {
                 Component::RootDir => current = "/".into(),
-                Component::ParentDir => _ = current.pop(),
-                Component::Normal(name) => match self.read_link(&current.join(name)) {
+                Component::ParentDir => {
+                    current.pop();
+                }
+                Component::Normal(name) => match self.read_link(&current.join(name))? {
                     Some(link) if *links_left > 0 => {
                         *links_left -= 1;
-                        current = self.resolve(current, &link, links_left);
+                        current = self.resolve(current, &link, links_left)?;
                     }
                     _ => current.push(name),
                 },
                 Component::CurDir | Component::Prefix(_) => {}
             }
         }
-        current
+        Ok(current)
     }
 
-    fn read_link(&self, path: &Path) -> Option<PathBuf> {
+    fn read_link(&self, path: &Path) -> Result<Option<PathBuf>, SystemError> {
         // Paths through `/proc/self/root` and its relatives lead back to the root.
         if path.starts_with("/proc") && (path.ends_with("root") || path.ends_with("cwd")) {
-            return Some("/".into());
+            return Ok(Some("/".into()));
         }
         let mut mounts = self.mounts.iter().rev();
-        let (source, rest) =
-            mounts.find_map(|(target, source)| Some((source, path.strip_prefix(target).ok()?)))?;
-        std::fs::read_link((*source)?.join(rest)).ok()
+        let found =
+            mounts.find_map(|(target, source)| Some((source, path.strip_prefix(target).ok()?)));
+        let Some((Some(source), rest)) = found else { return Ok(None) };
+        match std::fs::read_link(source.join(rest)) {
+            // Any other error may hide a symlink, such as one whose path on the host is too long.
+            Err(error) if matches!(error.kind(), NotFound | NotADirectory | InvalidInput) => {
+                Ok(None)
+            }
+            result => result.map(Some).cannot_on("check the mount point", path),
+        }
     }
 }
 
@@ -104,6 +121,7 @@ mod tests {
 
         assert!(allowed(&volume, &["/data", "/data/in", "/dev/shm", "/loop"]));
         assert!(allowed(Path::new("/dev"), &["/dev"]));
+        assert!(!allowed(&volume, &[&"/deep".repeat(818)]), "the path is too long to check");
         let termination_path = "/devices/null".into();
         let spec = ContainerSpec { termination_path, ..ContainerSpec::default() };
         assert!(check(&rootfs, &volume, &spec).is_err());

@@ -9,6 +9,7 @@ use crate::context::Context as _;
 use crate::runtime::oci::PID_NAMESPACE_FILE;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
+use rt::IgnoreError as _;
 use std::path::{Path, PathBuf};
 
 /// Moves the shim into the pod's namespaces: what is started from here inherits network, host name,
@@ -74,8 +75,10 @@ pub(super) fn hide_core_sysctls(netns: &Path) -> Result<(), ShimError> {
 fn set_sysctls(record: &SandboxRecord) -> Result<(), String> {
     if record.netns.is_some() {
         // Allow low ports and ping without root, as containerd does.
-        let _ = std::fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
-        let _ = std::fs::write("/proc/sys/net/ipv4/ping_group_range", "0 2147483647");
+        std::fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0")
+            .ignore_error("without it the pod only has fewer rights");
+        std::fs::write("/proc/sys/net/ipv4/ping_group_range", "0 2147483647")
+            .ignore_error("without it the pod only has fewer rights");
     }
     for (name, value) in &record.spec.sysctls {
         let path = Path::new("/proc/sys").join(node::pod::sysctl::swap_separators(name));
@@ -104,7 +107,8 @@ fn write_as(user: u32, path: &Path, value: &str) -> std::io::Result<()> {
 
 pub(super) fn discard(dir: &Path) {
     users::discard(dir);
-    let _ = umount2(&dir.join("rootfs"), MntFlags::MNT_DETACH);
+    umount2(&dir.join("rootfs"), MntFlags::MNT_DETACH)
+        .ignore_error("the root is not mounted, or goes with the shim's mount namespace");
 }
 
 /// Mounts the root. The mount is `nodev` unless the container is privileged.

@@ -16,6 +16,7 @@ use crate::runtime::{gvisor, oci as bundle};
 use nix::poll::poll;
 use node::pod::resources::Limits;
 use node::runtime::{ExecSpec, Mount};
+use rt::IgnoreError as _;
 use serde_json::Value;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -103,7 +104,7 @@ impl OciEngine {
         if !self.handler.gvisor {
             return;
         }
-        gvisor::reclaim(&self.dir);
+        gvisor::reclaim(&self.dir).ignore_error("the agent repeats this when the shim has exited");
         let flags = Some(nix::sys::wait::WaitPidFlag::WNOHANG);
         for _ in 0..LAST_REAPS {
             if nix::sys::wait::waitpid(None, flags).is_err() {
@@ -247,7 +248,9 @@ impl OciEngine {
     /// Whether the cgroup (v1 or v2) that limits the container has counted an OOM kill.
     pub(super) fn oom_killed(&self, id: &str) -> bool {
         let id = if self.handler.gvisor { &gvisor::root_id(&self.sandbox) } else { id };
-        crate::runtime::cgroup::dirs(&cgroup(&self.sandbox, id)).iter().any(|dir| {
+        // After an error the exit code is still right, and only its reason is less precise.
+        let dirs = crate::runtime::cgroup::dirs(&cgroup(&self.sandbox, id)).unwrap_or_default();
+        dirs.iter().any(|dir| {
             ["memory.oom_control", "memory.events"].iter().any(|file| {
                 let text = std::fs::read_to_string(dir.join(file)).unwrap_or_default();
                 let mut counts = text.lines().filter_map(|line| line.strip_prefix("oom_kill "));
@@ -258,7 +261,9 @@ impl OciEngine {
 
     /// Kills the processes that `delete` has left, such as those of an interrupted `create`.
     pub(super) fn reclaim(&self, id: &str) {
-        reclaim_sandbox(&self.sandbox.spec.cgroup, id);
+        if let Err(error) = reclaim_sandbox(&self.sandbox.spec.cgroup, id) {
+            eprintln!("processes may remain until the pod is stopped: {error}");
+        }
     }
 
     fn command(&self, scratch: &Scratch, verb: &str) -> Command {
@@ -375,6 +380,5 @@ fn run(command: Command, scratch: Scratch, step: Step) -> Result<Progress, ShimE
 }
 
 fn pause() {
-    // An interrupted pause is only shorter.
-    let _ = poll(&mut [], REAP_EVERY_MS);
+    poll(&mut [], REAP_EVERY_MS).ignore_error("an interrupted pause is only shorter");
 }

@@ -57,8 +57,8 @@ pub(super) fn start(mount_point: &Path, empty: &Path) -> Result<(), SystemError>
     // SAFETY: this process has one thread, so the child may call any function.
     match unsafe { nix::unistd::fork() }.cannot("start the pod's pause process")? {
         ForkResult::Child => {
-            let _ = confine(empty);
-            // Exit if confinement failed.
+            let Err(error) = confine(empty);
+            eprintln!("cannot confine the pause process, so it exits: {error}");
             std::process::exit(1)
         }
         ForkResult::Parent { .. } => {}

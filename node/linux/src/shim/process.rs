@@ -35,8 +35,12 @@ pub(super) fn start(
     }
     let root = run.root.clone().filter(|_| run.chroot);
     match (&run.root, run.chroot) {
-        (Some(root), false) => _ = command.current_dir(root.join(cwd.trim_start_matches('/'))),
-        (None, _) => _ = command.current_dir(cwd),
+        (Some(root), false) => {
+            command.current_dir(root.join(cwd.trim_start_matches('/')));
+        }
+        (None, _) => {
+            command.current_dir(cwd);
+        }
         // The directory is changed later, after the chroot.
         (Some(_), true) => {}
     }

@@ -1,10 +1,13 @@
 //! The messages between agent and shim on the pod's socket, and the files that both use.
+use crate::context::Context as _;
 use crate::runtime::handler::Handler;
+use crate::tree;
 use model::revision::Millis;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use node::pod::resources::Limits;
 use node::runtime::{ContainerExit, ContainerSpec, ExecSpec, SandboxSpec};
+use node::system_error::SystemError;
 use rt::durable::{self, Readers};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -160,6 +163,15 @@ pub fn read_file<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
     Ok(serde_json::from_slice(&std::fs::read(path)?)?)
 }
 
+/// Reads a JSON file that may be missing. A damaged one counts as missing, because no retry repairs
+/// it, and its pod could never be removed.
+pub(crate) fn read_record<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, SystemError> {
+    match read_file(path) {
+        Err(error) if tree::is_lost(error.kind()) => Ok(None),
+        result => result.map(Some).cannot_on("read", path),
+    }
+}
+
 /// Replaces a JSON file durably. On a full disk it overwrites the file instead, which needs no
 /// new block, so that containers can still be stopped.
 ///
@@ -215,12 +227,19 @@ fn whole_file() -> libc::flock {
 }
 
 /// Whether a shim is running in `dir`.
-#[must_use]
-pub fn alive(dir: &Path) -> bool {
-    let Ok(file) = File::options().write(true).open(dir.join(LOCK_FILE)) else { return false };
+///
+/// # Errors
+/// If its lock cannot be tested. The shim may be running then.
+pub fn alive(dir: &Path) -> Result<bool, SystemError> {
+    let path = dir.join(LOCK_FILE);
+    // The test needs no write access, which a disk that has become read-only would refuse.
+    let file = match File::open(&path) {
+        Err(error) if tree::is_lost(error.kind()) => return Ok(false),
+        result => result.cannot_on("open", &path)?,
+    };
     let mut lock = whole_file();
-    fcntl(&file, FcntlArg::F_OFD_GETLK(&mut lock)).is_ok()
-        && lock.l_type != libc::F_UNLCK as libc::c_short
+    fcntl(&file, FcntlArg::F_OFD_GETLK(&mut lock)).cannot_on("test the lock", &path)?;
+    Ok(lock.l_type != libc::F_UNLCK as libc::c_short)
 }
 
 /// Listens on the pod's socket. Socket paths are limited to 107 bytes, so the path goes through the
@@ -229,7 +248,7 @@ pub fn alive(dir: &Path) -> bool {
 /// # Errors
 /// If the socket cannot be bound.
 pub fn listen(dir: &Path) -> io::Result<UnixListener> {
-    let _ = std::fs::remove_file(dir.join(SOCKET));
+    tree::ignore_missing(std::fs::remove_file(dir.join(SOCKET)))?;
     let open = File::open(dir)?;
     let listener = UnixListener::bind(format!("/proc/self/fd/{}/{SOCKET}", open.as_raw_fd()))?;
     listener.set_nonblocking(true)?;
@@ -288,14 +307,22 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join(LOCK_FILE);
         std::thread::scope(|scope| {
-            let checks = || (0..20_000).for_each(|_| _ = alive(dir.path()));
+            let checks = || (0..20_000).for_each(|_| _ = alive(dir.path()).expect("tests"));
             scope.spawn(checks);
             for _ in 0..2_000 {
                 let file = lock(&path).expect("the lock is free");
-                assert!(alive(dir.path()) && lock(&path).is_err());
+                assert!(alive(dir.path()).expect("tests") && lock(&path).is_err());
                 drop(file);
             }
         });
-        assert!(!alive(dir.path()));
+        assert!(!alive(dir.path()).expect("tests"));
+    }
+
+    #[test]
+    fn a_shim_whose_lock_cannot_be_opened_does_not_count_as_dead() {
+        let dir = tempfile::tempdir().expect("a directory");
+        assert!(!alive(dir.path()).expect("a missing lock is no error"));
+        std::os::unix::fs::symlink(LOCK_FILE, dir.path().join(LOCK_FILE)).expect("a loop");
+        assert!(alive(dir.path()).is_err());
     }
 }

@@ -11,6 +11,7 @@ use crate::volume::mount::directory;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns};
 use nix::sys::statvfs::{FsFlags, statvfs};
+use rt::IgnoreError as _;
 use serde_json::{Value, json};
 use std::fs::File;
 use std::os::fd::{AsRawFd as _, FromRawFd as _};
@@ -123,10 +124,11 @@ impl PodUsers {
     }
 }
 
-/// Removes the mounts of the container in `dir`. Most containers have none, so errors are ignored.
+/// Removes the mounts of the container in `dir`.
 pub(super) fn discard(dir: &Path) {
-    let _ = umount2(&stage_of(dir), MntFlags::MNT_DETACH);
-    let _ = std::fs::remove_dir(stage_of(dir));
+    const REASON: &str = "most containers have none, and the rest go with the shim's namespace";
+    umount2(&stage_of(dir), MntFlags::MNT_DETACH).ignore_error(REASON);
+    std::fs::remove_dir(stage_of(dir)).ignore_error(REASON);
 }
 
 fn stage_of(dir: &Path) -> PathBuf {

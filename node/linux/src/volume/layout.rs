@@ -3,7 +3,7 @@
 //! host paths of its pods.
 use super::mount;
 use crate::context::Context as _;
-use crate::tree::ignore_missing;
+use crate::tree::{self, ignore_missing};
 use node::volume::VolumeError;
 use rt::durable::{self, Readers};
 use std::fs::{self, DirBuilder, File};
@@ -49,7 +49,7 @@ impl Layout {
         may_mount: bool,
     ) -> Result<Self, VolumeError> {
         let wanted = wanted.map(|path| agent_dir.join(path));
-        let earlier = fs::read_link(agent_dir.join(CHOICE)).ok();
+        let earlier = tree::if_present(fs::read_link(agent_dir.join(CHOICE))).at(agent_dir)?;
         let take = |kubelet: &Path| Self::take(agent_dir, kubelet);
         match (wanted, earlier) {
             (Some(wanted), Some(earlier))
@@ -75,16 +75,16 @@ impl Layout {
 
         let owner_file = layout.kubelet.join(OWNER);
         let choice = agent_dir.join(CHOICE);
-        let owner = fs::read(&owner_file).ok();
+        let owner = tree::if_present(fs::read(&owner_file)).at(&owner_file)?;
         let is_ours = owner.as_deref() == Some(agent_dir.as_os_str().as_bytes());
         let is_free = match &owner {
             _ if layout.kubelet.starts_with(agent_dir) => true,
             // The other agent's directory has been deleted, and it has left no pods.
             Some(other) => {
-                !Path::new(std::ffi::OsStr::from_bytes(other)).join(CHOICE).exists()
-                    && fs::read_dir(layout.pods()).into_iter().flatten().next().is_none()
+                let other = Path::new(std::ffi::OsStr::from_bytes(other)).join(CHOICE);
+                !other.try_exists().at(&other)? && tree::entries(&layout.pods())?.is_empty()
             }
-            None => !layout.pods().exists(),
+            None => !layout.pods().try_exists().at(kubelet)?,
         };
         if !is_ours && !is_free {
             return Err(VolumeError::KubeletDirTaken(layout.kubelet));
@@ -109,8 +109,8 @@ impl Layout {
     /// If a mount remains.
     pub fn release(&self) -> Result<(), VolumeError> {
         mount::unmount_shared(&self.kubelet)?;
-        for pod in fs::read_dir(self.pods()).into_iter().flatten().flatten() {
-            crate::tree::remove(&pod.path()).at(&pod.path())?;
+        for pod in tree::entries(&self.pods())? {
+            tree::remove(&pod).at(&pod)?;
         }
         ignore_missing(fs::remove_dir(self.pods())).at(&self.pods())?;
         for file in [self.kubelet.join(OWNER), self.agent.join(CHOICE)] {
@@ -260,5 +260,17 @@ mod tests {
 
         layout.release().expect("it is released");
         claim(&second, Some(&shared)).expect("it is free again");
+    }
+
+    #[test]
+    fn a_kubelet_directory_with_unreadable_pods_keeps_its_owner() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let agent = dir.path().join("agent");
+        create(&agent).expect("a directory");
+        fs::write(dir.path().join(OWNER), "/deleted").expect("writes");
+        fs::write(dir.path().join("pods"), "").expect("a file blocks the directory");
+
+        assert!(Layout::claim(&agent, Some(dir.path()), false).is_err());
+        assert_eq!(fs::read(dir.path().join(OWNER)).expect("reads"), b"/deleted");
     }
 }

@@ -273,10 +273,10 @@ impl VolumeDriver for LocalDriver {
                     kind: host.r#type().into(),
                 })
                 .map_err(VolumeError::from)?;
-                if !mark.exists() {
+                if !mark.try_exists().map_err(failed)? {
                     reclaimed::assign(&self.agent_dir, name, volume).map_err(failed)?;
                 }
-            } else if mark.exists() {
+            } else if mark.try_exists().map_err(failed)? {
                 fs::metadata(&path).map_err(failed)?;
             } else {
                 self.prepare(volume, name, &path, (!read_only).then_some(pod)).map_err(failed)?;
@@ -303,8 +303,7 @@ impl VolumeDriver for LocalDriver {
     }
 
     fn pods(&self) -> Vec<String> {
-        let entries = fs::read_dir(self.agent_dir.join(PUBLISHED)).into_iter().flatten().flatten();
-        entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
+        tree::names_or_warn(&self.agent_dir.join(PUBLISHED))
     }
 
     fn check<'a>(&'a self, volume: &'a Value) -> DriverFuture<'a, ()> {
@@ -327,13 +326,14 @@ impl VolumeDriver for LocalDriver {
 
     fn usage(&self) -> BTreeMap<String, FileUsage> {
         let device = |dir: &Path| fs::metadata(dir).ok().map(|meta| meta.dev());
-        let volumes = fs::read_dir(&self.root).into_iter().flatten().flatten();
-        volumes
-            .filter(|entry| device(&entry.path()) == device(&self.agent_dir))
-            .filter_map(|entry| {
-                Some((entry.file_name().into_string().ok()?, crate::disk_usage::of(&entry.path())))
-            })
-            .collect()
+        let mut usage = BTreeMap::new();
+        for name in tree::names_or_warn(&self.root) {
+            let path = self.root.join(&name);
+            if device(&path) == device(&self.agent_dir) {
+                usage.insert(name, crate::disk_usage::of(&path));
+            }
+        }
+        usage
     }
 
     fn reclaim<'a>(&'a self, volume: &'a Value) -> DriverFuture<'a, ()> {

@@ -1,6 +1,6 @@
 //! The links `POD_NAMESPACE_CONTAINER-ID.log` in `/var/log/containers`, from whose names log
 //! collectors learn the pod (kubelet: `legacyLogSymlink`).
-use crate::tree::ignore_missing;
+use crate::tree::{self, ignore_missing};
 use api::kinds::storage::volume_attachment::sha256_hex;
 use node::pod::spec::Pod;
 use std::io;
@@ -38,7 +38,9 @@ pub(super) fn remove(
     selected: impl Fn(&Path) -> bool,
 ) -> io::Result<()> {
     let pod_logs = target(pod_logs);
-    for link in std::fs::read_dir(links).into_iter().flatten().flatten().map(|entry| entry.path()) {
+    let Some(entries) = tree::if_present(std::fs::read_dir(links))? else { return Ok(()) };
+    for entry in entries {
+        let link = entry?.path();
         if link.read_link().is_ok_and(|target| target.starts_with(&pod_logs)) && selected(&link) {
             ignore_missing(std::fs::remove_file(link))?;
         }

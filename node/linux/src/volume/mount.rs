@@ -1,5 +1,6 @@
 //! Mount operations for volumes: tmpfs, bind mounts and the mount table.
 use crate::context::Context as _;
+use crate::tree;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use node::system_error::SystemError;
@@ -146,8 +147,11 @@ pub(super) fn unmount_below(dir: &Path) -> Result<(), VolumeError> {
 /// at `dir` stays.
 pub(super) fn unmount_shared(dir: &Path) -> Result<(), VolumeError> {
     let device = |path: &Path| std::fs::metadata(path).map(|meta| meta.dev()).ok();
-    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+    // The entry has the type, so a mount that hangs is not asked for it.
+    let entries = tree::if_present(std::fs::read_dir(dir)).at(dir)?;
+    for entry in entries.into_iter().flatten() {
+        let entry = entry.at(dir)?;
+        if entry.file_type().at(dir)?.is_dir() {
             unmount_below(&entry.path())?;
         }
     }

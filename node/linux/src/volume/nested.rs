@@ -56,7 +56,9 @@ pub(super) fn clean(target: &str) -> PathBuf {
     for component in Path::new(target).components() {
         match component {
             Component::Normal(name) => path.push(name),
-            Component::ParentDir => _ = path.pop(),
+            Component::ParentDir => {
+                path.pop();
+            }
             Component::RootDir | Component::CurDir | Component::Prefix(_) => {}
         }
     }

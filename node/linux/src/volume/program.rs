@@ -2,6 +2,7 @@
 use crate::limits::VOLUME_PLUGIN_ANSWER_MAX;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use rt::IgnoreError as _;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt as _;
@@ -44,8 +45,8 @@ pub(super) async fn run(mut command: Command, wait: Duration) -> io::Result<Outp
             break io::Error::new(ErrorKind::TimedOut, format!("no answer within {wait:?}"));
         }
     };
-    // The group may have ended meanwhile.
-    let _ = killpg(Pid::from_raw(group), Signal::SIGKILL);
+    killpg(Pid::from_raw(group), Signal::SIGKILL)
+        .ignore_error("the group may have ended meanwhile");
     // A process in a system call may still mount something, so no other call may start yet.
     child.wait().await?;
     Err(error)

@@ -165,6 +165,7 @@ async fn has_used(request: &ImageRequest<'_>, image: &str, present: &ImageInfo) 
         .iter()
         .filter_map(|volume| volume.image.as_ref())
         .any(|one| one.reference == image);
+    // After an error the image counts as unused, so the credentials are checked.
     let views = request.runtime.list(Some(&pod.metadata.uid)).await.unwrap_or_default();
     views
         .iter()

@@ -65,6 +65,7 @@ impl ServiceNames {
         }
 
         let addresses = spec.cluster_ips().iter().chain([spec.cluster_ip()]);
+        // An unset `clusterIP` is empty. The API server has validated the others.
         let addresses: BTreeSet<IpAddr> = addresses.filter_map(|ip| ip.parse().ok()).collect();
         let ports = spec.ports().iter();
         let ports = ports.filter_map(|port| Port::new(port.name(), port.protocol(), port.port()));
@@ -207,6 +208,7 @@ fn groups(slices: &[EndpointSlice<'_>]) -> Vec<Group> {
         let hosts = groups.entry(ports.collect()).or_default();
         // With `publishNotReadyAddresses`, the controller marks all endpoints as ready.
         for endpoint in slice.endpoints().iter().filter(|e| e.conditions().ready() != Some(false)) {
+            // A slice of the type FQDN has names, which get no records.
             let addresses = endpoint.addresses().iter().filter_map(|ip| ip.parse().ok());
             hosts.extend(addresses.map(|address| (label(endpoint.hostname(), address), address)));
         }

@@ -9,6 +9,7 @@ use crate::evidence::Evidence;
 use crate::evidence::api_calls::{ApiCall, PathTarget, parse_path};
 use crate::workloads::{ACCOUNT_PARAMETER, VERBS_NAMESPACE};
 use api::as_of::AsOf;
+use model::object::Object;
 use model::object::key::Key;
 use model::watch_event::WatchEvent;
 
@@ -44,6 +45,10 @@ impl Verdict<'_> {
             }
             (_, 404) if named["name"] == *key.name => self.require_absent(&key),
             (_, 409) if blames_the_version(call) => self.check_conflict(&key),
+            (_, 403 | 422) => self.check_invalid_or_forbidden(&key),
+            ("POST", 429) if message(call).contains("disruption budget") => {
+                self.require_present(&key)
+            }
             ("POST", 201) if call.path.contains("/eviction") => self.require_present(&key),
             (_, 201) if dry(&call.path) => self.require_absent(&key),
             (_, 200 | 202) if dry(&call.path) => self.require_present(&key),
@@ -58,6 +63,42 @@ impl Verdict<'_> {
 
     fn require_present(&self, key: &Key) -> Result<(), String> {
         self.versions.check_state(key, self.window, |state| !state.is_none_or(deleted), "there")
+    }
+
+    /// Judges the refusals of validation and admission that blame a stored object. The texts are
+    /// those of Kubernetes, whose `Status` has no other field for them.
+    fn check_invalid_or_forbidden(&self, key: &Key) -> Result<(), String> {
+        let message = message(self.call);
+        if message.contains("when `immutable` is set") {
+            return self.require(key, "immutable", |object| object.value()["immutable"] == true);
+        }
+        if message.contains("no new finalizers can be added") {
+            return self.require(key, "terminating", |object| object.facet.deleting.is_some());
+        }
+        if message.contains("because it is being terminated") {
+            let namespace = Key::new("namespaces", "", &key.namespace);
+            return self
+                .require(&namespace, "terminating", |object| object.facet.deleting.is_some());
+        }
+        let quota =
+            message.split_once("exceeded quota: ").and_then(|(_, rest)| rest.split_once(','));
+        match quota {
+            Some((name, _)) => {
+                self.require_present(&Key::new("resourcequotas", &key.namespace, name))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The object existed, and had the property that `description` names.
+    fn require(
+        &self,
+        key: &Key,
+        description: &str,
+        has_property: fn(&Object) -> bool,
+    ) -> Result<(), String> {
+        let holds = |event: &WatchEvent| !deleted(event) && has_property(&event.object);
+        self.versions.check_state(key, self.window, |state| state.is_some_and(holds), description)
     }
 
     /// A conflict is right if the object differed from the preconditions, or changed meanwhile.
@@ -107,7 +148,9 @@ impl Verdict<'_> {
         match (self.call.code, answer["kind"].as_str().unwrap_or_default()) {
             (401 | 404, _) => self.require_absent(&account),
             (403, _) => self.require_absent(&binding),
-            (200, _) => self.require_present(&account).and(self.require_present(&binding)),
+            (200, _) | (201, "Lease") => {
+                self.require_present(&account).and(self.require_present(&binding))
+            }
             (201, "TokenRequest") => self.require_present(&account),
             (201, "TokenReview") if answer["status"]["authenticated"] == true => {
                 self.require_present(&account)
@@ -168,10 +211,14 @@ fn target_of(call: &ApiCall) -> Option<Key> {
     }
 }
 
+fn message(call: &ApiCall) -> &str {
+    call.answer["message"].as_str().unwrap_or_default()
+}
+
 /// Whether a 409 is about the object's uid or version. Conflicts of field managers have the same
 /// reason, and the invariant `field_ownership` judges them.
 fn blames_the_version(call: &ApiCall) -> bool {
-    let message = call.answer["message"].as_str().unwrap_or_default();
+    let message = message(call);
     call.method != "POST"
         && (message.contains("the object has been modified") || message.contains("precondition"))
 }

@@ -109,7 +109,7 @@ impl RocksDbIndex {
 
 impl Drop for RocksDbIndex {
     fn drop(&mut self) {
-        // After a failure, the next start indexes those entries again.
+        #[expect(clippy::let_underscore_must_use, reason = "the next start indexes the rest")]
         let _ = self.flush();
     }
 }

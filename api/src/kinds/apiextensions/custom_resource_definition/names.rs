@@ -161,8 +161,12 @@ fn accept_names(
     claim("listKind", "ListKindConflict");
     for (field, is_free) in [("shortNames", of_short.is_none()), ("categories", true)] {
         match wanted.get(field).filter(|list| is_free && !list.is_null()) {
-            Some(list) => _ = names.insert(field.to_owned(), list.clone()),
-            None if is_free => _ = names.remove(field),
+            Some(list) => {
+                names.insert(field.to_owned(), list.clone());
+            }
+            None if is_free => {
+                names.remove(field);
+            }
             None => {}
         }
     }

@@ -163,7 +163,9 @@ fn validate_env_from(source: &Value, path: &str, errors: &mut FieldErrors) {
         .collect();
     match found[..] {
         [] => errors.invalid_text(path, "", "must specify one of: `configMapRef` or `secretRef`"),
-        [one] => drop(require_text(&source[one], "name", &child_path(path, one), errors)),
+        [one] => {
+            require_text(&source[one], "name", &child_path(path, one), errors);
+        }
         _ => errors.invalid_text(path, "", "may not have more than one field specified at a time"),
     }
 }

@@ -65,6 +65,7 @@ impl<'a> PodNames<'a> {
     /// Returns name, protocol and number of each named port, those of init containers last. A
     /// missing protocol is empty.
     pub fn ports(&self) -> impl Iterator<Item = (&str, &str, i64)> {
+        // This module has written the text, so each number parses.
         self.0.split(' ').skip(1).filter_map(|port| {
             let mut parts = port.split('/');
             Some((parts.next()?, parts.next()?, parts.next()?.parse().ok()?))

@@ -59,6 +59,7 @@ pub(super) fn free_addresses(
     let band = if size > 16 { (size / 16).clamp(16, 256) } else { 1 };
     let span = (size - band).saturating_sub(1);
     let dynamic = (0..span).map(move |step| band + (random % span + step) % span);
+    // Each host number of an IPv4 range fits in 32 bits.
     dynamic
         .chain(1..band)
         .filter_map(|host| u32::try_from(host).ok())

@@ -382,6 +382,7 @@ fn withheld(error: &Status) -> Status {
 /// The texts of the response's `Warning` headers, whose quoting is that of JSON.
 fn warnings(response: &Response) -> impl Iterator<Item = String> {
     let headers = response.headers.get_all(WARNING).iter();
+    // This server has written the headers, and a lost warning changes no result.
     headers.filter_map(|header| {
         serde_json::from_slice(header.as_bytes().strip_prefix(b"299 - ")?).ok()
     })

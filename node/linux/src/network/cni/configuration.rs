@@ -139,6 +139,7 @@ pub(super) fn pod_address(result: &Value) -> Option<IpAddr> {
     let listed = result["ips"].as_array().into_iter().flatten().filter(is_of_pod);
     // Versions before 0.3.0 have one field for each family.
     let all = listed.map(|ip| &ip["address"]).chain([&result["ip4"]["ip"]]);
+    // The caller reports a result without a valid address.
     all.filter_map(|cidr| cidr.as_str()?.split('/').next()?.parse().ok()).find(IpAddr::is_ipv4)
 }
 

@@ -11,6 +11,7 @@ use crate::limits::{CNI_PLUGIN_WAIT, CNI_PURGE_SILENT};
 use crate::network::netns;
 use crate::nft;
 use crate::shim::protocol;
+use crate::tree;
 use api::pod_range::Cidr;
 use node::network::cni::CniError;
 use node::network::{Attachment, NetworkError, NetworkFuture, PodNetwork};
@@ -94,7 +95,7 @@ impl CniNetwork {
     /// Reads the first configuration of the directory, and checks that its plug-ins are installed.
     fn configuration(&self) -> Result<Configuration, CniError> {
         let none = || CniError::NoConfiguration { dir: self.paths.configurations.clone() };
-        let file = self.paths.foreign_configuration().ok_or_else(none)?;
+        let file = self.paths.foreign_configuration()?.ok_or_else(none)?;
         let text = std::fs::read(&file).cannot_on("read", &file)?;
         let configuration = Configuration::parse(&text)
             .map_err(|source| CniError::InvalidConfiguration { file, source })?;
@@ -204,7 +205,7 @@ impl CniNetwork {
             // Its rules stay until the next change: the kernel does not reuse the link's index.
             links.remove(id);
         }
-        Ok(crate::tree::remove(&dir).cannot_on("remove", &dir)?)
+        Ok(tree::remove(&dir).cannot_on("remove", &dir)?)
     }
 
     async fn delete(&self, id: &str, record: &AttachmentRecord) -> Result<(), CniError> {
@@ -236,14 +237,9 @@ impl CniNetwork {
         }
     }
 
-    fn sandboxes(&self) -> Vec<String> {
-        let entries = std::fs::read_dir(&self.dir).into_iter().flatten().flatten();
-        entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
-    }
-
     fn saved_links(&self) -> Result<BTreeMap<String, PodLink>, SystemError> {
         let mut links = BTreeMap::new();
-        for id in self.sandboxes() {
+        for id in tree::names(&self.dir)? {
             // After a reboot, a saved index may belong to another link.
             let record = load(&self.dir.join(&id))?;
             let running = record.filter(|record| netns::is_namespace(&record.netns));
@@ -267,15 +263,14 @@ impl CniNetwork {
                 + &filters::bridge_rules(&self.table, &checked);
             return nft::apply(&rules).await.map_err(NetworkError::SourceChecks);
         }
-        // A kernel that cannot filter on bridges has no table to remove.
-        let _ = nft::apply(&filters::delete_table("bridge", &self.table)).await;
+        nft::remove_or_warn(&filters::delete_table("bridge", &self.table)).await;
         Ok(nft::apply(&filters::host_rules(&self.table, &[])).await?)
     }
 
     /// Forgets the attachments whose `DEL` fails, because a purge often follows the end of the
     /// cluster on which a plug-in depends.
     async fn clear(&self) {
-        for sandbox in self.sandboxes() {
+        for sandbox in tree::names_or_warn(&self.dir) {
             let progress = async {
                 rt::sleep(CNI_PURGE_SILENT).await;
                 let seconds_max = self.timeout.as_secs();
@@ -291,9 +286,9 @@ impl CniNetwork {
         }
         // Nothing would retry these steps.
         for family in ["inet", "bridge"] {
-            let _ = nft::apply(&filters::delete_table(family, &self.table)).await;
+            nft::remove_or_warn(&filters::delete_table(family, &self.table)).await;
         }
-        let _ = crate::tree::remove(&self.dir);
+        tree::remove_or_warn(&self.dir);
     }
 }
 

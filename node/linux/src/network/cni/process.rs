@@ -8,6 +8,7 @@ use crate::limits::{CNI_LOCK_CHECK_EVERY, CNI_MESSAGE_CHARACTERS_MAX, CNI_OUTPUT
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use node::network::cni::{CniError, PluginFailure};
+use rt::IgnoreError as _;
 use serde_json::Value;
 use std::fs::File;
 use std::io;
@@ -158,8 +159,7 @@ async fn read(pipe: impl AsyncRead + Unpin) -> Result<Vec<u8>, PluginFailure> {
 /// Kills a plug-in together with those that it has started, such as the one for addresses.
 fn kill_group(group: Option<i32>) {
     if let Some(group) = group.filter(|group| *group > 1) {
-        // They may have exited already.
-        let _ = killpg(Pid::from_raw(group), Signal::SIGKILL);
+        killpg(Pid::from_raw(group), Signal::SIGKILL).ignore_error("they may have exited already");
     }
 }
 

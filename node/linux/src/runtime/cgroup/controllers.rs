@@ -1,5 +1,6 @@
 //! Enables the controllers of cgroup v2 for the cgroups of containers (`cgroup.subtree_control`).
 use nix::libc::EBUSY;
+use rt::IgnoreError as _;
 use std::io;
 use std::path::Path;
 
@@ -31,8 +32,8 @@ pub(in crate::runtime) fn enable(root: &Path) -> io::Result<()> {
         let below = root.join(PROCESSES);
         std::fs::create_dir_all(&below)?;
         for process in std::fs::read_to_string(root.join("cgroup.procs"))?.lines() {
-            // The process may have exited. If it cannot be moved, the next write fails.
-            let _ = std::fs::write(below.join("cgroup.procs"), process);
+            std::fs::write(below.join("cgroup.procs"), process)
+                .ignore_error("the process has exited, or else the next write fails");
         }
         done = write();
     }

@@ -1,5 +1,6 @@
 //! Changes the CPU and memory limits in cgroups of version 1 or 2.
 use crate::context::Context as _;
+use crate::tree;
 use node::pod::resources::Limits;
 use node::runtime::RuntimeError;
 use std::path::{Path, PathBuf};
@@ -25,8 +26,8 @@ pub(in crate::runtime) fn check_usage(
     dirs: &[PathBuf],
     limits: Limits,
 ) -> Result<(), RuntimeError> {
-    let used = dirs.iter().find_map(|dir| std::fs::read_to_string(dir.join("memory.current")).ok());
-    let used = used.and_then(|text| text.trim().parse::<i64>().ok());
+    let used = dirs.iter().find_map(|dir| tree::read_text(&dir.join("memory.current")).transpose());
+    let used = used.transpose()?.and_then(|text| text.trim().parse::<i64>().ok());
     if let (Some(used), Some(most)) = (used, limits.memory_bytes)
         && used > most
     {
@@ -58,4 +59,17 @@ fn files(limits: Limits) -> [(&'static str, String); 7] {
 fn write(path: &Path, value: &str) -> Result<(), RuntimeError> {
     std::fs::write(path, value).cannot(format_args!("write {value} to {}", path.display()))?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_memory_limit_is_refused_if_the_usage_is_unreadable() {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::fs::create_dir(dir.path().join("memory.current")).expect("a directory");
+        let limits = Limits { memory_bytes: Some(1), ..Limits::default() };
+        assert!(check_usage(&[dir.path().to_owned()], limits).is_err());
+    }
 }

@@ -9,6 +9,7 @@ use node::runtime::{
     Confinement, ContainerExit, ContainerSpec, ContainerView, ImageInfo, Propagation, RuntimeError,
     SandboxSpec, SandboxView, User,
 };
+use node::system_error::SystemError;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -132,7 +133,7 @@ pub(super) fn container(
     pod: &SandboxSpec,
     spec: &ContainerSpec,
     extra: &ContainerFiles,
-) -> cri::ContainerConfig {
+) -> Result<cri::ContainerConfig, SystemError> {
     let mut mounts = Vec::new();
     let mut bind = |target: &str, source: &Path, readonly: bool, propagation: i32| {
         let container_path = target.to_owned();
@@ -177,7 +178,7 @@ pub(super) fn container(
     labels.insert("io.kubernetes.pod.name".into(), pod.name.clone());
     labels.insert("io.kubernetes.pod.namespace".into(), pod.namespace.clone());
     labels.insert("io.kubernetes.container.name".into(), spec.name.clone());
-    cri::ContainerConfig {
+    Ok(cri::ContainerConfig {
         metadata: Some(cri::ContainerMetadata { name: spec.name.clone(), attempt: spec.attempt }),
         image: Some(cri::ImageSpec { image: spec.image.clone() }),
         command: spec.command.clone(),
@@ -202,8 +203,8 @@ pub(super) fn container(
         stdin: spec.stdin,
         stdin_once: spec.stdin_once,
         tty: spec.tty,
-        linux: Some(linux(pod, spec)),
-    }
+        linux: Some(linux(pod, spec, oci::masked_paths()?)),
+    })
 }
 
 fn devices(spec: &ContainerSpec) -> Vec<cri::CriDevice> {
@@ -252,7 +253,11 @@ pub(super) fn resources(limits: Limits) -> cri::LinuxResources {
     }
 }
 
-fn linux(pod: &SandboxSpec, spec: &ContainerSpec) -> cri::LinuxContainerConfig {
+fn linux(
+    pod: &SandboxSpec,
+    spec: &ContainerSpec,
+    masked_paths: Vec<String>,
+) -> cri::LinuxContainerConfig {
     let number = |value: u32| cri::Int64Value { value: value.into() };
     let paths = |list: &[&str]| match spec.privileged {
         true => Vec::new(),
@@ -278,7 +283,7 @@ fn linux(pod: &SandboxSpec, spec: &ContainerSpec) -> cri::LinuxContainerConfig {
             no_new_privs: spec.no_new_privileges,
             seccomp: Some(profile(spec.seccomp.as_ref(), &format!("{LOCAL_PROFILES}/"))),
             apparmor: spec.app_armor.as_ref().map(|wanted| profile(Some(wanted), "")),
-            masked_paths: if spec.privileged { Vec::new() } else { oci::masked_paths() },
+            masked_paths: if spec.privileged { Vec::new() } else { masked_paths },
             readonly_paths: paths(&oci::READ_ONLY_PATHS),
         }),
     }
@@ -473,7 +478,8 @@ mod tests {
         let spec =
             ContainerSpec { group: Some(3), image: "tag".into(), ..ContainerSpec::default() };
         let files = ContainerFiles { etc: PathBuf::new(), termination_file: None };
-        let mut config = container(&SandboxSpec::default(), &spec, &files);
+        let mut config =
+            container(&SandboxSpec::default(), &spec, &files).expect("a configuration");
         let uid = Some(cri::Int64Value { value: 7 });
         use_image(&mut config, cri::CriImage { id: "id".into(), uid, ..cri::CriImage::default() });
         assert_eq!(config.image.expect("an image").image, "id");

@@ -56,11 +56,13 @@ impl ServiceRules {
             if other.choices.get(key) == Some(endpoints) {
                 continue;
             }
-            let _ = write!(text, "{verb} element ip {table} endpoints-{} {{", endpoints.len());
+            write!(text, "{verb} element ip {table} endpoints-{} {{", endpoints.len())
+                .expect("a String accepts every write");
             for (index, Endpoint { ip, port }) in endpoints.iter().enumerate() {
-                let _ = write!(text, "{} {key} . {index}", if index == 0 { "" } else { "," });
+                write!(text, "{} {key} . {index}", if index == 0 { "" } else { "," })
+                    .expect("a String accepts every write");
                 if command == ChoiceCommand::Add {
-                    let _ = write!(text, " : {ip} . {port}");
+                    write!(text, " : {ip} . {port}").expect("a String accepts every write");
                 }
             }
             text.push_str(" }\n");

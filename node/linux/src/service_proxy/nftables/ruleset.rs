@@ -40,13 +40,15 @@ impl Ruleset {
         for (name, (kind, declaration)) in
             self.sets.iter().filter(|(name, _)| !before.sets.contains_key(*name))
         {
-            let _ = writeln!(text, "add {kind} ip {table} {name} {{ {declaration} }}");
+            writeln!(text, "add {kind} ip {table} {name} {{ {declaration} }}")
+                .expect("a String accepts every write");
         }
         for (name, chain) in
             self.chains.iter().filter(|(name, _)| !before.chains.contains_key(*name))
         {
             let hook = chain.hook.map(|hook| format!(" {{ {hook}; }}")).unwrap_or_default();
-            let _ = writeln!(text, "add chain ip {table} {name}{hook}");
+            writeln!(text, "add chain ip {table} {name}{hook}")
+                .expect("a String accepts every write");
         }
         let removed_chains: BTreeSet<_> =
             before.chains.keys().filter(|name| !self.chains.contains_key(*name)).collect();
@@ -58,12 +60,14 @@ impl Ruleset {
         // Flush all chains first, so that no rule refers to a chain that is deleted.
         for name in changed.iter().map(|(name, _)| *name).chain(removed_chains.iter().copied()) {
             if before.chains.contains_key(name) {
-                let _ = writeln!(text, "flush chain ip {table} {name}");
+                writeln!(text, "flush chain ip {table} {name}")
+                    .expect("a String accepts every write");
             }
         }
         for (name, chain) in changed {
             for rule in &chain.rules {
-                let _ = writeln!(text, "add rule ip {table} {name} {rule}");
+                writeln!(text, "add rule ip {table} {name} {rule}")
+                    .expect("a String accepts every write");
             }
         }
         let new = self
@@ -75,12 +79,13 @@ impl Ruleset {
         };
         elements(&mut text, "add", table, new.map(written));
         for name in removed_chains {
-            let _ = writeln!(text, "delete chain ip {table} {name}");
+            writeln!(text, "delete chain ip {table} {name}").expect("a String accepts every write");
         }
         for (name, (kind, _)) in
             before.sets.iter().filter(|(name, _)| !self.sets.contains_key(*name))
         {
-            let _ = writeln!(text, "delete {kind} ip {table} {name}");
+            writeln!(text, "delete {kind} ip {table} {name}")
+                .expect("a String accepts every write");
         }
         text
     }
@@ -98,6 +103,7 @@ fn elements(
         by_set.entry(set).or_default().push(element);
     }
     for (set, elements) in by_set {
-        let _ = writeln!(text, "{verb} element ip {table} {set} {{ {} }}", elements.join(", "));
+        writeln!(text, "{verb} element ip {table} {set} {{ {} }}", elements.join(", "))
+            .expect("a String accepts every write");
     }
 }

@@ -16,6 +16,7 @@ use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::libc::SIGKILL;
 use node::pod::resources::Limits;
 use node::runtime::{ContainerExit, ExecSpec};
+use rt::IgnoreError as _;
 use std::path::PathBuf;
 
 impl EventLoop {
@@ -227,8 +228,8 @@ impl EventLoop {
     /// Tracks a new child under the key `self.next`.
     fn adopt(&mut self, role: Role, streams: ChildProcess) {
         for pipe in [&streams.stdin, &streams.stdout, &streams.stderr].into_iter().flatten() {
-            // This cannot fail on an open descriptor.
-            let _ = fcntl(pipe, FcntlArg::F_SETFL(OFlag::O_NONBLOCK));
+            fcntl(pipe, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))
+                .ignore_error("an open descriptor accepts this flag");
         }
         let pid = streams.pid;
         let early_exit = self.early_exits.remove(&pid);
@@ -272,9 +273,8 @@ impl EventLoop {
 
     fn container_exited(&mut self, container: Container, exit: Exit) {
         let Container { record, mut log, started } = container;
-        // A full disk must not hide the exit.
-        let _ = log.end(false);
-        let _ = log.end(true);
+        log.end(false).ignore_error("a full disk must not hide the exit");
+        log.end(true).ignore_error("a full disk must not hide the exit");
 
         let id = &record.id;
         let engine = self.engine.oci();

@@ -2,12 +2,16 @@
 //! `pluginmanager`).
 use super::client::{call, describe};
 use super::messages::{NoFields, NodeGetInfoResponse, PluginInfo, RegistrationStatus};
+use crate::context::Context as _;
 use crate::limits::{CSI_REGISTRATION_PAUSE_MAX, CSI_REGISTRATION_WAIT, CSI_SEARCH_EVERY};
+use crate::tree;
 use crate::volume::layout::{KUBELET_DIR, Layout, path_component};
 use messages::CsiNodeDriver;
 use model::backoff::doubling;
+use node::system_error::SystemError;
 use node::volume::DriverError;
 use parking_lot::{Mutex, MutexGuard};
+use rt::IgnoreError as _;
 use std::collections::BTreeMap;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
@@ -49,7 +53,7 @@ impl CsiRegistry {
         let (drivers, changes) = watch::channel(Vec::new());
         let registry =
             Arc::new(Self { layout: layout.clone(), sockets: Mutex::default(), drivers, changes });
-        registry.search();
+        registry.search().ignore_error("the task below repeats the search, and logs its error");
 
         let weak = Arc::downgrade(&registry);
         rt::spawn_may_block("CSI registry", async move {
@@ -58,7 +62,12 @@ impl CsiRegistry {
             if let Some(registry) = weak.upgrade() {
                 registry.drivers.send_modify(|_| {});
             }
-            while weak.upgrade().inspect(Self::search).is_some() {
+            let mut was_failing = false;
+            while let Some(searched) = weak.upgrade().map(|registry| registry.search()) {
+                if !was_failing && let Err(error) = &searched {
+                    tracing::warn!(%error, "cannot search for plug-ins; the known ones stay");
+                }
+                was_failing = searched.is_err();
                 rt::sleep(CSI_SEARCH_EVERY).await;
             }
         });
@@ -90,8 +99,8 @@ impl CsiRegistry {
     }
 
     /// Starts a task for each new socket, so that a driver that hangs delays no other.
-    fn search(self: &Arc<Self>) {
-        let found = list_sockets(&self.layout.registry());
+    fn search(self: &Arc<Self>) -> Result<(), SystemError> {
+        let found = list_sockets(&self.layout.registry())?;
         let mut sockets = self.sockets();
         sockets.retain(|socket, _| found.contains(socket));
         for socket in found {
@@ -103,6 +112,7 @@ impl CsiRegistry {
         }
         drop(sockets);
         self.announce();
+        Ok(())
     }
 
     fn announce(&self) {
@@ -114,13 +124,16 @@ impl CsiRegistry {
     }
 }
 
-fn list_sockets(dir: &Path) -> Vec<Socket> {
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let sockets = entries.filter_map(|entry| {
-        let meta = entry.metadata().ok().filter(|meta| meta.file_type().is_socket())?;
-        Some(Socket { created: (meta.mtime(), meta.mtime_nsec()), path: entry.path() })
-    });
-    sockets.collect()
+fn list_sockets(dir: &Path) -> Result<Vec<Socket>, SystemError> {
+    let mut sockets = Vec::new();
+    for path in tree::entries(dir)? {
+        if let Some(meta) = tree::if_present(path.symlink_metadata()).at(&path)?
+            && meta.file_type().is_socket()
+        {
+            sockets.push(Socket { created: (meta.mtime(), meta.mtime_nsec()), path });
+        }
+    }
+    Ok(sockets)
 }
 
 /// Ends when the driver is registered or its socket is gone.

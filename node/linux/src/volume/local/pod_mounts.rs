@@ -2,11 +2,12 @@
 //! is a disk gets a file system if it has no content (kubelet: `pkg/volume/local`).
 use crate::context::Context as _;
 use crate::limits::LOCAL_DISK_WAIT;
+use crate::tree;
 use crate::volume::layout::{self, Layout, path_component};
 use crate::volume::{mount, program};
 use api::typed::core_v1::PersistentVolume;
 use node::volume::VolumeError;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
@@ -40,8 +41,8 @@ pub(super) async fn add(
 pub(super) fn remove(layout: &Layout, uid: &str) -> Result<(), VolumeError> {
     let dir = layout.pods().join(path_component(uid)?).join("volumes").join(PLUGIN);
     mount::unmount_below(&dir)?;
-    for entry in fs::read_dir(&dir).into_iter().flatten().flatten() {
-        layout.remove_empty(&entry.path());
+    for path in tree::entries(&dir)? {
+        layout.remove_empty(&path);
     }
     Ok(())
 }

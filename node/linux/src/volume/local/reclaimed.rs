@@ -70,7 +70,7 @@ pub(super) fn insert(agent_dir: &Path, name: &str, volume: PersistentVolume<'_>)
     durable::create_directory(&agent_dir.join(DIR))?;
     durable::write(&file, &[], Readers::Owner)?;
 
-    let all: Vec<_> = fs::read_dir(agent_dir.join(DIR))?.flatten().collect();
+    let all: Vec<_> = fs::read_dir(agent_dir.join(DIR))?.collect::<io::Result<_>>()?;
     if all.len() <= RECLAIMED_CLAIMS_MAX {
         return Ok(());
     }

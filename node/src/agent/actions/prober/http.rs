@@ -86,8 +86,12 @@ fn headers(get: &HttpGet, agent: &str) -> Result<HeaderMap, hyper::http::Error> 
         [(header::USER_AGENT, &*agent), (header::ACCEPT, "*/*"), (header::CONNECTION, "close")];
     for (name, default) in defaults {
         match headers.get(&name) {
-            None => _ = headers.try_insert(name, HeaderValue::try_from(default)?)?,
-            Some(value) if value.is_empty() => _ = headers.remove(name),
+            None => {
+                headers.try_insert(name, HeaderValue::try_from(default)?)?;
+            }
+            Some(value) if value.is_empty() => {
+                headers.remove(name);
+            }
             Some(_) => {}
         }
     }
@@ -111,9 +115,10 @@ async fn request(url: &Url, headers: &HeaderMap) -> Result<Response, Cause> {
     let (head, rest) = sender.send(request).await?.into_parts();
 
     // Read the start of the body, so that the server is not interrupted while it writes a short
-    // response. Only the status counts, so an error just ends the body.
+    // response.
     let mut rest = pieces(rest);
     let mut body = Vec::new();
+    // Only the status counts, so an error just ends the body.
     while body.len() < PROBE_BODY_MAX
         && let Some(Ok(piece)) = rest.next().await
     {
@@ -204,7 +209,9 @@ fn remove_dot_segments(path: &str) -> String {
     for segment in path.split('/').skip(1) {
         match segment {
             "." => {}
-            ".." => _ = segments.pop(),
+            ".." => {
+                segments.pop();
+            }
             _ => segments.push(segment),
         }
     }
@@ -221,8 +228,7 @@ fn escape(path: &str) -> String {
         if byte.is_ascii_graphic() && !b"\"<>`".contains(&byte) {
             escaped.push(byte.into());
         } else {
-            // Writing to a string cannot fail.
-            let _ = write!(escaped, "%{byte:02X}");
+            write!(escaped, "%{byte:02X}").expect("a String accepts every write");
         }
     }
     escaped

@@ -1,0 +1,41 @@
+//! Lists directories. A missing directory is empty, but one that cannot be read is an error.
+use crate::failure::Failure;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// The paths in `dir`, sorted by name.
+pub(crate) fn entries(dir: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let listed: io::Result<Vec<PathBuf>> = match std::fs::read_dir(dir) {
+        Ok(entries) => entries.map(|entry| Ok(entry?.path())).collect(),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        Err(error) => Err(error),
+    };
+    let mut paths = listed.map_err(|error| {
+        let next = "check that the directory is readable, and use sudo if it belongs to root";
+        Failure::new(format!("{}: {error}", dir.display()), next)
+    })?;
+    paths.sort();
+    Ok(paths)
+}
+
+/// The directories in `dir`, sorted by name, without the `lost+found` of a file system.
+pub(crate) fn folders(dir: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let mut paths = entries(dir)?;
+    paths.retain(|path| path.is_dir() && !path.ends_with("lost+found"));
+    Ok(paths)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_directory_counts_as_empty() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let nodes = dir.path().join("nodes");
+        assert!(folders(&nodes).expect("it may be missing").is_empty());
+
+        std::fs::write(&nodes, "").expect("writes");
+        assert!(folders(&nodes).is_err());
+    }
+}
