@@ -1,5 +1,8 @@
 //! Kubernetes' `Status`, the error response of the API. Reasons and codes are those of
 //! `metav1.StatusReason`; clients depend on them.
+mod reason;
+
+pub use reason::{CauseReason, Reason};
 use serde_json::{Value, json};
 
 /// An error for a client. It is boxed to keep `Result` small.
@@ -11,7 +14,7 @@ pub struct Status(Box<StatusFields>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatusFields {
     pub code: u16,
-    pub reason: &'static str,
+    pub reason: Reason,
     pub message: String,
     pub group: String,
     pub kind: String,
@@ -25,9 +28,10 @@ pub struct StatusFields {
     pub detailed: bool,
 }
 
+/// One detail of a `Status`, such as one invalid field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cause {
-    pub reason: &'static str,
+    pub reason: CauseReason,
     pub message: String,
     pub field: String,
 }
@@ -35,8 +39,8 @@ pub struct Cause {
 impl Cause {
     fn to_value(&self) -> Value {
         let mut cause = json!({"message": self.message});
-        if !self.reason.is_empty() {
-            cause["reason"] = self.reason.into();
+        if self.reason != CauseReason::Unspecified {
+            cause["reason"] = self.reason.as_str().into();
         }
         if !self.field.is_empty() {
             cause["field"] = self.field.as_str().into();
@@ -61,7 +65,7 @@ impl std::ops::DerefMut for Status {
 
 impl Status {
     #[must_use]
-    pub fn new(code: u16, reason: &'static str, message: impl Into<String>) -> Self {
+    pub fn new(code: u16, reason: Reason, message: impl Into<String>) -> Self {
         Self(Box::new(StatusFields {
             code,
             reason,
@@ -86,20 +90,24 @@ impl Status {
 
     #[must_use]
     pub fn bad_request(message: impl Into<String>) -> Self {
-        Self::new(400, "BadRequest", message)
+        Self::new(400, Reason::BadRequest, message)
     }
 
     #[must_use]
     pub fn not_found(group: &str, plural: &str, name: &str) -> Self {
-        Self::new(404, "NotFound", format!("{} \"{name}\" not found", qualified(group, plural)))
-            .about(group, plural, name)
+        Self::new(
+            404,
+            Reason::NotFound,
+            format!("{} \"{name}\" not found", qualified(group, plural)),
+        )
+        .about(group, plural, name)
     }
 
     #[must_use]
     pub fn already_exists(group: &str, plural: &str, name: &str) -> Self {
         Self::new(
             409,
-            "AlreadyExists",
+            Reason::AlreadyExists,
             format!("{} \"{name}\" already exists", qualified(group, plural)),
         )
         .about(group, plural, name)
@@ -111,25 +119,25 @@ impl Status {
             "Operation cannot be fulfilled on {} \"{name}\": {detail}",
             qualified(group, plural)
         );
-        Self::new(409, "Conflict", message).about(group, plural, name)
+        Self::new(409, Reason::Conflict, message).about(group, plural, name)
     }
 
     #[must_use]
     pub fn forbidden(group: &str, plural: &str, name: &str, detail: &str) -> Self {
         let message = format!("{} \"{name}\" is forbidden: {detail}", qualified(group, plural));
-        Self::new(403, "Forbidden", message).about(group, plural, name)
+        Self::new(403, Reason::Forbidden, message).about(group, plural, name)
     }
 
     #[must_use]
     pub fn unavailable(message: impl Into<String>) -> Self {
-        let mut status = Self::new(503, "ServiceUnavailable", message);
+        let mut status = Self::new(503, Reason::ServiceUnavailable, message);
         status.retry_after_seconds = 1;
         status
     }
 
     #[must_use]
     pub fn internal(message: impl Into<String>) -> Self {
-        Self::new(500, "InternalError", message)
+        Self::new(500, Reason::InternalError, message)
     }
 
     #[must_use]
@@ -160,8 +168,8 @@ impl Status {
             "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
             "message": self.message, "code": self.code,
         });
-        if !self.reason.is_empty() {
-            status["reason"] = self.reason.into();
+        if self.reason != Reason::Unspecified {
+            status["reason"] = self.reason.as_str().into();
         }
         if !self.continuing.is_empty() {
             status["metadata"]["continue"] = self.continuing.as_str().into();

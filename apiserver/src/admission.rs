@@ -1,37 +1,38 @@
-//! The admission chain. Every write passes the plug-ins twice: the mutating pass may change the
-//! object, and the validating pass sees the final, valid object. Most plug-ins are in
-//! `api::admission`; those here parse certificates or may read the log. Webhooks run at the end of
-//! each pass (`dynamic`).
-pub(crate) mod cache;
+//! The admission chain, which lets plug-ins, policies and webhooks change or refuse a request.
+//!
+//! A write passes the chain twice. The mutating pass may change the object, and the validating pass
+//! sees the final, valid object. The module `write` runs its other steps before, between and after
+//! the two. Each pass runs the built-in plug-ins first, and then the policies and webhooks, which
+//! are called *dynamic* admission because objects in the cluster configure them. Most plug-ins are
+//! in `api::admission`; those here parse certificates or may read the log.
+//!
+//! These rules must stay true:
+//! - A policy or webhook can change no more than the client can, so its result is reset as the
+//!   client's object was.
+//! - Both passes of an attempt use the same policies and webhooks: those of the attempt's view.
+//! - If no policy or webhook can apply to a request, the chain does not copy its object.
 pub(crate) mod certificates;
 mod dynamic;
 pub(crate) mod namespace_lifecycle;
 pub mod node_restriction;
 mod options;
 mod patch;
-pub(crate) mod question;
-mod review;
-mod webhook;
 
-use crate::authorization;
-use crate::encoding::scale;
+use crate::attempt::Attempt;
+use crate::extension::admission::cache::Loaded;
 use crate::limits::WEBHOOK_WRITE_ATTEMPTS;
-use crate::request::metadata;
-use crate::request::resource::{MODIFIED, ResourceRequest};
+use crate::resource::{MODIFIED, ResourceRequest, metadata, scale};
 use api::admission::attributes::Attributes;
 use api::admission::configuration::{Configuration, Pass};
 use api::admission::matching::{Action, Labels, Target};
-use api::admission::request::{AdmissionRequest, Operation, Plugin};
+use api::admission::request::{Operation, Plugin};
 use api::admission::{
     cloud_node, default_ingress_class, default_storage_class, default_toleration_seconds,
     deny_service_external_ips, limit_ranger, persistent_volume_claim_resize, pod_security,
     pod_topology_labels, priority, runtime_class, service_account,
     storage_object_in_use_protection, taint_nodes_by_condition,
 };
-use api::authorization::AuthorizationAttributes;
-use api::kinds;
 use api::status::Status;
-use cache::Loaded;
 use dynamic::{DynamicAdmission, Mutations};
 use serde_json::Value;
 use std::borrow::Cow;
@@ -73,76 +74,34 @@ pub fn plugin_names() -> impl Iterator<Item = &'static str> {
     ORDER.iter().map(|plugin| plugin.name)
 }
 
-/// Runs both passes for one attempt of a request, and builds the `AdmissionRequest` for the
-/// plug-ins and for the kind's strategy.
+/// Runs both passes of admission for one attempt of a request.
 pub(crate) struct AdmissionChain<'a> {
-    pub request: &'a ResourceRequest,
-    pub view: &'a View,
-    pub operation: Operation,
-    pub dry_run: bool,
-    /// The stored object; `None` for a new one.
-    pub old: Option<&'a Value>,
+    attempt: Attempt<'a>,
+    /// The plug-ins that run, in their order.
     plugins: Cow<'static, [&'static Plugin]>,
     /// The webhooks and policies, if a rule of theirs covers the request.
     loaded: OnceLock<Option<Arc<Loaded>>>,
 }
 
 impl<'a> AdmissionChain<'a> {
-    /// The chain for an update of `old`, or for a create if there is none.
+    /// Returns the chain for a client's request, with all plug-ins that are not disabled.
     #[must_use]
-    pub fn new(
-        request: &'a ResourceRequest,
-        view: &'a View,
-        dry_run: bool,
-        old: Option<&'a Value>,
-    ) -> Self {
-        let operation = if old.is_some() { Operation::Update } else { Operation::Create };
-        Self::of(request, view, operation, dry_run, old)
-    }
-
-    #[must_use]
-    pub fn of(
-        request: &'a ResourceRequest,
-        view: &'a View,
-        operation: Operation,
-        dry_run: bool,
-        old: Option<&'a Value>,
-    ) -> Self {
-        let dry_run = dry_run || request.draft.as_ref().is_some_and(|draft| draft.is_dry_run);
+    pub(crate) fn new(attempt: Attempt<'a>) -> Self {
         let mut plugins = Cow::Borrowed(ORDER);
-        for name in &request.state.config.disabled_plugins {
+        for name in &attempt.request.state.config.disabled_plugins {
             plugins.to_mut().retain(|plugin| plugin.name != name);
         }
-        Self { request, view, operation, dry_run, old, plugins, loaded: OnceLock::new() }
+        Self { attempt, plugins, loaded: OnceLock::new() }
     }
 
-    /// Undoes the changes to `object` that the request may not make, and sets the defaults.
-    ///
-    /// # Errors
-    /// 400 for metadata of the wrong type, 422 for a new finalizer of a deleted object.
-    pub(crate) fn reset(&self, object: &mut Value) -> Result<(), Status> {
-        let kind = &self.request.kind;
-        let subresource = self.request.target.subresource.as_str();
-        match self.old {
-            Some(old) if !matches!(subresource, "" | "scale") => {
-                *object = self.merge_subresource(old, object);
-            }
-            Some(old) => {
-                metadata::keep_server_fields(kind, old, object)?;
-                self.run(kinds::strategy(kind).reset_fields, object);
-                metadata::check_no_new_finalizers(kind, old, object)?;
-            }
-            None => {
-                metadata::reset_for_create(kind, object)?;
-                self.run(kinds::strategy(kind).reset_fields, object);
-            }
-        }
-        kinds::default(kind, object);
-        Ok(())
+    /// Returns the chain for the write of a controller or a node, to which fewer plug-ins apply.
+    #[must_use]
+    pub(crate) fn for_question(attempt: Attempt<'a>) -> Self {
+        Self { attempt, plugins: api::admission::SHARED.as_slice().into(), loaded: OnceLock::new() }
     }
 
-    /// Runs the mutating pass. Returns the names of the webhooks that changed the object. For a
-    /// deletion, `object` is null.
+    /// Runs the mutating pass. Returns the names of the policies and webhooks that changed the
+    /// object. For a deletion, `object` is null.
     ///
     /// # Errors
     /// The first rejection. That of a webhook names it.
@@ -160,7 +119,7 @@ impl<'a> AdmissionChain<'a> {
     /// # Errors
     /// The first rejection. That of a webhook names it.
     pub(crate) async fn validate(&self, object: &Value) -> Result<Vec<String>, Status> {
-        let has_plugins = self.stores_object() || self.operation == Operation::Delete;
+        let has_plugins = self.stores_object() || self.attempt.operation == Operation::Delete;
         let warnings = if has_plugins { self.validate_with_plugins(object)? } else { Vec::new() };
         if let Some(loaded) = self.applicable(|configuration| &configuration.validating, object) {
             Box::pin(self.validate_dynamically(loaded, object)).await?;
@@ -168,12 +127,38 @@ impl<'a> AdmissionChain<'a> {
         Ok(warnings)
     }
 
-    /// The part of `validate` that needs no webhook or policy.
+    /// Runs `mutate` without its first run of the plug-ins. They still run after a policy or a
+    /// webhook has changed the object.
+    ///
+    /// # Errors
+    /// As `mutate`.
+    pub(crate) async fn mutate_after_plugins(
+        &self,
+        object: &mut Value,
+    ) -> Result<Vec<String>, Status> {
+        match self.applicable(|configuration| &configuration.mutating, object) {
+            Some(loaded) => self.mutate_dynamically(loaded, object).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// Runs only the policies and webhooks of `validate`.
+    ///
+    /// # Errors
+    /// As `validate`.
+    pub(crate) async fn validate_after_plugins(&self, object: &Value) -> Result<(), Status> {
+        match self.applicable(|configuration| &configuration.validating, object) {
+            Some(loaded) => self.validate_dynamically(loaded, object).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Runs only the plug-ins of `validate`, and returns their warnings.
     ///
     /// # Errors
     /// The first plug-in's rejection.
     pub(crate) fn validate_with_plugins(&self, object: &Value) -> Result<Vec<String>, Status> {
-        let response = self.with_request(self.name(object), |admission| {
+        let response = self.attempt.with_request(self.attempt.name(object), |admission| {
             api::admission::validate(&self.plugins, admission, object)
         });
         Ok(response?.warnings)
@@ -184,39 +169,36 @@ impl<'a> AdmissionChain<'a> {
         self.loaded().is_some()
     }
 
-    /// Runs one step that changes the object, such as a function of its strategy.
-    pub fn run<T>(
-        &self,
-        step: impl FnOnce(&AdmissionRequest<'_>, &mut Value) -> T,
-        object: &mut Value,
-    ) -> T {
-        let name = self.name(object).to_owned();
-        self.with_request(&name, |admission| step(admission, object))
-    }
-
+    /// Runs the mutating plug-ins, which apply only to an object that will be stored.
     fn mutate_with_plugins(&self, object: &mut Value) -> Result<(), Status> {
         if !self.stores_object() {
             return Ok(());
         }
-        self.run(
+        self.attempt.run(
             |admission, object| api::admission::admit(&self.plugins, admission, object),
             object,
         )
     }
 
-    /// After a change, the plug-ins run again, and so do the webhooks that ask for it.
+    /// Runs the mutating policies and webhooks, and returns the names of those that changed
+    /// `object`.
+    ///
+    /// After a change, the plug-ins run again. For example, a container that a webhook has added
+    /// still needs the default limits of its namespace. A second and last round then runs the
+    /// policies and webhooks that have asked for reinvocation.
     async fn mutate_dynamically(
         &self,
         loaded: &Loaded,
         object: &mut Value,
     ) -> Result<Vec<String>, Status> {
-        let dynamic = DynamicAdmission::new(self.request, self.view, loaded);
+        let dynamic = DynamicAdmission::new(self.attempt.request, self.attempt.view, loaded);
         let mut mutations = Mutations::default();
         let mut attributes = self.attributes(object)?;
         if dynamic.mutate(&mut attributes, &mut mutations).await? {
             self.adopt(attributes.object.clone(), object)?;
             self.mutate_with_plugins(object)?;
 
+            // A change by a plug-in is also a reason to call those webhooks again.
             let shown = self.shown(object);
             if shown != attributes.object {
                 mutations.outdate();
@@ -227,128 +209,106 @@ impl<'a> AdmissionChain<'a> {
                 self.adopt(attributes.object, object)?;
             }
         }
-        self.request.origin.admission.set_changed_by(mutations.changed_by.clone());
+        self.attempt.request.origin.admission.set_changed_by(mutations.changed_by.clone());
         Ok(mutations.changed_by)
     }
 
     async fn validate_dynamically(&self, loaded: &Loaded, object: &Value) -> Result<(), Status> {
-        let dynamic = DynamicAdmission::new(self.request, self.view, loaded);
+        let dynamic = DynamicAdmission::new(self.attempt.request, self.attempt.view, loaded);
         dynamic.validate(&self.attributes(object)?).await
     }
 
+    /// Returns the webhooks and policies of the view, if a rule of theirs covers the request. They
+    /// never see the writes of a forecast.
     fn loaded(&self) -> Option<&Loaded> {
-        if self.request.draft.as_ref().is_some_and(|draft| draft.is_forecast) {
+        if self.attempt.request.draft.as_ref().is_some_and(|draft| draft.is_forecast) {
             return None;
         }
-        let load = || self.request.state.admission.covering(self.view, self.action());
+        let load =
+            || self.attempt.request.state.admission.covering(self.attempt.view, self.action());
         self.loaded.get_or_init(load).as_deref()
     }
 
-    /// The webhooks and policies, if one of `pass` may apply. It copies no object.
+    /// Returns the webhooks and policies, if one of `pass` may apply to this object. Unlike the
+    /// exact match, which needs `attributes`, this test copies no object.
     fn applicable(&self, pass: fn(&Configuration) -> &Pass, object: &Value) -> Option<&Loaded> {
         let loaded = self.loaded()?;
         let target = Target {
             action: self.action(),
-            namespace: &self.request.target.namespace,
-            name: self.name(object),
+            namespace: &self.attempt.request.target.namespace,
+            name: self.attempt.name(object),
             labels: Labels::Object(object),
-            old_labels: self.old.map_or(Labels::None, Labels::Object),
+            old_labels: self.attempt.old.map_or(Labels::None, Labels::Object),
         };
         // A Scale does not have the labels of its object.
         let applies =
-            self.is_scale() || pass(&loaded.configuration).could_apply(&target, self.view);
+            self.is_scale() || pass(&loaded.configuration).could_apply(&target, self.attempt.view);
         applies.then_some(loaded)
     }
 
     fn action(&self) -> Action<'_> {
-        let ResourceRequest { kind, target, .. } = self.request;
-        Action { operation: self.operation, kind, subresource: &target.subresource }
+        let ResourceRequest { kind, target, .. } = self.attempt.request;
+        Action { operation: self.attempt.operation, kind, subresource: &target.subresource }
     }
 
+    /// Copies the request and its objects into the input of policies and webhooks.
     fn attributes(&self, object: &Value) -> Result<Attributes, Status> {
-        let ResourceRequest { kind, target, user, .. } = self.request;
-        let is_deletion = self.operation == Operation::Delete;
+        let ResourceRequest { kind, target, user, .. } = self.attempt.request;
+        let is_deletion = self.attempt.operation == Operation::Delete;
         Ok(Attributes {
-            operation: self.operation,
+            operation: self.attempt.operation,
             request_kind: kind.clone(),
             kind: kind.clone(),
             subresource: target.subresource.clone(),
             namespace: target.namespace.clone(),
-            name: self.name(object).to_owned(),
+            name: self.attempt.name(object).to_owned(),
             user: user.clone(),
-            dry_run: self.dry_run,
-            options: options::of(self.request, self.operation, self.dry_run)?,
+            dry_run: self.attempt.dry_run,
+            options: options::of(
+                self.attempt.request,
+                self.attempt.operation,
+                self.attempt.dry_run,
+            )?,
             object: if is_deletion { Value::Null } else { self.shown(object) },
-            old_object: self.old.map_or(Value::Null, |old| self.shown(old)),
+            old_object: self.attempt.old.map_or(Value::Null, |old| self.shown(old)),
         })
     }
 
-    /// `object` as webhooks and policies see it.
+    /// Returns `object` as webhooks and policies see it. For `/scale`, they see a Scale.
     fn shown(&self, object: &Value) -> Value {
-        if self.is_scale() { scale::to_scale(self.request, object) } else { object.clone() }
+        if self.is_scale() { scale::to_scale(self.attempt.request, object) } else { object.clone() }
     }
 
-    /// The reverse of `shown`. A webhook can change no more than the client can.
+    /// Takes the result of policies and webhooks back into `object`, which is the reverse of
+    /// `shown`. The reset ensures that they change no more than the client can.
     fn adopt(&self, shown: Value, object: &mut Value) -> Result<(), Status> {
         *object = if self.is_scale() {
-            scale::with_replicas(self.request, object, &shown)?
+            scale::with_replicas(self.attempt.request, object, &shown)?
         } else {
             shown
         };
-        if self.stores_object() { self.reset(object) } else { Ok(()) }
+        if self.stores_object() { self.attempt.reset(object) } else { Ok(()) }
     }
 
     fn is_scale(&self) -> bool {
-        self.request.target.subresource == "scale"
+        self.attempt.request.target.subresource == "scale"
     }
 
-    /// False for a deletion, and for a body such as an Eviction or the options of an exec.
+    /// Whether the request's object will be stored. That is false for a deletion, and for a body
+    /// such as an Eviction or the options of an exec.
     fn stores_object(&self) -> bool {
-        let ResourceRequest { kind, target, .. } = self.request;
-        match self.operation {
+        let ResourceRequest { kind, target, .. } = self.attempt.request;
+        match self.attempt.operation {
             Operation::Create => target.subresource.is_empty() && kind.stored(),
             Operation::Update => true,
             Operation::Delete | Operation::Connect => false,
         }
     }
+}
 
-    /// Returns `old` with the fields of `requested` that the request's subresource may change.
-    fn merge_subresource(&self, old: &Value, requested: &Value) -> Value {
-        let ResourceRequest { kind, target, .. } = self.request;
-        let strategy = kinds::strategy(kind).subresource(&target.subresource);
-        let mut new = old.clone();
-        self.run(|admission, new| (strategy.copy_fields)(admission, requested, new), &mut new);
-        copy_metadata(&mut new, requested, strategy.metadata);
-        (strategy.reset_fields)(old, &mut new);
-        new
-    }
-
-    fn name<'b>(&'b self, object: &'b Value) -> &'b str {
-        let in_url = self.request.target.name.as_str();
-        if in_url.is_empty() { metadata::text(self.old.unwrap_or(object), "name") } else { in_url }
-    }
-
-    fn with_request<T>(&self, name: &str, step: impl FnOnce(&AdmissionRequest<'_>) -> T) -> T {
-        let request = self.request;
-        let authorize = |attributes: &AuthorizationAttributes<'_>| {
-            let view = request.view_of_rights(self.view);
-            authorization::authorize_at(&request.state, &view, &request.user, attributes).is_ok()
-        };
-        step(&AdmissionRequest {
-            operation: self.operation,
-            kind: &request.kind,
-            subresource: &request.target.subresource,
-            namespace: &request.target.namespace,
-            name,
-            user: &request.user,
-            from_loopback: request.http.from.is_some_and(|from| from.to_canonical().is_loopback()),
-            now: request.state.member().now(),
-            dry_run: self.dry_run,
-            old: self.old,
-            cluster: self.view,
-            may: &authorize,
-        })
-    }
+/// Whether a rule of a webhook or a policy covers `operation` on the resource of the request.
+pub(crate) fn is_dynamic(request: &ResourceRequest, view: &View, operation: Operation) -> bool {
+    AdmissionChain::new(Attempt::new(request, view, operation, false, None)).is_dynamic()
 }
 
 /// Runs webhooks and policies on a body that is not stored: a Binding, an Eviction, a TokenRequest
@@ -362,7 +322,7 @@ pub(crate) async fn admit_body(
     body: &mut Value,
 ) -> Result<(), Status> {
     let view = request.state.member().view();
-    let chain = AdmissionChain::new(request, &view, dry_run, None);
+    let chain = AdmissionChain::new(Attempt::new(request, &view, Operation::Create, dry_run, None));
     if !chain.is_dynamic() {
         return Ok(());
     }
@@ -389,16 +349,4 @@ pub(crate) fn check_attempt(request: &ResourceRequest, attempt: usize) -> Result
         return Err(request.conflict(MODIFIED));
     }
     Ok(())
-}
-
-/// Copies these maps or lists of the metadata from `new`; removes those that `new` lacks.
-fn copy_metadata(object: &mut Value, new: &Value, fields: &[&str]) {
-    let Some(meta) = object.get_mut("metadata").and_then(Value::as_object_mut) else { return };
-    for field in fields {
-        let requested = new.get("metadata").and_then(|meta| meta.get(*field));
-        match requested.filter(|requested| requested.is_object() || requested.is_array()) {
-            Some(requested) => meta.insert((*field).into(), requested.clone()),
-            None => meta.remove(*field),
-        };
-    }
 }

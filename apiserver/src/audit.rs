@@ -4,7 +4,6 @@
 //! The Raft log already records writes; this adds reads and exec sessions. A full sink either
 //! delays new requests or drops events and counts them.
 mod event;
-pub mod sink;
 
 use crate::encoding::negotiation;
 use crate::http::request::{Chunks, Content, Response, Upgrade};
@@ -266,7 +265,7 @@ fn decode_body(media: Option<&str>, bytes: &Bytes) -> Option<Value> {
     if bytes.is_empty() || bytes.len() > AUDIT_OBJECT_BYTES_MAX {
         return None;
     }
-    crate::encoding::decode::value(body_format(media), bytes).ok()
+    crate::resource::decode::value(body_format(media), bytes).ok()
 }
 
 /// Unlike content negotiation, this also accepts the media types of patches.

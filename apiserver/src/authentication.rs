@@ -1,13 +1,13 @@
 //! Authentication: finds the user of a request from its client certificate or bearer token.
 pub mod agent;
 pub mod authenticator;
-pub(crate) mod bearer;
 pub(crate) mod bootstrap;
 mod claim_expressions;
 pub mod claims;
 pub mod cluster_keys;
 pub mod config;
 mod config_error;
+pub mod front_proxy;
 pub(crate) mod issuer_discovery;
 pub mod jwt;
 pub mod keys;
@@ -16,14 +16,14 @@ pub(crate) mod service_accounts;
 pub mod signer;
 pub(crate) mod token_cache;
 pub mod token_request;
-pub(crate) mod token_secret;
 pub mod union;
 pub(crate) mod webhook;
 pub mod x509;
 
-use crate::authorization;
+use crate::http::bearer;
 use crate::http::request::Request;
-use api::status::Status;
+use crate::request::public_paths;
+use api::status::{Reason, Status};
 use api::user::UserInfo;
 use authenticator::TokenError;
 use hyper::HeaderMap;
@@ -48,7 +48,7 @@ pub(crate) async fn authenticate(
     }
     match authenticate_token(authenticators, &request.headers).await? {
         Some(user) => Ok(user),
-        None if authorization::allows_anonymous(path) => Ok(UserInfo::anonymous()),
+        None if public_paths::allows_anonymous(path) => Ok(UserInfo::anonymous()),
         None => Err(unauthorized()),
     }
 }
@@ -76,5 +76,5 @@ pub(crate) async fn authenticate_token(
 }
 
 fn unauthorized() -> Status {
-    Status::new(401, "Unauthorized", "Unauthorized")
+    Status::new(401, Reason::Unauthorized, "Unauthorized")
 }

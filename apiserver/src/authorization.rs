@@ -1,37 +1,19 @@
 //! Authorization. The authorizers run in this order: the group `system:masters`, Node, RBAC. Access
 //! reviews use the same functions as requests.
-pub(crate) mod attributes;
 pub(crate) mod caller;
+pub(crate) mod escalation;
 pub(crate) mod history;
-pub(crate) mod node;
 pub(crate) mod permit;
-pub mod rbac;
 
+use crate::authorizers::node;
+use crate::request::public_paths::is_health_check;
 use crate::state::ServerState;
 use crate::state::consistency;
 use api::authorization::AuthorizationAttributes;
-use api::status::{Status, qualified};
+use api::status::{Reason, Status, qualified};
 use api::user::{MASTERS, UserInfo};
 use std::sync::Arc;
 use store::view::View;
-
-/// Health checks are always allowed, even before any role exists.
-const HEALTH_PATHS: [&str; 3] = ["/healthz", "/livez", "/readyz"];
-
-/// Whether an unauthenticated client may request `path`. The request is then authorized as
-/// `system:unauthenticated`.
-#[must_use]
-pub(crate) fn allows_anonymous(path: &str) -> bool {
-    is_health_check(path) || path.trim_end_matches('/') == "/version"
-}
-
-#[must_use]
-pub(crate) fn is_health_check(path: &str) -> bool {
-    let under = |top: &&str| {
-        path.strip_prefix(*top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    HEALTH_PATHS.iter().any(under)
-}
 
 /// Returns the reason for allowing the request, which may be empty.
 ///
@@ -102,7 +84,7 @@ pub(crate) fn forbidden(
             "forbidden: User {:?} cannot {} path {:?}{more}",
             user.name, attributes.verb, attributes.path
         );
-        return Status::new(403, "Forbidden", message).detailed();
+        return Status::new(403, Reason::Forbidden, message).detailed();
     }
     let mut resource = attributes.resource.to_owned();
     if !attributes.subresource.is_empty() {
@@ -119,7 +101,7 @@ pub(crate) fn forbidden(
     let what = qualified(attributes.group, attributes.resource);
     let subject =
         if attributes.name.is_empty() { what } else { format!("{what} {:?}", attributes.name) };
-    Status::new(403, "Forbidden", format!("{subject} is forbidden: {detail}")).about(
+    Status::new(403, Reason::Forbidden, format!("{subject} is forbidden: {detail}")).about(
         attributes.group,
         attributes.resource,
         attributes.name,
@@ -149,11 +131,5 @@ mod tests {
         };
         let want = "forbidden: User \"bob\" cannot get path \"/metrics\": RBAC: x";
         assert_eq!(forbidden(&bob, &path, "RBAC: x").message, want);
-        assert!(
-            allows_anonymous("/livez/ping")
-                && !allows_anonymous("/livezz")
-                && !allows_anonymous("/api")
-                && allows_anonymous("/version/")
-        );
     }
 }

@@ -1,10 +1,10 @@
 //! Creates the objects that every cluster starts with: RBAC roles and bindings, flow schemas,
 //! priority levels, namespaces, the Service `kubernetes`, priority classes and the ServiceCIDR. All
 //! functions are idempotent.
-use crate::extension::aggregation::identity::{self, FrontProxy};
+use crate::authentication::front_proxy::{self, FrontProxy};
 use crate::http::request::{Content, Request};
 use crate::limits::WRITE_ATTEMPTS;
-use crate::request::resource::MODIFIED;
+use crate::resource::MODIFIED;
 use crate::server::ApiServer;
 use crate::state::consistency;
 use crate::write::submit;
@@ -74,7 +74,7 @@ pub async fn ensure_extension_authentication(server: &ApiServer, pem: &str) -> R
         ensure_authorities(value, "client-ca-file", pem, &keys.withdrawn);
         let Some(FrontProxy { authority_pem, .. }) = &keys.front_proxy else { return };
         ensure_authorities(value, "requestheader-client-ca-file", authority_pem, &keys.withdrawn);
-        for (name, item) in identity::PUBLISHED {
+        for (name, item) in front_proxy::PUBLISHED {
             let item = format!("{item:?}");
             if !ConfigMap::new(value).data().get(name).is_some_and(|text| text.contains(&item)) {
                 ConfigMap::FIELD.data().insert(value, name, format!("[{item}]"));

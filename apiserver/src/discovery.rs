@@ -1,7 +1,10 @@
 //! API discovery: the legacy documents and the aggregated one (KEP-3352), computed from the
 //! catalog.
 pub(crate) mod catalog;
+pub(crate) mod documents;
 pub(crate) mod openapi;
+pub(crate) mod routes;
+pub(crate) mod served_kinds;
 
 use api::kind::{Kind, Subresource};
 use api::kinds::registry::KindRegistry;

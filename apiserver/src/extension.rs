@@ -1,8 +1,8 @@
 //! Calls to other people's servers: webhooks, aggregated API servers and token issuers.
-pub mod aggregation;
+pub(crate) mod admission;
 pub mod client;
-pub(crate) mod conversion;
-mod endpoints;
+pub(crate) mod conversion_cache;
+pub(crate) mod endpoints;
 pub mod https_client;
 pub(crate) mod outbound_https;
 mod pool;

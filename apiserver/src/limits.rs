@@ -1,4 +1,6 @@
 //! The API server's limits and timeouts. Exceeding a limit causes an error response, never a panic.
+pub(crate) mod holder;
+
 use std::time::Duration;
 
 /// Open connections, shared fairly between clients.

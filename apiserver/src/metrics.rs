@@ -1,7 +1,5 @@
 //! Request counters and latency histograms, with kube-apiserver's metric names.
-pub mod flow_control;
 pub(crate) mod monitored;
-pub mod page;
 
 use crate::limits::{METRIC_SHARDS, NEW_SERIES_MAX};
 use crate::request::context::RequestContext;
@@ -12,14 +10,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Upper bounds of `apiserver_request_duration_seconds` in milliseconds, as in Kubernetes.
-const BOUNDS_MS: [u64; 22] = [
+pub(crate) const BOUNDS_MS: [u64; 22] = [
     5, 25, 50, 100, 200, 400, 600, 800, 1_000, 1_250, 1_500, 2_000, 3_000, 4_000, 5_000, 6_000,
     8_000, 10_000, 15_000, 20_000, 30_000, 60_000,
 ];
 
-const REQUESTS: Metric =
+pub(crate) const REQUESTS: Metric =
     Metric::counter("apiserver_request_total", "Requests, by verb, resource and response code.");
-const DURATIONS: Metric = Metric::histogram_with_bounds(
+pub(crate) const DURATIONS: Metric = Metric::histogram_with_bounds(
     "apiserver_request_duration_seconds",
     "Request latency, excluding long-running requests.",
     &BOUNDS_MS,
@@ -31,13 +29,13 @@ type SeriesByLabels = DashMap<Labels, Series, BuildHasherDefault<DefaultHasher>>
 /// The counters of one server. Only served kinds appear in labels, so clients cannot create
 /// unbounded series.
 pub struct Metrics {
-    requests: SeriesByLabels,
-    durations: SeriesByLabels,
+    pub(crate) requests: SeriesByLabels,
+    pub(crate) durations: SeriesByLabels,
     /// The series created since those of deleted kinds were last dropped.
-    new_series: AtomicU64,
-    watch_events: AtomicU64,
-    audit_events: AtomicU64,
-    audit_lost: AtomicU64,
+    pub(crate) new_series: AtomicU64,
+    pub(crate) watch_events: AtomicU64,
+    pub(crate) audit_events: AtomicU64,
+    pub(crate) audit_lost: AtomicU64,
 }
 
 impl Default for Metrics {

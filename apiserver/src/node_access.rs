@@ -1,11 +1,11 @@
 //! Authenticates and authorizes the clients of a node's kubelet port, which asks over its session
 //! (Kubernetes: the kubelet's delegated authentication and authorization). It also admits the
 //! objects that a node creates.
-use crate::admission::question;
 use crate::authentication::authenticator::TokenError;
 use crate::authorization;
 use crate::server::ApiServer;
 use crate::state::ServerState;
+use crate::write::question;
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
 use api::user::UserInfo;

@@ -1,12 +1,11 @@
-//! The parsed request: its path, options, kind and user, and the metadata of its object.
+//! The parsed request: its path, options and handler, and the facts that the filters collect about
+//! it. Nothing here depends on `ServerState`; a request whose kind is known is in `resource`.
 pub(crate) mod admission_record;
+pub(crate) mod attributes;
 pub(crate) mod context;
 pub(crate) mod draft;
 pub(crate) mod handler;
 pub mod info;
-pub(crate) mod metadata;
 pub mod options;
-pub(crate) mod resolve;
-pub(crate) mod resource;
-pub(crate) mod scopes;
+pub(crate) mod public_paths;
 pub(crate) mod unconfirmed_write;

@@ -13,42 +13,42 @@
 //!
 //! `serve_aggregated` replaces steps 3 to 5 if an APIService names another server. The console's
 //! files pass none of the steps.
-use crate::admission::question;
 use crate::authentication::agent::Agent;
 use crate::authentication::cluster_keys::ClusterKeys;
 use crate::authorization::permit::Permit;
-use crate::authorization::{self, attributes, history};
-use crate::encoding::{object, pretty};
-use crate::extension::aggregation::forward::{self, Forwarded};
-use crate::extension::aggregation::routes::RemoteApi;
+use crate::authorization::{self, history};
+use crate::discovery::routes::RemoteApi;
+use crate::encoding::large_response::{self, Preferences};
+use crate::encoding::pretty;
 use crate::filters::confirmation::{self, RequestHead};
-use crate::filters::holder::Holder;
-use crate::filters::seat::Seat;
 use crate::filters::{impersonation, timeout};
+use crate::flow_control::seat::Seat;
 use crate::handlers::dispatch::dispatch;
+use crate::handlers::forward::{self, Forwarded};
 use crate::handlers::history::reading::resolve_mark;
 use crate::handlers::large_request;
 use crate::handlers::non_resource::{self, NonResourceRequest};
-use crate::http::large_response::{self, Preferences};
 use crate::http::request::{BodyFuture, Content, PendingBody, Request, Response};
 use crate::http::{console, unsent};
+use crate::limits::holder::Holder;
 use crate::limits::{PIECE_BYTES, PLAIN_BYTES_MAX, REQUEST_MAX};
 use crate::request::context::{AUDIT_ID, RequestContext};
 use crate::request::handler::Handler;
 use crate::request::info::{self, RequestInfo, Route};
 use crate::request::options::{Parameters, ResourceVersionMatch, list_options};
-use crate::request::resolve;
-use crate::request::resource::{ResourceRequest, no_resource, not_allowed};
-use crate::request::scopes;
 use crate::request::unconfirmed_write::FirstCommand;
+use crate::request::{attributes, public_paths};
+use crate::resource::{ResourceRequest, no_resource, not_allowed, object, resolve};
 use crate::state::consistency;
+use crate::state::scopes;
 use crate::state::{ServerConfig, ServerState};
+use crate::write::question;
 use crate::{audit, authentication};
 use api::admission::question::{Question, Review};
 use api::as_of::AsOf;
 use api::authorization::AuthorizationAttributes;
 use api::kinds::apiregistration::api_service::is_builtin_group;
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::user::UserInfo;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
@@ -147,7 +147,7 @@ impl ApiServer {
             tracing::debug!(parent: &context.span, code, "request served");
             state.metrics.count_request(&context, code, rt::now().since(context.began));
             if state.metrics.has_many_new_series() {
-                crate::metrics::page::forget_deleted(state);
+                crate::handlers::metrics_page::forget_deleted(state);
             }
             let response = response.with(AUDIT_ID, &context.audit_id);
             let response = match context.admission.take_warnings() {
@@ -323,7 +323,7 @@ async fn identify(
 }
 
 fn no_path(path: &str) -> Status {
-    Status::new(404, "NotFound", format!("no such path: {path}"))
+    Status::new(404, Reason::NotFound, format!("no such path: {path}"))
 }
 
 async fn serve_route(
@@ -480,7 +480,7 @@ async fn take_seat(
 ) -> Result<Seat, Status> {
     let is_stream = context.long_running() && context.verb != "watch";
     // Health checks are exempt, so that an overloaded server is not reported as dead.
-    let seat = if is_stream && !reads_history || authorization::allows_anonymous(path) {
+    let seat = if is_stream && !reads_history || public_paths::allows_anonymous(path) {
         Seat::default()
     } else {
         let objects = listed_objects(state, context, query).unwrap_or(1);
@@ -528,7 +528,7 @@ async fn serve_non_resource(
     // then continues to its real request, which reports the reason.
     let past = match &as_of {
         Some(moment)
-            if !authorization::allows_anonymous(path)
+            if !public_paths::allows_anonymous(path)
                 && history::allowed_in_any_namespace(state, &user) =>
         {
             let past = consistency::past(state, moment, scopes::of_discovery());

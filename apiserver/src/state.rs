@@ -1,39 +1,36 @@
 //! The state that all requests share: the member, the served kinds, caches and the open watches.
 pub(crate) mod consistency;
-pub mod metrics_source;
-pub mod nodes;
-pub mod operator;
-pub(crate) mod served_kinds;
+pub(crate) mod scopes;
 pub(crate) mod worker_threads;
 
-use crate::admission::cache::AdmissionCache;
-use crate::audit::sink::AuditConfig;
 use crate::authentication::cluster_keys::{ClusterKeys, SharedKeys};
+use crate::authentication::front_proxy::FrontProxy;
 use crate::authentication::union::{AuthenticationConfig, TokenAuthenticators};
-use crate::authorization::rbac::authorizer::RbacAuthorizer;
+use crate::authorizers::rbac::RbacAuthorizer;
 use crate::discovery::catalog::{Catalog, CatalogCache};
 use crate::discovery::openapi::OpenApiQueues;
+use crate::discovery::routes::{RouteCache, Routes};
+use crate::discovery::served_kinds::{KindCache, ServedKinds};
+use crate::encoding::encoded_events::EncodedEventCache;
 use crate::encryption::Keys;
-use crate::extension::aggregation::identity::FrontProxy;
-use crate::extension::aggregation::routes::{RouteCache, Routes};
+use crate::extension::admission::cache::AdmissionCache;
 use crate::extension::client::{Address, ExtensionClient};
-use crate::extension::conversion::cache::ConversionCache;
+use crate::extension::conversion_cache::ConversionCache;
 use crate::extension::https_client::HttpsExtensionClient;
-use crate::filters::holder::Holder;
-use crate::filters::priority_and_fairness::FlowControl;
+use crate::flow_control::FlowControl;
 use crate::http::console::ConsoleHandler;
+use crate::interfaces::audit_sink::AuditConfig;
+use crate::interfaces::metrics_source::MetricsSource;
+use crate::interfaces::nodes::Nodes;
+use crate::interfaces::operator::Operator;
+use crate::limits::holder::Holder;
 use crate::limits::{
     BUFFERED_BYTES_MAX, CONNECTIONS_MAX, EXTENSION_ANSWERS_BYTES_MAX, PAGED_VIEWS_MAX, TURN,
     WATCH_SHARDS, WATCHES_MAX,
 };
 use crate::metrics::{Metrics, monitored};
-use crate::read::watch::encoded_events::EncodedEventCache;
-use crate::state::metrics_source::MetricsSource;
-use crate::state::nodes::Nodes;
-use crate::state::operator::Operator;
-use crate::state::served_kinds::{KindCache, ServedKinds};
 use api::kinds::registry::KindRegistry;
-use api::status::Status;
+use api::status::{Reason, Status};
 use consensus::Member;
 use dashmap::DashMap;
 use https::body::Budget;
@@ -284,7 +281,7 @@ impl ServerState {
     ) -> Result<WatchGuard, Status> {
         let Some(slot) = self.watch_slots.acquire_busy(holder) else {
             let message = format!("this member already serves {} watches", self.config.watches_max);
-            let mut status = Status::new(429, "TooManyRequests", message);
+            let mut status = Status::new(429, Reason::TooManyRequests, message);
             status.retry_after_seconds = 1;
             return Err(status);
         };

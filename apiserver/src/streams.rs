@@ -26,8 +26,8 @@ mod websocket_reader;
 use crate::http::request::Response;
 use crate::http::websocket::Handshake;
 use crate::request::handler::Stream;
-use crate::request::resource::ResourceRequest;
-use api::status::Status;
+use crate::resource::ResourceRequest;
+use api::status::{Reason, Status};
 
 /// Dispatches a request for a streaming subresource.
 ///
@@ -37,7 +37,7 @@ pub async fn serve(mut request: ResourceRequest, stream: Stream) -> Result<Respo
     if request.past.is_some() {
         return Err(Status::new(
             405,
-            "MethodNotAllowed",
+            Reason::MethodNotAllowed,
             "logs, exec, attach, port-forward and proxy are not available under /asof/",
         ));
     }

@@ -1,43 +1,59 @@
-//! The write path: create, update, patch, apply and delete (Kubernetes' `endpoints/handlers` and
-//! `registry/store.go`).
+//! The write path, which turns the object of a request into one command for the log (Kubernetes'
+//! `endpoints/handlers` and `registry/store.go`).
 //!
-//! A request arrives here authenticated and authorized. Each verb decodes the body, runs admission
-//! and validation, and commits one command. The rules of a single kind come from its `Strategy` in
-//! `api::kinds`.
+//! A request arrives authenticated and authorized in `verbs`, which decodes its body. Each create
+//! and each update then takes the following steps. The code in this file has the same numbers.
+//!
+//! 1. **Read** a view. An update finds the stored object there, and applies the client's change.
+//! 2. **Reset** the fields that a client may not set, such as `uid`, and add the defaults.
+//! 3. **Mutating admission** lets plug-ins, policies and webhooks change the object.
+//! 4. **Prevent escalation:** a role or a binding may grant only what its author may grant. This
+//!    follows step 3, so it also covers the rules that a webhook has added.
+//! 5. **Prepare** the object: the server adds its own values, such as a generated name.
+//! 6. **Validate** the object. This follows steps 3 and 5, so it covers their changes too.
+//! 7. **Allocate** the values that only one object may have, such as a cluster IP.
+//! 8. **Validating admission** sees the result, and can only accept or refuse it.
+//! 9. **Commit** the object, its allocations and its quota charges as one command.
+//!
+//! The rules of a single kind come from its `Strategy` in `api::kinds`. A deletion has no new
+//! object to check, so it takes a shorter path, in `deletion`.
+//!
+//! These rules must stay true:
+//! - Only step 9 writes. So the steps can be repeated, and a dry run can stop before the command.
+//! - No lock protects the object between steps 1 and 9. The command has a condition instead: the
+//!   name is still free, or the object still has the revision that step 1 read.
+//! - An attempt that makes a different object passes validating admission again.
 pub mod commit;
 pub mod delete_collection;
 pub mod deletion;
 pub mod managed_fields;
 pub mod patch;
+mod preparation;
+pub(crate) mod question;
 pub mod quota;
 mod secrets;
 mod size;
 pub mod submit;
 pub mod subresource;
+mod token_secret;
 mod validation;
+pub mod verbs;
 
 use crate::admission::{self, AdmissionChain, namespace_lifecycle};
-use crate::authentication::token_secret;
-use crate::authorization::rbac::escalation;
-use crate::authorization::{attributes, authorize};
-use crate::encoding::decode::{self, Decoded};
-use crate::encoding::negotiation::PatchType;
-use crate::extension::conversion;
-use crate::http::request::Response;
-use crate::limits::{DRAW_ATTEMPTS, WRITE_ATTEMPTS};
-use crate::request::metadata;
-use crate::request::options::{DeleteOptions, WriteOptions, write_options};
-use crate::request::resource::{MODIFIED, ResourceRequest};
+use crate::attempt::Attempt;
+use crate::authorization::escalation;
+use crate::request::options::WriteOptions;
+use crate::resource::{ResourceRequest, conversion, metadata, object};
 use api::admission::request::Operation;
+use api::kind::Kind;
 use api::kinds::excerpt::{self, Ownership, PodRemainder};
 use api::kinds::strategy::Allocation;
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::{kinds, unimplemented};
-use commit::{NewObject, UpdateAttempt, Written};
-use deletion::DeleteOutcome;
-use model::command::Refusal;
+use commit::{NewObject, PendingUpdate, Written};
 use model::object::Object;
-use patch::{PatchRequest, Reads};
+use patch::Reads;
+use preparation::Withheld;
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
@@ -45,150 +61,95 @@ use store::view::View;
 /// The texts of a response's `Warning` headers.
 pub type Warnings = Vec<String>;
 
-/// POST to a collection.
-///
-/// # Errors
-/// 400 for the body, 403 from admission, 422 from validation, 409 if the name is in use.
-pub async fn create(request: &ResourceRequest) -> Result<Response, Status> {
-    let options = write_options("CreateOptions", &request.query)?;
-    let Decoded { value: mut object, mut warnings } =
-        decode::object(request, options.validation).await?;
-    metadata::set_namespace(request, &mut object)?;
-    let mut retries = if metadata::needs_generated_name(&object) { DRAW_ATTEMPTS - 1 } else { 0 };
-    let (written, create_warnings) = loop {
-        let attempt = if retries > 0 { object.clone() } else { object.take() };
-        match create_object(request, &options, attempt).await {
-            // The generated name is in use. All steps run again, because some of them depend on the
-            // name.
-            Err(status) if status.reason == "AlreadyExists" && retries > 0 => retries -= 1,
-            result => break result?,
-        }
-    };
-    warnings.extend(create_warnings);
-    Ok(written.respond(request, 201)?.warn(&warnings))
-}
-
-/// Creates an object for a POST, or for a PUT or apply whose object does not exist.
+/// Takes a new object through all steps, for a POST, or for a PUT or apply whose object does not
+/// exist. The module's documentation explains their order.
 async fn create_object(
     request: &ResourceRequest,
     options: &WriteOptions,
     mut object: Value,
 ) -> Result<(Written, Warnings), Status> {
-    let kind = &request.kind;
-    let strategy = kinds::strategy(&request.kind);
+    // 1. Read.
     let view = view_for_create(request, &object).await?;
-    let has_resource_version = metadata::has_resource_version(&object);
+    let attempt = Attempt::new(request, &view, Operation::Create, options.dry_run, None);
+    let admission = AdmissionChain::new(attempt);
 
-    let admission = AdmissionChain::new(request, &view, options.dry_run, None);
-    admission.reset(&mut object)?;
+    // 2. Reset. This removes a `resourceVersion`, which step 9 must still refuse.
+    let has_resource_version = metadata::has_resource_version(&object);
+    attempt.reset(&mut object)?;
     // The client owns its fields and their defaults, but not the fields that the next steps add.
+    // An apply has recorded its fields already.
     if !options.applies {
         managed_fields::update(request, None, &mut object, options);
     }
+
+    // 3. Mutating admission.
     admission.mutate(&mut object).await?;
+
+    // 4. Prevent escalation.
     escalation::create(request, &view, &object)?;
+
+    // 5. Prepare. The name and the uid come first, because a kind may use them: a Job puts both
+    // into the labels of its pods.
     if metadata::needs_generated_name(&object) {
         metadata::generate_name(&mut object);
     }
     let identity = metadata::new_identity(request, view.time());
     identity.write_to(&mut object);
-    admission.run(strategy.prepare, &mut object)?;
-    // This is not part of the Secret's strategy, because the signing key never enters `api`.
-    let hide_token = token_secret::prepare(request, &view, &mut object);
+    let withheld = preparation::prepare(&attempt, &mut object)?;
 
+    // 6. Validate.
     let mut warnings = validation::validate(request, None, &object).await?;
-    let mut own_warnings = (strategy.warnings)(&object);
-    own_warnings.extend(kinds::core::pod::warnings::on_write(kind, None, &object));
-    own_warnings.extend(unimplemented::warnings(kind, &object));
+    let kind_warnings = warnings_of_kind(&request.kind, None, &object);
 
-    // After a conflict on a random address or port, admission must see the next one.
+    // Another request may take the same random address or port first. The last three steps then
+    // run again, because admission must see the next one. Only a kind that allocates needs a copy.
+    let allocates = kinds::strategy(&request.kind).allocate.is_some();
     let mut draws = 0;
     let (written, admission_warnings) = loop {
+        // 7. Allocate.
         draws += 1;
-        let mut object = if strategy.allocate.is_some() { object.clone() } else { object.take() };
-        let allocations = commit::allocate(&admission, &mut object)?;
-        let warnings =
-            admission.validate(&token_secret::for_admission(&object, hide_token)).await?;
+        let mut object = if allocates { object.clone() } else { object.take() };
+        let allocations = attempt.allocate(&mut object)?;
 
-        let storable = conversion::to_storage(request, &object).await?;
+        // 8. Validating admission.
+        let warnings = admission.validate(&withheld.hide_from_admission(&object)).await?;
+
+        // 9. Commit. The namespace may have been deleted, or have got a quota, while a webhook for
+        // conversion or admission answered. So the view is read again in that case.
+        let converted = conversion::to_storage(request, &object).await?;
+        let may_have_waited = converted.is_some()
+            || (admission.is_dynamic() && request.origin.admission.webhook_called());
         let mut view = view.clone();
-        if storable.is_some() || admission.is_dynamic() && request.origin.admission.webhook_called()
-        {
-            // The namespace may have been deleted, or have got a quota, while the webhook answered.
+        if may_have_waited {
             view = Box::pin(view_for_create(request, &object)).await?;
         }
         if options.dry_run {
             commit::create_dry_run(request, &view, &object)?;
-            if hide_token {
-                token_secret::hide_token(&mut object);
-            }
             break (Written::NotStored(object), warnings);
         }
         if has_resource_version {
             // Kubernetes checks this last, and reports an internal error.
-            return Err(Status::new(
-                500,
-                "",
-                "resourceVersion should not be set on objects to be created",
-            ));
+            let message = "resourceVersion should not be set on objects to be created";
+            return Err(Status::new(500, Reason::Unspecified, message));
         }
-        let new = NewObject { value: storable.unwrap_or(object), identity, allocations, draws };
+        let new = NewObject { value: converted.unwrap_or(object), identity, allocations, draws };
         if let Some(stored) = commit::create(request, view, new).await? {
-            let stored = conversion::written(request, stored).await?;
-            let shown = if hide_token { token_secret::without_token(&stored)? } else { stored };
-            break (Written::Stored(shown), warnings);
+            break (Written::Stored(conversion::written(request, stored).await?), warnings);
         }
     };
+
     warnings.extend(admission_warnings);
-    warnings.extend(own_warnings);
-    Ok((written, warnings))
+    warnings.extend(kind_warnings);
+    Ok((withheld.hide_from_creator(written)?, warnings))
 }
 
-/// A view in which the namespace of the new `object` is active.
-async fn view_for_create(request: &ResourceRequest, object: &Value) -> Result<Arc<View>, Status> {
-    let view = request.view_for_write().await?;
-    namespace_lifecycle::check_namespace_active(request, &view, metadata::text(object, "name"))?;
-    Ok(view)
-}
-
-/// PUT of an object or of a subresource such as `/status`.
-///
-/// # Errors
-/// 400 for the body; otherwise as `guaranteed_update`.
-pub async fn update(request: &ResourceRequest) -> Result<Response, Status> {
-    let options = write_options("UpdateOptions", &request.query)?;
-    let Decoded { value: mut object, warnings: body_warnings } =
-        decode::object(request, options.validation).await?;
-    metadata::set_namespace(request, &mut object)?;
-    metadata::require_name(request, &object)?;
-    metadata::check_name(request, &object)?;
-    let conditional = metadata::has_resource_version(&object);
-    let change = |current: &Object, _: &Value| {
-        metadata::check_preconditions(request, current, &object)?;
-        metadata::require_resource_version(request, &object)?;
-        Ok((object.clone(), Vec::new()))
-    };
-    match guaranteed_update(request, &options, conditional, Reads::StatusAndMetadata, change).await
-    {
-        Ok((written, warnings)) => {
-            return Ok(written.respond(request, 200)?.warn(&warnings).warn(&body_warnings));
-        }
-        Err(status)
-            if is_missing(request, &status)
-                && !conditional
-                && kinds::strategy(&request.kind).create_on_update => {}
-        Err(status) => return Err(status),
-    }
-    authorize_create(request).await?;
-    let (written, warnings) = create_object(request, &options, object).await?;
-    Ok(written.respond(request, 201)?.warn(&body_warnings).warn(&warnings))
-}
-
-/// The read-modify-write loop of PUT, PATCH, apply and `/scale` (Kubernetes' `GuaranteedUpdate`).
+/// Takes an existing object through all steps. This is the read-modify-write loop of PUT, PATCH,
+/// apply and `/scale` (Kubernetes' `GuaranteedUpdate`).
 ///
 /// `change` gets the stored object and its decoded form, and returns the object that the client
-/// requests, or for apply its configuration. After a conflict the loop starts again, unless the
-/// update is `conditional`: the client named a `resourceVersion`.
+/// requests, or for apply its configuration. `reads` says which parts `change` looks at. If another
+/// write changes the object first, all steps run again on its result, so neither change is lost. A
+/// `conditional` update fails instead, because its client has named a `resourceVersion`.
 ///
 /// # Errors
 /// 404, the error of `change`, 403 from admission, 422 from validation, 409 for a conflict.
@@ -203,13 +164,15 @@ pub async fn guaranteed_update(
     loop {
         number += 1;
         admission::check_attempt(request, number)?;
+
+        // 1. Read the object as the client knows it: decrypted, and in the request's version.
         let (view, current) = read_current(request, number).await?;
         request.check_definition(&view)?;
         let current =
             conversion::object(request, request.state.config.keys.open(&current)?).await?;
         let (mut old, remainder) = match read_excerpt(request, &view, options, reads, &current) {
             Some((excerpt, remainder)) => (excerpt, Some(remainder)),
-            None => (crate::encoding::object::value(request, &current), None),
+            None => (object::value(request, &current), None),
         };
         let stored_template = kinds::pod_template(&request.kind, &old).cloned();
         // A default that the stored object lacks must not look like a change. A custom object has
@@ -221,12 +184,17 @@ pub async fn guaranteed_update(
         if options.applies {
             new = managed_fields::apply(request, Some(&old), new, options).await?;
         }
+
+        // Steps 2 to 8.
         let allocations =
             before_update(request, &view, options, &old, &mut new, &mut warnings).await?;
+
+        // 9. Commit. A pod template that has only gained defaults stays as it was stored, because
+        // a changed template would replace all pods.
         if let Some(stored) = stored_template {
             kinds::keep_stored_template(&request.kind, stored, &old, &mut new);
         }
-        let attempt = UpdateAttempt {
+        let update = PendingUpdate {
             number,
             conditional,
             dry_run: options.dry_run,
@@ -236,32 +204,17 @@ pub async fn guaranteed_update(
             remainder,
             allocations,
         };
-        if let Some(written) = commit::update(request, attempt, new).await? {
+        if let Some(written) = commit::update(request, update, new).await? {
             return Ok((written, warnings));
         }
     }
 }
 
-/// Decodes only an excerpt of `current`, if that suffices for every step of this update.
-fn read_excerpt<'a>(
-    request: &ResourceRequest,
-    view: &View,
-    options: &WriteOptions,
-    reads: Reads,
-    current: &'a Object,
-) -> Option<(Value, PodRemainder<'a>)> {
-    // A dry run and an update that removes the object respond with the decoded object.
-    let suffices = reads == Reads::StatusAndMetadata
-        && request.target.subresource == "status"
-        && !options.dry_run
-        && current.facet.deleting.is_none()
-        && request.draft.is_none()
-        && !AdmissionChain::of(request, view, Operation::Update, false, None).is_dynamic();
-    suffices.then(|| excerpt::read(current, Ownership::Recorded))?
-}
-
-/// Turns the requested object into the object to store (Kubernetes' `BeforeUpdate`, with both
-/// admission passes).
+/// Runs steps 2 to 8 of an update, which turn the requested object `new` into the object to store
+/// (Kubernetes' `BeforeUpdate`, with both admission passes). Returns the new allocations.
+///
+/// A subresource such as `/status` changes only its own fields. So it skips the kind's preparation,
+/// allocations and warnings, which concern the rest of the object.
 async fn before_update(
     request: &ResourceRequest,
     view: &View,
@@ -271,169 +224,68 @@ async fn before_update(
     warnings: &mut Warnings,
 ) -> Result<Vec<Allocation>, Status> {
     let kind = &request.kind;
-    let strategy = kinds::strategy(&request.kind);
-    let subresource = request.target.subresource.as_str();
-    let main_resource = subresource.is_empty();
-    let applied_fields = new["metadata"].get("managedFields").filter(|_| options.applies).cloned();
+    let is_main_resource = request.target.subresource.is_empty();
+    let attempt = Attempt::new(request, view, Operation::Update, options.dry_run, Some(old));
+    let admission = AdmissionChain::new(attempt);
 
-    let admission = AdmissionChain::new(request, view, options.dry_run, Some(old));
-    admission.reset(new)?;
-    let mut requested = (!options.applies && admission.is_dynamic()).then(|| new.clone());
+    // 2. Reset. An apply has already computed the managed fields. They are set aside for step 5,
+    // because the reset for a subresource starts again from the stored object.
+    let applied_fields =
+        if options.applies { new["metadata"].get("managedFields").cloned() } else { None };
+    attempt.reset(new)?;
+
+    // 3. Mutating admission. The client must not own what a policy or a webhook changes, so step 5
+    // needs a copy of the object from before such a change.
+    let needs_copy = !options.applies && admission.is_dynamic();
+    let mut before_mutation = needs_copy.then(|| new.clone());
     if admission.mutate(new).await?.is_empty() {
-        requested = None;
+        before_mutation = None;
     }
+
+    // 4. Prevent escalation.
     escalation::update(request, view, old, new)?;
-    let mut hide_token = false;
-    if main_resource {
-        admission.run(strategy.prepare, new)?;
-        hide_token = token_secret::prepare(request, view, new);
-    }
+
+    // 5. Prepare. The generation follows, because the preparation may still change the spec.
+    let withheld =
+        if is_main_resource { preparation::prepare(&attempt, new)? } else { Withheld::Nothing };
     metadata::update_generation(kind, old, new);
-    if let Some(requested) = requested {
+    // Record which manager owns each field.
+    if let Some(requested) = before_mutation {
         managed_fields::update_as_requested(request, old, requested, new, options);
     } else if !options.applies {
         managed_fields::update(request, Some(old), new, options);
     } else if let Some(fields) = applied_fields {
         new["metadata"]["managedFields"] = fields;
     }
-    if kind.conversion.is_some() && !options.applies && request.draft.is_none() {
+    if managed_fields::must_update_other_versions(request, options) {
         Box::pin(managed_fields::update_other_versions(request, old, new, options)).await;
     }
-    (strategy.update_unmanaged_fields)(old, new);
+    // These changes come after the record, so that the client does not own them.
+    (kinds::strategy(kind).update_unmanaged_fields)(old, new);
 
+    // 6. Validate.
     warnings.extend(validation::validate(request, Some(old), new).await?);
-    let allocations = if main_resource { commit::allocate(&admission, new)? } else { Vec::new() };
-    warnings.extend(admission.validate(&token_secret::for_admission(new, hide_token)).await?);
-    if main_resource {
-        warnings.extend((strategy.warnings)(new));
-        warnings.extend(kinds::core::pod::warnings::on_write(kind, Some(old), new));
-        warnings.extend(unimplemented::warnings(kind, new));
+
+    // 7. Allocate.
+    let allocations = if is_main_resource { attempt.allocate(new)? } else { Vec::new() };
+
+    // 8. Validating admission.
+    warnings.extend(admission.validate(&withheld.hide_from_admission(new)).await?);
+
+    if is_main_resource {
+        warnings.extend(warnings_of_kind(kind, Some(old), new));
     }
     Ok(allocations)
 }
 
-/// PATCH of an object or of a subresource such as `/status`.
-///
-/// # Errors
-/// 415 for an unknown patch type, 422 for a patch that cannot be applied; otherwise as
-/// `guaranteed_update`.
-pub async fn patch(request: &ResourceRequest) -> Result<Response, Status> {
-    let patch = patch::read(request).await?;
-    if patch.patch_type == PatchType::Apply {
-        return apply(request, patch).await;
-    }
-    let change = |current: &Object, old: &Value| patch.patch_object(request, current, old);
-    let options = &patch.options;
-    let conditional = patch.is_conditional();
-    let (written, warnings) =
-        guaranteed_update(request, options, conditional, patch.reads(), change).await?;
-    Ok(written.respond(request, 200)?.warn(&warnings))
+/// Returns the view for a create, after checking that the namespace of `object` is active in it.
+async fn view_for_create(request: &ResourceRequest, object: &Value) -> Result<Arc<View>, Status> {
+    let view = request.view_for_write().await?;
+    namespace_lifecycle::check_namespace_active(request, &view, metadata::text(object, "name"))?;
+    Ok(view)
 }
 
-/// Server-side apply: updates the object, or creates it if it does not exist.
-async fn apply(request: &ResourceRequest, mut patch: PatchRequest) -> Result<Response, Status> {
-    let body_warnings = patch.check_configuration(request)?;
-    let configuration = &patch.document;
-    let options = &patch.options;
-    let conditional = patch.is_conditional();
-    let change = |current: &Object, _: &Value| {
-        metadata::check_uid_unchanged(request, current, configuration)?;
-        Ok((configuration.clone(), Vec::new()))
-    };
-    for attempt in 1..=WRITE_ATTEMPTS {
-        admission::check_attempt(request, attempt)?;
-        match guaranteed_update(request, options, conditional, Reads::WholeObject, change).await {
-            Ok((written, warnings)) => {
-                return Ok(written.respond(request, 200)?.warn(&warnings).warn(&body_warnings));
-            }
-            // In a transaction, a version is a precondition also for an object that is missing.
-            Err(status)
-                if is_missing(request, &status) && !(conditional && request.draft.is_some()) => {}
-            Err(status) => return Err(status),
-        }
-        authorize_create(request).await?;
-        let uid = metadata::text(configuration, "uid");
-        if !uid.is_empty() {
-            let reason = format!(
-                "uid mismatch: the provided object specified uid {uid}, and no existing object was \
-                 found"
-            );
-            return Err(request.conflict(&reason));
-        }
-        let mut object =
-            managed_fields::apply(request, None, configuration.clone(), options).await?;
-        api::unstructured::unset(&mut object, &["metadata", "resourceVersion"]);
-        match create_object(request, options, object).await {
-            Ok((written, warnings)) => {
-                return Ok(written.respond(request, 201)?.warn(&body_warnings).warn(&warnings));
-            }
-            // Another client created the object first: apply to that one.
-            Err(status) if status.reason == "AlreadyExists" => {}
-            Err(status) => return Err(status),
-        }
-    }
-    Err(request.conflict(MODIFIED))
-}
-
-/// DELETE of one object. An object with finalizers or a grace period is only marked for deletion.
-///
-/// # Errors
-/// 422 for the options, 403 for a protected object or from admission, 404, 409 for a failed
-/// precondition.
-pub async fn delete(request: &ResourceRequest) -> Result<Response, Status> {
-    let kind = &request.kind;
-    let strategy = &kinds::strategy(&request.kind).delete;
-    let options = deletion::read_options(request)?;
-    if let Some(reason) = (strategy.protection)(&request.target.name) {
-        return Err(Status::forbidden(&kind.group, &kind.plural, &request.target.name, reason));
-    }
-    let warning =
-        strategy.propagation_warning.filter(|_| options.propagation.is_none()).map(str::to_owned);
-    Ok(delete_object(request, &options).await?.warn(warning.as_slice()))
-}
-
-async fn delete_object(
-    request: &ResourceRequest,
-    options: &DeleteOptions,
-) -> Result<Response, Status> {
-    for attempt in 1..=WRITE_ATTEMPTS {
-        admission::check_attempt(request, attempt)?;
-        let (view, current) = read_current(request, attempt).await?;
-        deletion::check_preconditions(request, options, &current)?;
-        let outcome = deletion::plan(request, &view, options, &current).await?;
-        let removed = matches!(outcome, DeleteOutcome::Removed(_));
-        let writes = match outcome {
-            DeleteOutcome::Marked(object) if options.dry_run => {
-                let version = request.kind.api_version();
-                let object = Box::pin(conversion::value(request, object, version)).await?;
-                return Written::NotStored(object)
-                    .respond(request, deletion::pending_code(options));
-            }
-            outcome => outcome.into_writes(request, &current)?,
-        };
-        if writes.is_empty() || options.dry_run {
-            return deletion::respond(request, options, &current, removed).await;
-        }
-        match submit::submit(request, view.revision(), writes).await? {
-            Ok(objects) => {
-                return deletion::respond(
-                    request,
-                    options,
-                    objects.first().unwrap_or(&current),
-                    removed,
-                )
-                .await;
-            }
-            Err(refused) if refused.write == 0 && refused.refusal == Refusal::NotFound => {
-                return Err(request.not_found());
-            }
-            Err(_) => {}
-        }
-    }
-    Err(request.conflict(MODIFIED))
-}
-
-/// Reads the object of the URL.
+/// Returns the view for the attempt with this number, and the object of the URL in it.
 async fn read_current(
     request: &ResourceRequest,
     attempt: usize,
@@ -444,16 +296,35 @@ async fn read_current(
     Ok((view, current))
 }
 
-/// Whether an update of the main resource failed because its object does not exist.
-fn is_missing(request: &ResourceRequest, status: &Status) -> bool {
-    status.code == 404
-        && status.name == request.target.name
-        && request.target.subresource.is_empty()
+/// Decodes only an excerpt of `current`, if that suffices for every step of this update. This
+/// saves work in the most frequent write of a cluster, which is that of a pod's status.
+fn read_excerpt<'a>(
+    request: &ResourceRequest,
+    view: &View,
+    options: &WriteOptions,
+    reads: Reads,
+    current: &'a Object,
+) -> Option<(Value, PodRemainder<'a>)> {
+    let needs_only_status =
+        reads == Reads::StatusAndMetadata && request.target.subresource == "status";
+    if !needs_only_status || request.draft.is_some() {
+        return None;
+    }
+    // A dry run and an update that removes the object respond with the decoded object.
+    if options.dry_run || current.facet.deleting.is_some() {
+        return None;
+    }
+    // Policies and webhooks may read any field.
+    if admission::is_dynamic(request, view, Operation::Update) {
+        return None;
+    }
+    excerpt::read(current, Ownership::Recorded)
 }
 
-/// Authorizes `create` for a PUT or apply whose object does not exist.
-async fn authorize_create(request: &ResourceRequest) -> Result<(), Status> {
-    authorize(&request.state, &request.user, &attributes::of(&request.target, "create", &[]))
-        .await
-        .map(|_| ())
+/// Returns the warnings about a valid object, such as for a field that Rutter does not implement.
+fn warnings_of_kind(kind: &Kind, old: Option<&Value>, new: &Value) -> Warnings {
+    let mut warnings = (kinds::strategy(kind).warnings)(new);
+    warnings.extend(kinds::core::pod::warnings::on_write(kind, old, new));
+    warnings.extend(unimplemented::warnings(kind, new));
+    warnings
 }

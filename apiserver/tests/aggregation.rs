@@ -2,7 +2,8 @@
 use crate::serve::clock::{Clock, with_clock};
 use crate::serve::{Reply, ask, ask_as};
 use api::user::UserInfo;
-use apiserver::extension::aggregation::{self, identity::FrontProxy};
+use apiserver::aggregation;
+use apiserver::authentication::front_proxy::FrontProxy;
 use apiserver::extension::client::{
     CallError, ClientCertificate, ExtensionClient, ExtensionRequest, ExtensionResponse,
     ResponseBody, Server,

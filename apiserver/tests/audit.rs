@@ -4,7 +4,7 @@ use crate::serve;
 use crate::serve::{ask, ask_as};
 use api::audit::Policy;
 use api::user::UserInfo;
-use apiserver::audit::sink::{AuditConfig, Sink};
+use apiserver::interfaces::audit_sink::{AuditConfig, Sink};
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use bytes::Bytes;

@@ -4,9 +4,9 @@
 
 use crate::serve::{Reply, ask};
 use apiserver::http::request::Duplex;
+use apiserver::interfaces::nodes::Nodes;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
-use apiserver::state::nodes::Nodes;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, SinkExt as _, StreamExt as _};
 use http_body_util::{BodyExt as _, Full};

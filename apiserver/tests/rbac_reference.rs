@@ -4,7 +4,7 @@
 use api::authorization::AuthorizationAttributes;
 use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES};
 use api::user::UserInfo;
-use apiserver::authorization::rbac::authorizer::RbacAuthorizer;
+use apiserver::authorizers::rbac::RbacAuthorizer;
 use model::command::{Change, Condition, Write};
 use model::object::key::Key;
 use proptest::prelude::*;

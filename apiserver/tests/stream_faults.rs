@@ -3,8 +3,8 @@
 use crate::streams::{POD, Spdy, UPGRADE, begin, server_with, websocket};
 use api::status::Status;
 use apiserver::http::request::Duplex;
+use apiserver::interfaces::nodes::Nodes;
 use apiserver::server::ApiServer;
-use apiserver::state::nodes::Nodes;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join};
 use futures::{FutureExt as _, SinkExt as _, StreamExt as _};

@@ -1,6 +1,6 @@
 //! The server reads the body of a request only if the request's handler uses it.
 use crate::serve::with_pod;
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::user::UserInfo;
 use apiserver::http::request::Request;
 use futures::FutureExt as _;
@@ -32,7 +32,7 @@ async fn a_body_is_read_only_for_a_handler_that_uses_it() {
             user: Some(UserInfo::new("admin", &["system:masters"])),
             from: None,
         };
-        let failing = futures::future::err(Status::new(408, "Timeout", "the body was read"));
+        let failing = futures::future::err(Status::new(408, Reason::Timeout, "the body was read"));
         let response = api.handle_with(request, failing.boxed()).await;
         assert_eq!(response.code == 408, is_read, "{method} {path}");
     }

@@ -8,10 +8,10 @@ mod transport;
 
 use crate::serve::{Reply, ask};
 use api::audit::Policy;
-use apiserver::audit::sink::{AuditConfig, Sink};
 use apiserver::extension::client::{
     CallError, ExtensionClient, ExtensionRequest, ExtensionResponse, Server,
 };
+use apiserver::interfaces::audit_sink::{AuditConfig, Sink};
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 use base64::Engine as _;

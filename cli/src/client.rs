@@ -2,7 +2,7 @@
 //! what the user can do.
 use crate::failure::Failure;
 use bytes::Bytes;
-use client::{ApiError, ApiServer, Kubeconfig};
+use client::{ApiConnector, ApiError, Kubeconfig};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use https::body::{pieces, read_alone};
 use hyper::body::Incoming;
@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 #[derive(Clone)]
 pub struct ApiClient {
-    server: ApiServer,
+    server: ApiConnector,
     shared: Option<Arc<ConnectionPool>>,
     /// The members that are tried if this one accepts no connection.
     others: Vec<Self>,
@@ -49,7 +49,7 @@ impl From<ApiError> for Failure {
 
 impl ApiClient {
     pub fn new(config: &Kubeconfig) -> Result<Self, Failure> {
-        Ok(Self { server: ApiServer::new(config.clone())?, shared: None, others: Vec::new() })
+        Ok(Self { server: ApiConnector::new(config.clone())?, shared: None, others: Vec::new() })
     }
 
     /// Like `new`. If the server is a member, the others take its place while it is down.

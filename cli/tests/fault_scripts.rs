@@ -5,7 +5,8 @@ use std::path::Path;
 use std::process::Command;
 use testing::{Need, require};
 
-fn run(script: &str, rounds: &str) {
+/// Runs a script in namespaces of its own, with a scratch directory as its first argument.
+pub(crate) fn run(script: &str, arguments: &[&str]) {
     let dir = tempfile::tempdir().expect("a directory");
     symlink(rutter(), dir.path().join("rutter")).expect("links");
     if Path::new(&any_kubectl()).is_absolute() {
@@ -16,7 +17,7 @@ fn run(script: &str, rounds: &str) {
         .args(["--net", "--pid", "--mount-proc", "--kill-child"])
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts").join(script))
         .arg(dir.path())
-        .arg(rounds)
+        .args(arguments)
         .env("PATH", path)
         .status();
     let logs = || Command::new("sh").args(["-c", "tail -n 20 *.log"]).current_dir(&dir).status();
@@ -27,7 +28,7 @@ fn run(script: &str, rounds: &str) {
 fn members_serve_with_held_delayed_and_dropped_packets() {
     let tun = Need::File("/dev/net/tun", "the kernel module tun");
     if require(&[Need::Networks, tun, Need::Program("python3"), Need::Program("haproxy")]) {
-        run("member_faults.py", "2");
+        run("member_faults.py", &["2"]);
     }
 }
 
@@ -39,13 +40,13 @@ fn members_and_nodes_work_after_power_cuts() {
         Need::Program("python3"),
         Need::Program("mkfs.ext4"),
     ]) {
-        run("power_cuts.py", "1");
+        run("power_cuts.py", &["1"]);
     }
 }
 
 #[test]
 fn each_stream_delivers_all_bytes_or_fails_whichever_hop_breaks() {
     if require(&[Need::Networks, Need::Program("python3")]) {
-        run("broken_streams.py", "1");
+        run("broken_streams.py", &["1"]);
     }
 }

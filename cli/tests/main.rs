@@ -38,6 +38,7 @@ mod secrets;
 mod space;
 mod tokens;
 mod trial_pod;
+mod tutorials;
 mod undo;
 mod upgrade;
 mod volumes;

@@ -6,7 +6,7 @@ use crate::error::ControlError;
 use crate::kubeconfig::{certificate, kubeconfig, with_members};
 use crate::limits::{ADMINISTRATORS_MAX, KUBECONFIG_LEFT_MIN, SETUP_RETRY_PAUSE};
 use crate::submit::{Actor, command};
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::user::ADMINISTRATORS;
 use apiserver::bootstrap::has_administrators;
 use consensus::{Member, MemberInfo, MembershipEntry};
@@ -32,7 +32,7 @@ pub(crate) async fn renew_copy(
 ) -> Result<String, Status> {
     if by.actor != USER {
         let message = "only the certificate of admin.kubeconfig is renewed";
-        return Err(Status::new(403, "Forbidden", message));
+        return Err(Status::new(403, Reason::Forbidden, message));
     }
     let signed = authority.sign(&administrator(), public_key, member.now());
     let certificate = signed.map_err(|error| Status::bad_request(error.to_string()))?;

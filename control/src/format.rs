@@ -7,7 +7,7 @@ use crate::limits::{HEALTH_POLL, JOIN_TIMEOUT};
 use crate::member_protocol::{MemberHealth, MemberStatus};
 use crate::stop::Stop;
 use crate::submit::{Actor, command};
-use api::status::Status;
+use api::status::{Reason, Status};
 use consensus::{Member, MemberInfo, MembershipEntry};
 use model::cluster::{self, Cluster, Format};
 use model::command::Outcome;
@@ -92,7 +92,7 @@ pub(crate) async fn raise(member: &Member, by: Actor<'_>, view: &View) -> Result
         Ok(Outcome::Done { .. }) => Ok(()),
         Ok(Outcome::Refused { .. }) => Err(Status::new(
             409,
-            "Conflict",
+            Reason::Conflict,
             "the cluster's format was changed meanwhile: try again",
         )),
         Err(error) => Err(Status::unavailable(format!("cannot raise the format: {error}"))),

@@ -19,7 +19,7 @@ use crate::peers::addresses;
 use crate::serving_certificate::{CertificateRenewal, ServingCertificate};
 use crate::wiring::{MemberParts, WiredMember, wire};
 use api::cluster_network::ClusterNetwork;
-use apiserver::http::HttpServer;
+use apiserver::listener::HttpServer;
 use cloud::grpc::GrpcCloud;
 use cloud::provider::CloudProvider;
 use consensus::{Health, Member, MemberInfo, Tuning};

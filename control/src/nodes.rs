@@ -14,6 +14,7 @@ mod metrics_source;
 mod moves;
 mod outbox;
 mod presence;
+mod report_error;
 mod requests;
 mod resume;
 mod secrets;

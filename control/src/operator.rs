@@ -24,9 +24,9 @@ use crate::operator::rotation::{Rotation, Stragglers};
 use crate::peers::Peers;
 use crate::submit::Actor;
 use api::parts::Part;
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::typed::core_v1::Node;
-use apiserver::state::operator::{Operation, OperationOutput};
+use apiserver::interfaces::operator::{Operation, OperationOutput};
 use bytes::Bytes;
 use consensus::MembershipEntry;
 use futures::future::{BoxFuture, join_all};
@@ -52,7 +52,7 @@ pub struct Operator {
     pub serves_load_generator: bool,
 }
 
-impl apiserver::state::operator::Operator for Operator {
+impl apiserver::interfaces::operator::Operator for Operator {
     fn call(&self, operation: Operation) -> BoxFuture<'static, Result<OperationOutput, Status>> {
         let operator = self.clone();
         async move { operator.answer(operation).await }.boxed()
@@ -258,7 +258,7 @@ impl Operator {
         let authority = match role {
             Role::Node => self.authority()?.get(),
             Role::Member => (self.authority()?.exportable())
-                .map_err(|error| Status::new(409, "Conflict", error.to_string()))?,
+                .map_err(|error| Status::new(409, Reason::Conflict, error.to_string()))?,
         };
         let token =
             join_tokens::create(&self.link_server.member, by, &authority, role, valid_ms, replaces)
@@ -294,7 +294,7 @@ impl Operator {
                 "the log entry of revision {from} is no longer kept: the oldest available revision \
                  is {first}"
             );
-            Status::new(410, "Expired", message)
+            Status::new(410, Reason::Expired, message)
         };
         let lines = lines
             .ok_or_else(expired)?
@@ -305,7 +305,7 @@ impl Operator {
 }
 
 fn unknown(operation: &Operation) -> Status {
-    Status::new(404, "NotFound", format!("there is no operation {}", operation.verb))
+    Status::new(404, Reason::NotFound, format!("there is no operation {}", operation.verb))
 }
 
 fn member_line(

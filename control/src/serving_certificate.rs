@@ -7,7 +7,7 @@ use crate::authority::EXPIRATION;
 use crate::error::ControlError;
 use crate::limits::{CERTIFICATE_POLL, OLD_CONNECTIONS_GRACE, SERVING_LEFT_MIN, SETUP_RETRY_PAUSE};
 use crate::stop::Stop;
-use apiserver::http::{Listener, ServerIdentity};
+use apiserver::listener::{Listener, ServerIdentity};
 use consensus::Member;
 use futures::FutureExt as _;
 use model::revision::Millis;

@@ -1,7 +1,7 @@
 //! In-memory node sessions with a standalone member: handshake, updates, reports, streams, liveness
 //! and misbehaving nodes.
-use apiserver::state::metrics_source::MetricsSource as _;
-use apiserver::state::nodes::Nodes as _;
+use apiserver::interfaces::metrics_source::MetricsSource as _;
+use apiserver::interfaces::nodes::Nodes as _;
 use consensus::Member;
 use control::limits::{NODE_GRACE, NODE_POLL, NODE_QUEUE_MAX, POD_STREAMS_MAX};
 use control::nodes::Nodes;

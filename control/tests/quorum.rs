@@ -1,7 +1,7 @@
 //! Three members in one process on loopback: founding, joining, replication, node sessions and the
 //! loss of the leader.
 use crate::nodes::{Agent, put, raw};
-use apiserver::state::operator::{Operation, OperationOutput, Operator as _};
+use apiserver::interfaces::operator::{Operation, OperationOutput, Operator as _};
 use control::config::{Config, StartMode};
 use control::error::ControlError;
 use control::member::{RunningMember, start};

@@ -17,7 +17,7 @@ use crate::why::outlook::{Outlook, Problems};
 use crate::{describe, reference};
 use ::model::command::{Outcome, Write};
 use ::model::object::Object;
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::typed::admissionregistration_v1::{
     MutatingAdmissionPolicyBinding, ValidatingAdmissionPolicyBinding,
 };
@@ -66,7 +66,7 @@ pub fn forecast(past: Past<'_>, request: Request<'_>) -> Result<Forecast, Status
     let mut model = Model::new(past.present, past.now);
     let (writes, condition) = first_writes(past, namespace, spec, writes)?;
     if matches!(model.write(ACTOR, ACTOR, writes), Outcome::Refused { .. }) {
-        return Err(Status::new(409, "Conflict", "the objects have changed; ask again"));
+        return Err(Status::new(409, Reason::Conflict, "the objects have changed; ask again"));
     }
     model.queue_terminating_pods();
 
@@ -153,7 +153,7 @@ fn existing(past: Past<'_>, namespace: &str, text: &str) -> Result<Arc<Object>, 
             let name = describe::short_name(past.kinds, &last.key);
             Status::new(
                 404,
-                "NotFound",
+                Reason::NotFound,
                 format!("{name} is deleted; `rutter restore` brings it back"),
             )
         },

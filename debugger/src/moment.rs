@@ -6,7 +6,7 @@
 use crate::lookup::{last_version, nearest};
 use crate::past::Past;
 use api::as_of::AsOf;
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::typed::core_v1::ConfigMap;
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
@@ -25,7 +25,7 @@ pub fn resolve(past: Past<'_>, namespace: &str, text: &str) -> Result<Revision, 
     resolve_retained(past, namespace, text)?.ok_or_else(|| {
         let oldest = describe_oldest(past);
         let message = format!("{text} is before {oldest}; give a later moment");
-        Status::new(410, "Expired", message)
+        Status::new(410, Reason::Expired, message)
     })
 }
 

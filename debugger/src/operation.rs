@@ -7,7 +7,7 @@ use crate::limits::{
 use crate::moment;
 use crate::past::Past;
 use crate::scan::{Scan, bytes_of};
-use api::status::Status;
+use api::status::{Reason, Status};
 use model::recording::{SOMEBODY, UNKNOWN};
 use model::revision::{Millis, Revision};
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ pub fn change_at(past: Past<'_>, revision: Revision) -> Result<RecordedChange, S
             moment::describe_oldest(past),
             past.present.revision(),
         );
-        Err(Status::new(404, "NotFound", message))
+        Err(Status::new(404, Reason::NotFound, message))
     })
 }
 
@@ -119,6 +119,6 @@ impl Operation<'_> {
         let message = format!(
             "the operation around revision {revision} is too large; give a range of revisions"
         );
-        Status::new(413, "RequestEntityTooLarge", message)
+        Status::new(413, Reason::RequestEntityTooLarge, message)
     }
 }

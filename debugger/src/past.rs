@@ -1,6 +1,6 @@
 //! The input of every answer: a log's history, its newest view, and what the caller may read.
 use api::kinds::registry::KindRegistry;
-use api::status::Status;
+use api::status::{Reason, Status};
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
@@ -160,9 +160,9 @@ impl Past<'_> {
 pub fn unreadable(error: HistoryError) -> Status {
     match error {
         HistoryError::NotRetained { .. } | HistoryError::Log(LogError::NotRetained { .. }) => {
-            Status::new(410, "Expired", error.to_string())
+            Status::new(410, Reason::Expired, error.to_string())
         }
-        error if error.damaged() => Status::new(410, "Expired", error.to_string()),
+        error if error.damaged() => Status::new(410, Reason::Expired, error.to_string()),
         error => Status::unavailable(format!("the past cannot be read: {error}")),
     }
 }

@@ -10,7 +10,7 @@ use api::kind::Kind;
 use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
 use api::kinds::custom::from_crd;
 use api::kinds::registry::KindRegistry;
-use api::status::Status;
+use api::status::{Reason, Status};
 use model::object::Object;
 use model::object::key::Key;
 use std::sync::Arc;
@@ -59,7 +59,7 @@ pub fn kind(past: Past<'_>, name: &str) -> Result<Arc<Kind>, Status> {
     let nearest = nearest(&name, past.kinds.iter().map(|kind| &*kind.singular));
     let hint = nearest.map(|nearest| format!(", the nearest is {nearest}")).unwrap_or_default();
     let message = format!("there is no kind {name:?}{hint}; `kubectl api-resources` lists them");
-    Err(Status::new(404, "NotFound", message))
+    Err(Status::new(404, Reason::NotFound, message))
 }
 
 /// Returns the 404 for an object that never existed in the retained history. An object that the
@@ -76,7 +76,7 @@ pub fn not_found(past: Past<'_>, key: &Key) -> Status {
         moment::describe_oldest(past),
         suggestion(past, key),
     );
-    Status::new(404, "NotFound", message)
+    Status::new(404, Reason::NotFound, message)
 }
 
 fn suggestion(past: Past<'_>, key: &Key) -> String {

@@ -10,7 +10,7 @@ mod violation;
 pub use baseline::is_safe_sysctl;
 
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
-use crate::status::Status;
+use crate::status::{Reason, Status};
 use crate::unstructured::{items, text};
 use model::object::Object;
 use policy::{LevelVersion, NamespacePolicies, SecurityLevel, violations};
@@ -164,7 +164,7 @@ fn namespace(
             if shown.len() == 1 { shown.concat() } else { format!("[{}]", shown.join(", ")) };
         let name = text(&object["metadata"], "name");
         let mut status =
-            Status::new(422, "Invalid", format!("Namespace \"{name}\" is invalid: {shown}"));
+            Status::new(422, Reason::Invalid, format!("Namespace \"{name}\" is invalid: {shown}"));
         status.causes = errors;
         return Err(status.about("", "Namespace", name));
     }

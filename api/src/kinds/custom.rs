@@ -10,7 +10,7 @@ use crate::kinds::conversion_review;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::kinds::version_order;
 use crate::schema::structural::Structural;
-use crate::status::{Status, qualified};
+use crate::status::{Reason, Status, qualified};
 use crate::unstructured::{items, text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::metadata;
@@ -257,7 +257,7 @@ fn check_not_terminating(request: &AdmissionRequest<'_>) -> Result<(), Status> {
     }
     Err(Status::new(
         405,
-        "MethodNotAllowed",
+        Reason::MethodNotAllowed,
         "create not allowed while custom resource definition is terminating",
     ))
 }

@@ -1,6 +1,6 @@
 //! JSON Patch (RFC 6902) using the `json_patch` crate, with Kubernetes' extensions and limits on
 //! operations, size and depth.
-use crate::status::Status;
+use crate::status::{Reason, Status};
 use json_patch::PatchOperation;
 use model::json::{depth, memory};
 use model::limits::{
@@ -32,7 +32,7 @@ pub(crate) fn apply_with<E: From<Status>>(
             "The allowed maximum operations in a JSON patch is {PATCH_OPERATIONS_MAX}, got {}",
             list.len()
         );
-        return Err(Status::new(413, "RequestEntityTooLarge", message).into());
+        return Err(Status::new(413, Reason::RequestEntityTooLarge, message).into());
     }
     let mut new = old.clone();
     let mut copied = 0;
@@ -149,13 +149,17 @@ fn check_depth(document: &Value, operation: &PatchOperation) -> Result<usize, St
 }
 
 fn over_limit(verb: &str, limit: usize, unit: &str) -> Status {
-    Status::new(422, "Invalid", format!("a JSON patch may {verb} at most {limit} {unit}"))
+    Status::new(422, Reason::Invalid, format!("a JSON patch may {verb} at most {limit} {unit}"))
 }
 
 /// Kubernetes gives no reason.
 fn refused() -> Status {
-    Status::new(422, "Invalid", "the server rejected our request due to an error in our request")
-        .detailed()
+    Status::new(
+        422,
+        Reason::Invalid,
+        "the server rejected our request due to an error in our request",
+    )
+    .detailed()
 }
 
 #[cfg(test)]

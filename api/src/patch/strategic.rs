@@ -6,7 +6,7 @@
 //! `kubectl apply` uses to compute patches.
 use crate::format::go;
 use crate::schema::structure::{Message, MessageField, Patch, Shape};
-use crate::status::Status;
+use crate::status::{Reason, Status};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -375,7 +375,7 @@ fn no_key(item: &Value, key: &str) -> Status {
 }
 
 fn unprocessable(message: &str) -> Status {
-    Status::new(422, "Invalid", message)
+    Status::new(422, Reason::Invalid, message)
 }
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ fn bad_label_selectors_are_bad_requests() {
         "a=?", "(a)",
     ] {
         let status = LabelSelector::parse(text).expect_err(text);
-        assert_eq!((status.code, status.reason), (400, "BadRequest"), "{text}");
+        assert_eq!((status.code, status.reason.as_str()), (400, "BadRequest"), "{text}");
     }
     let status = LabelSelector::parse("==").expect_err("no key");
     assert_eq!(status.message, "found '==', expected: !, identifier, or 'end of string'");

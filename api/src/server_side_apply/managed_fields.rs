@@ -1,6 +1,6 @@
 //! Parses, updates and writes `metadata.managedFields`.
 use crate::server_side_apply::field_set::{Difference, FieldSet};
-use crate::status::{Cause, Status};
+use crate::status::{Cause, CauseReason, Reason, Status};
 use serde_json::{Map, Value, json};
 
 /// The maximum number of `Update` entries. Older ones are merged into `ancient-changes`.
@@ -404,11 +404,11 @@ fn conflict(conflicts: &[(&Manager, String)]) -> Status {
             format!("Apply failed with {} conflicts: {}", many.len(), parts.join("\n"))
         }
     };
-    let mut status = Status::new(409, "Conflict", message);
+    let mut status = Status::new(409, Reason::Conflict, message);
     status.causes = conflicts
         .iter()
         .map(|(manager, path)| Cause {
-            reason: "FieldManagerConflict",
+            reason: CauseReason::FieldManagerConflict,
             message: format!("conflict with {}", manager.describe()),
             field: path.clone(),
         })

@@ -59,7 +59,7 @@ fn appliers_conflict_and_force_as_recorded() {
         (409, "Apply failed with 1 conflict: conflict with \"m1\": .spec.replicas")
     );
     assert_eq!(
-        (refused.causes[0].reason, refused.causes[0].field.as_str()),
+        (refused.causes[0].reason.as_str(), refused.causes[0].field.as_str()),
         ("FieldManagerConflict", ".spec.replicas")
     );
     let forced = FieldManager { force: true, ..writer("m2", "apps/v1") };

@@ -1,6 +1,6 @@
 //! Helpers for validation: reading JSON fields, common checks, and Go's formatting of values in
 //! errors.
-use crate::status::Cause;
+use crate::status::{Cause, CauseReason};
 use crate::unstructured::{items, text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -37,13 +37,21 @@ pub(crate) fn invalid_each(
 /// Like `FieldErrors::invalid`, for a value that is already formatted.
 pub(crate) fn invalid_formatted(field: &str, shown: &str, detail: &str, errors: &mut FieldErrors) {
     let message = format!("Invalid value: {shown}: {detail}");
-    errors.causes.push(Cause { reason: "FieldValueInvalid", message, field: field.into() });
+    errors.causes.push(Cause {
+        reason: CauseReason::FieldValueInvalid,
+        message,
+        field: field.into(),
+    });
 }
 
 /// Like `FieldErrors::duplicate`, for a value that is already formatted.
 pub(crate) fn duplicate_formatted(field: &str, shown: &str, errors: &mut FieldErrors) {
     let message = format!("Duplicate value: {shown}");
-    errors.causes.push(Cause { reason: "FieldValueDuplicate", message, field: field.into() });
+    errors.causes.push(Cause {
+        reason: CauseReason::FieldValueDuplicate,
+        message,
+        field: field.into(),
+    });
 }
 
 /// Checks that `value` is in `known`. The error lists the supported values in the given order.
@@ -53,7 +61,7 @@ pub(crate) fn one_of(field: &str, value: &str, known: &[&str], errors: &mut Fiel
         let message =
             format!("Unsupported value: {value:?}: supported values: {}", known.join(", "));
         errors.causes.push(Cause {
-            reason: "FieldValueNotSupported",
+            reason: CauseReason::FieldValueNotSupported,
             message,
             field: field.into(),
         });
@@ -214,7 +222,11 @@ pub(crate) fn validate_port_number(
 /// Reports an invalid field without showing its value.
 pub(crate) fn invalid_without_value(field: &str, detail: &str, errors: &mut FieldErrors) {
     let message = format!("Invalid value: {detail}");
-    errors.causes.push(Cause { reason: "FieldValueInvalid", message, field: field.into() });
+    errors.causes.push(Cause {
+        reason: CauseReason::FieldValueInvalid,
+        message,
+        field: field.into(),
+    });
 }
 
 /// Validates the name of a storage or device driver.

@@ -1,5 +1,5 @@
 //! Collects field errors with Kubernetes' reasons and messages (upstream: `field.ErrorList`).
-use crate::status::Cause;
+use crate::status::{Cause, CauseReason};
 use serde_json::Value;
 
 /// The validation errors of one object.
@@ -16,12 +16,12 @@ impl FieldErrors {
     }
 
     pub fn required(&mut self, field: impl Into<String>, detail: &str) {
-        self.add("FieldValueRequired", "Required value", field, detail);
+        self.add(CauseReason::FieldValueRequired, "Required value", field, detail);
     }
 
     pub fn invalid(&mut self, field: impl Into<String>, value: &Value, detail: &str) {
         self.add(
-            "FieldValueInvalid",
+            CauseReason::FieldValueInvalid,
             &format!("Invalid value: {}", format_value(value)),
             field,
             detail,
@@ -29,16 +29,21 @@ impl FieldErrors {
     }
 
     pub fn invalid_text(&mut self, field: impl Into<String>, value: &str, detail: &str) {
-        self.add("FieldValueInvalid", &format!("Invalid value: {value:?}"), field, detail);
+        self.add(
+            CauseReason::FieldValueInvalid,
+            &format!("Invalid value: {value:?}"),
+            field,
+            detail,
+        );
     }
 
     pub fn forbidden(&mut self, field: impl Into<String>, detail: &str) {
-        self.add("FieldValueForbidden", "Forbidden", field, detail);
+        self.add(CauseReason::FieldValueForbidden, "Forbidden", field, detail);
     }
 
     pub fn duplicate(&mut self, field: impl Into<String>, value: &Value) {
         self.add(
-            "FieldValueDuplicate",
+            CauseReason::FieldValueDuplicate,
             &format!("Duplicate value: {}", format_value(value)),
             field,
             "",
@@ -46,12 +51,12 @@ impl FieldErrors {
     }
 
     pub fn not_found(&mut self, field: impl Into<String>, value: &str) {
-        self.add("FieldValueNotFound", &format!("Not found: {value:?}"), field, "");
+        self.add(CauseReason::FieldValueNotFound, &format!("Not found: {value:?}"), field, "");
     }
 
     pub fn too_long(&mut self, field: impl Into<String>, most: usize) {
         self.add(
-            "FieldValueTooLong",
+            CauseReason::FieldValueTooLong,
             "Too long",
             field,
             &format!("may not be more than {most} bytes"),
@@ -63,7 +68,7 @@ impl FieldErrors {
         known.sort();
         let detail = format!("supported values: {}", known.join(", "));
         self.add(
-            "FieldValueNotSupported",
+            CauseReason::FieldValueNotSupported,
             &format!("Unsupported value: {}", format_value(value)),
             field,
             &detail,
@@ -80,7 +85,7 @@ impl FieldErrors {
         let known: Vec<String> = known.iter().map(|known| format!("{known:?}")).collect();
         let detail = format!("supported values: {}", known.join(", "));
         self.add(
-            "FieldValueNotSupported",
+            CauseReason::FieldValueNotSupported,
             &format!("Unsupported value: {}", format_value(value)),
             field,
             &detail,
@@ -89,13 +94,18 @@ impl FieldErrors {
 
     /// `found` is the name of the actual type.
     pub fn wrong_type(&mut self, field: impl Into<String>, found: &str, detail: &str) {
-        self.add("FieldValueTypeInvalid", &format!("Invalid value: {found:?}"), field, detail);
+        self.add(
+            CauseReason::FieldValueTypeInvalid,
+            &format!("Invalid value: {found:?}"),
+            field,
+            detail,
+        );
     }
 
     pub fn too_many(&mut self, field: impl Into<String>, found: u64, most: u64) {
         let items = if most == 1 { "item" } else { "items" };
         self.add(
-            "FieldValueTooMany",
+            CauseReason::FieldValueTooMany,
             &format!("Too many: {found}"),
             field,
             &format!("must have at most {most} {items}"),
@@ -105,7 +115,7 @@ impl FieldErrors {
     /// Adds the cause `what: detail`.
     pub(crate) fn add(
         &mut self,
-        reason: &'static str,
+        reason: CauseReason,
         what: &str,
         field: impl Into<String>,
         detail: &str,

@@ -1,6 +1,6 @@
 //! Turns field errors into Kubernetes' 422 Invalid status.
 use crate::kind::Kind;
-use crate::status::{Cause, Status};
+use crate::status::{Cause, Reason, Status};
 use crate::validation::errors::FieldErrors;
 
 impl FieldErrors {
@@ -26,12 +26,9 @@ pub fn invalid(kind: &Kind, name: &str, causes: Vec<Cause>) -> Status {
     } else {
         format!("{}.{}", kind.kind, kind.group)
     };
-    let mut status = Status::new(
-        422,
-        "Invalid",
-        format!("{full} \"{name}\" is invalid: {messages}"),
-    )
-    .about(&kind.group, &kind.kind, name);
+    let mut status =
+        Status::new(422, Reason::Invalid, format!("{full} \"{name}\" is invalid: {messages}"))
+            .about(&kind.group, &kind.kind, name);
     status.causes = causes;
     status
 }

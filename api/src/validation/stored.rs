@@ -17,7 +17,7 @@
 use super::errors::FieldErrors;
 use super::{metadata, remove_known_causes};
 use crate::kind::Kind;
-use crate::status::{Cause, Status};
+use crate::status::{Cause, CauseReason, Status};
 use crate::unstructured::text;
 use crate::{kinds, schema};
 use model::object::{Body, Object, raw};
@@ -50,7 +50,9 @@ pub fn check_new(resource: &str, object: &Value) -> Result<(), Status> {
                 errors.forbidden(path, "unknown field");
             }
         }
-        Err(error) => errors.add("FieldValueTypeInvalid", "Invalid value", "<object>", &error),
+        Err(error) => {
+            errors.add(CauseReason::FieldValueTypeInvalid, "Invalid value", "<object>", &error)
+        }
     }
     errors.into_result(kind, text(&object["metadata"], "name"))?;
 

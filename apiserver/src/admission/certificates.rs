@@ -24,8 +24,10 @@ const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client";
 /// The signer of the stored CertificateSigningRequest, if this is an update through `subresource`.
 fn signer<'a>(request: &AdmissionRequest<'a>, subresource: &str) -> Option<&'a str> {
     let concerns = &*request.kind.resource == REQUESTS && request.subresource == subresource;
-    let old = request.old.filter(|_| concerns && request.operation == Operation::Update)?;
-    Some(text(&old["spec"], "signerName"))
+    if !concerns || request.operation != Operation::Update {
+        return None;
+    }
+    Some(text(&request.old?["spec"], "signerName"))
 }
 
 /// Whether the user is authorized for `verb` on this signer, or on all signers of its domain.
@@ -42,6 +44,7 @@ fn is_authorized(request: &AdmissionRequest<'_>, verb: &str, signer: &str) -> bo
         .any(|name| (request.may)(&AuthorizationAttributes { name, ..also }))
 }
 
+/// Lets a user write `/approval` only with the verb `approve` on the signer.
 fn approval(
     request: &AdmissionRequest<'_>,
     object: &Value,
@@ -57,6 +60,7 @@ fn approval(
     }
 }
 
+/// Lets a user change the issued certificate only with the verb `sign` on the signer.
 fn signing(
     request: &AdmissionRequest<'_>,
     object: &Value,
@@ -74,6 +78,8 @@ fn signing(
     }
 }
 
+/// Refuses a new request for a name that is reserved for members, and one for a client certificate
+/// in a group of administrators.
 fn subject(
     request: &AdmissionRequest<'_>,
     object: &Value,
@@ -92,14 +98,14 @@ fn subject(
             Err(request.forbidden(object, reason))
         }
         Some(subject) if client => {
-            let Some(all) = subject
+            let Some(group) = subject
                 .groups
                 .iter()
                 .find(|group| [MASTERS, ADMINISTRATORS].contains(&group.as_str()))
             else {
                 return Ok(());
             };
-            let reason = format!("use of {CLIENT_SIGNER} signer with {all} group is not allowed");
+            let reason = format!("use of {CLIENT_SIGNER} signer with {group} group is not allowed");
             Err(request.forbidden(object, &reason))
         }
         _ => Ok(()),

@@ -1,14 +1,18 @@
 //! Dynamic admission: runs the policies and webhooks that match one request (Kubernetes' mutating
 //! and validating `dispatcher.go`).
+//!
+//! Policies run before webhooks in both passes. Mutating ones run one at a time, because each must
+//! see the result of the one before it. Validating webhooks change nothing, so they run in
+//! parallel. Each sees the object in the version that its rule names, and a changed object is
+//! converted back before the next one sees it.
 mod policies;
 
-use super::cache::Loaded;
 use super::patch;
-use super::review::JSON_PATCH;
-use super::webhook::{CallContext, Verdict, WebhookCaller, internal_error};
 use crate::audit::PATCH_ANNOTATION_PREFIX;
-use crate::extension::conversion;
-use crate::request::resource::ResourceRequest;
+use crate::extension::admission::cache::Loaded;
+use crate::extension::admission::review::JSON_PATCH;
+use crate::extension::admission::webhook::{CallContext, Verdict, WebhookCaller, internal_error};
+use crate::resource::{ResourceRequest, conversion};
 use api::admission::attributes::Attributes;
 use api::admission::policy::mutating::Invocations;
 use api::admission::request::Operation;
@@ -27,6 +31,7 @@ use store::view::View;
 const MUTATION: &str = "mutation.webhook.admission.k8s.io/";
 const VALIDATING: &str = "validating.webhook.admission.k8s.io/";
 
+/// Runs the policies and webhooks of one view for one request.
 pub(super) struct DynamicAdmission<'a> {
     request: &'a ResourceRequest,
     view: &'a View,
@@ -37,15 +42,15 @@ pub(super) struct DynamicAdmission<'a> {
 /// The state of the mutating pass, which has one or two rounds.
 #[derive(Default)]
 pub(super) struct Mutations {
-    /// 0, or 1 for the reinvocation.
+    /// The number of the round: 0, or 1 for the reinvocation.
     pub round: usize,
     /// The names of the policies and webhooks that changed the object, each once.
     pub changed_by: Vec<String>,
     /// The indices of the called webhooks that have `reinvocationPolicy: IfNeeded`.
     reinvocable: Vec<usize>,
-    /// Those of them whose result was changed afterwards.
+    /// The indices of the reinvocable webhooks after whose call the object has changed.
     outdated: BTreeSet<usize>,
-    /// By the name of the policy: what runs again in the second round.
+    /// The invocations that run again in the second round, by the name of their policy.
     policy_reinvocations: BTreeMap<String, Invocations>,
 }
 
@@ -77,6 +82,7 @@ impl<'a> DynamicAdmission<'a> {
     ) -> Result<bool, Status> {
         let mut changed = self.mutate_with_policies(attributes, mutations).await?;
         for (index, caller) in self.loaded.mutating.iter().enumerate() {
+            // The second round calls only the webhooks that have asked to see later changes.
             if mutations.round > 0 && !mutations.outdated.contains(&index) {
                 continue;
             }
@@ -121,10 +127,13 @@ impl<'a> DynamicAdmission<'a> {
                 context.record.annotate(key, &caller.webhook.name);
             }
         }
-        verdicts.into_iter().try_for_each(|verdict| verdict.map(drop))
+        for verdict in verdicts {
+            verdict?;
+        }
+        Ok(())
     }
 
-    /// The request as `webhook` must see it; `None` if the webhook is not to be called.
+    /// Returns the request as `webhook` must see it, or `None` if the webhook is not to be called.
     async fn input_of<'b>(
         &self,
         webhook: &Arc<Webhook>,
@@ -137,7 +146,9 @@ impl<'a> DynamicAdmission<'a> {
         Ok(self.conditions_hold(webhook, &shown).await?.then_some(shown))
     }
 
-    /// Returns the object if the webhook changed it. `position` ends the keys of audit annotations.
+    /// Calls one mutating webhook, applies its patch, and records the call for the audit event.
+    /// Returns the object if the webhook changed it. `position`, such as `round_0_index_2`, ends
+    /// the keys of the audit annotations.
     async fn call_mutating(
         &self,
         caller: &WebhookCaller,
@@ -175,7 +186,7 @@ impl<'a> DynamicAdmission<'a> {
         Ok(changed)
     }
 
-    /// `attributes` with both objects in the version `kind`, for `matchPolicy: Equivalent`.
+    /// Returns `attributes` with both objects in the version `kind`, for `matchPolicy: Equivalent`.
     async fn in_version<'b>(
         &self,
         attributes: &'b Attributes,
@@ -232,6 +243,6 @@ impl<'a> DynamicAdmission<'a> {
     }
 }
 
-fn is_same_version(one: &Kind, other: &Kind) -> bool {
-    one.version == other.version && one.group == other.group
+fn is_same_version(kind: &Kind, other: &Kind) -> bool {
+    kind.version == other.version && kind.group == other.group
 }

@@ -1,8 +1,8 @@
 //! The admission plug-in NamespaceLifecycle: rejects new objects in a missing or terminating
 //! namespace, and protects the system namespaces.
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
-use api::status::{Cause, Status};
+use api::status::{Cause, CauseReason, Status};
 use serde_json::Value;
 use store::view::View;
 
@@ -47,7 +47,10 @@ pub fn check_namespace_active(
     );
     let mut status = Status::forbidden(&request.kind.group, &request.kind.plural, name, &reason);
     let message = format!("namespace {namespace} is being terminated");
-    status.causes =
-        vec![Cause { reason: "NamespaceTerminating", message, field: "metadata.namespace".into() }];
+    status.causes = vec![Cause {
+        reason: CauseReason::NamespaceTerminating,
+        message,
+        field: "metadata.namespace".into(),
+    }];
     Err(status)
 }

@@ -1,14 +1,13 @@
 //! The options of a request as the objects that webhooks and policies see.
-use crate::encoding::decode;
 use crate::request::options::{FieldValidation, delete_options};
-use crate::request::resource::ResourceRequest;
+use crate::resource::{ResourceRequest, decode};
 use api::admission::request::Operation;
 use api::schema::structure::DELETE_OPTIONS;
 use api::status::Status;
 use serde_json::{Value, json};
 
-/// The `CreateOptions`, `UpdateOptions` or `DeleteOptions`; null for `Connect`. A patch counts as
-/// an update or a create.
+/// Returns the `CreateOptions`, `UpdateOptions` or `DeleteOptions`, or null for `Connect`. A patch
+/// counts as an update or a create.
 pub(super) fn of(
     request: &ResourceRequest,
     operation: Operation,
@@ -33,6 +32,7 @@ fn of_write(request: &ResourceRequest) -> Value {
     ["fieldManager", "fieldValidation"].into_iter().filter_map(parameter).collect()
 }
 
+/// Returns the options in the body of a deletion, or without a body those in its query.
 fn of_deletion(request: &ResourceRequest) -> Result<Value, Status> {
     if let Some(body) = decode::message(&request.http, DELETE_OPTIONS, FieldValidation::Ignore)? {
         return Ok(body.value);

@@ -1,8 +1,7 @@
 //! Applies the patch of a mutating webhook, and decodes the result as a client's object would be.
-use super::review::shortened;
+use crate::extension::admission::review::shortened;
 use crate::limits::NAMED_OPERATIONS_MAX;
-use crate::request::metadata;
-use crate::request::resource::ResourceRequest;
+use crate::resource::{ResourceRequest, metadata};
 use api::admission::attributes::Attributes;
 use api::admission::request::Operation;
 use api::schema::{fields, structure};
@@ -12,7 +11,8 @@ use serde_json::Value;
 /// Metadata that keeps its value, whatever a patch says.
 const KEPT: [&str; 4] = ["namespace", "uid", "resourceVersion", "managedFields"];
 
-/// Each text continues "the webhook ...".
+/// Why the change of a webhook or a policy is refused. Each message continues a sentence that
+/// begins with its name.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PatchError {
     #[error("attempted to modify the object, which is not supported for this operation")]
@@ -24,7 +24,7 @@ pub(super) enum PatchError {
     Inapplicable { operation: Option<String>, source: api::status::Status },
     #[error("changed the {0} of the object, which is not allowed")]
     Changed(&'static str),
-    /// With the message of the schema.
+    /// The result does not fit the schema, whose message this is.
     #[error("returned a patch whose result cannot be decoded: {0}")]
     Undecodable(String),
 }
@@ -48,6 +48,7 @@ pub(super) fn apply(
 /// Names the first operation that fails. A client's patch gets no reason, as in Kubernetes.
 fn failed_operation(object: &Value, patch: &Value) -> Option<String> {
     let operations = patch.as_array().filter(|list| list.len() <= NAMED_OPERATIONS_MAX)?;
+    // Once a prefix of the patch fails, each longer one does, so a binary search finds the first.
     let indices: Vec<usize> = (0..operations.len()).collect();
     let applies =
         |last: &usize| api::patch::json::apply(object, &operations[..=*last].into()).is_ok();
@@ -63,26 +64,33 @@ pub(super) fn accept(
     mut patched: Value,
 ) -> Result<Value, PatchError> {
     let before = &attributes.object;
+    // The kind comes first, because it chooses the schema by which unknown fields are pruned.
     for field in ["apiVersion", "kind"] {
         if patched.get(field) != before.get(field) {
             return Err(PatchError::Changed(field));
         }
     }
     prune(attributes, &mut patched)?;
+    // The options of an exec or an attach have no metadata and no defaults.
     if attributes.operation == Operation::Connect {
         return Ok(patched);
     }
 
+    // The request was authorized for one object, and must not turn to another. The name may change
+    // only if the URL has none, as in a POST.
     let differs = |field: &str| metadata::text(&patched, field) != metadata::text(before, field);
     if differs("name") && !request.target.name.is_empty() {
         return Err(PatchError::Changed("name"));
     }
     for field in ["namespace", "uid"] {
-        let are_set = [before, &patched].iter().all(|one| !metadata::text(one, field).is_empty());
+        let are_set =
+            [before, &patched].iter().all(|object| !metadata::text(object, field).is_empty());
         if are_set && differs(field) {
             return Err(PatchError::Changed(field));
         }
     }
+
+    // Other changes to the metadata in `KEPT`, such as the removal of the uid, are undone silently.
     let kept = metadata::fields_mut(&attributes.kind, &mut patched)
         .map_err(|_| PatchError::Changed("metadata"))?;
     for field in KEPT {
@@ -92,12 +100,15 @@ pub(super) fn accept(
         };
     }
 
+    // What the patch has added, such as a container, gets its defaults before the next webhook.
     if attributes.has_parent_kind() {
         kinds::default(&attributes.kind, &mut patched);
     }
     Ok(patched)
 }
 
+/// Removes unknown fields and checks the types of the others. The body of some subresources has a
+/// kind of its own, such as an Eviction, and so another schema.
 fn prune(attributes: &Attributes, object: &mut Value) -> Result<(), PatchError> {
     let body = match attributes.subresource.as_str() {
         _ if attributes.has_parent_kind() => {

@@ -2,7 +2,7 @@
 //! server runs, when the CA is rotated.
 use super::keys::PublicKey;
 use super::signer::Signer;
-use crate::extension::aggregation::identity::FrontProxy;
+use crate::authentication::front_proxy::FrontProxy;
 use parking_lot::RwLock;
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 use crate::authentication::cluster_keys::ClusterKeys;
 use crate::authentication::keys::PublicKey;
 use crate::http::request::{Content, JSON, Response};
-use api::status::Status;
+use api::status::{Reason, Status};
 use hyper::header::{CACHE_CONTROL, HeaderValue};
 use serde_json::json;
 
@@ -37,7 +37,7 @@ pub fn key_set(accept: Option<&str>, keys: &ClusterKeys) -> Result<Response, Sta
         .map(|clause| clause.split(';').next().unwrap_or_default().trim());
     if !accepted.any(|media| matches!(media, "" | "*/*" | "application/*" | KEY_SET)) {
         let message = format!("406: Not Acceptable\n\nAvailable representations: {KEY_SET}");
-        return Err(Status::new(406, "NotAcceptable", message).detailed());
+        return Err(Status::new(406, Reason::NotAcceptable, message).detailed());
     }
     let body = json!({"keys": Vec::from_iter(keys.public().map(PublicKey::to_jwk))}).to_string();
     Ok(Response::new(200, HeaderValue::from_static(KEY_SET), Content::Whole(body.into()))

@@ -1,10 +1,9 @@
 //! Issues service account tokens, for `serviceaccounts/NAME/token` and for the pods of a node.
 use crate::authentication::claims::{Claims, NameAndUid};
 use crate::authentication::signer::Signer;
-use crate::request::metadata;
 use api::cluster_network::ClusterNetwork;
 use api::kinds::core::service_account;
-use api::status::{Cause, Status};
+use api::status::{Cause, CauseReason, Reason, Status};
 use model::object::{Object, Uid};
 use model::revision::Millis;
 use std::sync::Arc;
@@ -105,8 +104,9 @@ fn check_lifetime(seconds: i64) -> Result<u64, Status> {
     let message = format!("Invalid value: {seconds}: {reason}");
     let field = "spec.expirationSeconds";
     let text = format!("TokenRequest.authentication.k8s.io \"\" is invalid: {field}: {message}");
-    let mut status = Status::new(422, "Invalid", text);
-    status.causes = vec![Cause { reason: "FieldValueInvalid", message, field: field.into() }];
+    let mut status = Status::new(422, Reason::Invalid, text);
+    status.causes =
+        vec![Cause { reason: CauseReason::FieldValueInvalid, message, field: field.into() }];
     Err(status.about("authentication.k8s.io", "TokenRequest", ""))
 }
 
@@ -173,8 +173,8 @@ pub(crate) fn metadata_mismatch(account: &str, key: &str, actual: &str, what: &s
         format!("Invalid value: {actual:?}: must match the service account {what} if specified");
     let text =
         format!("TokenRequest.authentication.k8s.io {account:?} is invalid: {field}: {message}");
-    let mut status = Status::new(422, "Invalid", text);
-    status.causes = vec![Cause { reason: "FieldValueInvalid", message, field }];
+    let mut status = Status::new(422, Reason::Invalid, text);
+    status.causes = vec![Cause { reason: CauseReason::FieldValueInvalid, message, field }];
     status.about("authentication.k8s.io", "TokenRequest", account)
 }
 
@@ -188,7 +188,7 @@ pub(crate) fn parse_spec(
     account: &str,
 ) -> Result<TokenSpec, Status> {
     for (field, own, what) in [("name", account, "name"), ("namespace", namespace, "namespace")] {
-        let actual = metadata::text(request, field);
+        let actual = api::unstructured::text(&request["metadata"], field);
         if !actual.is_empty() && actual != own {
             return Err(metadata_mismatch(account, field, actual, what));
         }

@@ -1,6 +1,6 @@
 //! What a user may learn from the debugger: the objects that they may read today, in the namespaces
 //! whose past they may read.
-use crate::authorization::rbac::authorizer::ReadableNames;
+use crate::authorizers::rbac::ReadableNames;
 use crate::state::ServerState;
 use api::history::GROUP;
 use api::typed::core_v1::Namespace;

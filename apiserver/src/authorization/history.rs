@@ -9,16 +9,16 @@ use crate::encryption;
 use crate::http::request::Response;
 use crate::limits::{SECRET_HISTORY, UNRESTRICTED_HISTORY};
 use crate::request::info::{RequestInfo, Route};
-use crate::request::resource::ResourceRequest;
-use crate::request::scopes;
+use crate::resource::ResourceRequest;
 use crate::state::ServerState;
 use crate::state::consistency;
+use crate::state::scopes;
 use api::as_of::AsOf;
 use api::authorization::AuthorizationAttributes;
 use api::history::GROUP;
 use api::kinds::core::secret::WITHHELD;
 use api::rbac::rule::Rule;
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::user::UserInfo;
 use hyper::Method;
 use model::object::{Body, Object, Uid};
@@ -71,7 +71,7 @@ pub fn check_read_only(method: &Method, route: &Route) -> Result<(), Status> {
     }
     Err(Status::new(
         405,
-        "MethodNotAllowed",
+        Reason::MethodNotAllowed,
         "the past cannot be changed: under /asof/ there is only reading",
     ))
 }
@@ -237,7 +237,7 @@ pub async fn exact_view(
     request: &ResourceRequest,
     revision: Revision,
 ) -> Result<Option<Arc<View>>, Status> {
-    let attributes = crate::authorization::attributes::of(&request.target, "list", &[]);
+    let attributes = crate::request::attributes::of(&request.target, "list", &[]);
     if revision >= request.state.member().view().revision() {
         return consistency::at(&request.state, revision).await;
     }
@@ -265,7 +265,7 @@ pub async fn watch_bounds(
     request: &ResourceRequest,
     revision: Revision,
 ) -> Result<WatchBounds, Status> {
-    let attributes = crate::authorization::attributes::of(&request.target, "watch", &[]);
+    let attributes = crate::request::attributes::of(&request.target, "watch", &[]);
     let view = request.state.member().view();
     if revision >= view.revision() {
         return Ok(WatchBounds { oldest: Revision(0), hidden_through: Revision(0) });
@@ -332,7 +332,7 @@ impl<'a> SecretRedactor<'a> {
             Ok(opened) if self.is_old => Ok(withheld(&opened)),
             Ok(opened) => Ok(opened),
             Err(_) if self.is_old || self.request.past.is_some() => Ok(withheld(object)),
-            Err(error) => Err(Status::new(410, "Expired", error.to_string())),
+            Err(error) => Err(Status::new(410, Reason::Expired, error.to_string())),
         }
     }
 }

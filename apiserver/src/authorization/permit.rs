@@ -1,6 +1,7 @@
 //! Authorizes the handler of a request. `handlers/dispatch.rs` runs only the handler in a `Permit`,
 //! and only this file makes one. So no handler runs with the permissions of another.
-use crate::authorization::{attributes, authorize};
+use crate::authorization::authorize;
+use crate::request::attributes;
 use crate::request::handler::Handler;
 use crate::request::info::RequestInfo;
 use crate::state::ServerState;

@@ -1,9 +1,9 @@
 //! Everything that discovery and OpenAPI describe: the served kinds, and the group versions of
 //! aggregated API servers. It caches the merged documents.
-use crate::extension::aggregation::documents::Documents;
-use crate::extension::aggregation::routes::{RemoteApi, Routes};
+use crate::discovery::documents::Documents;
+use crate::discovery::routes::{RemoteApi, Routes};
+use crate::discovery::served_kinds::ServedKinds;
 use crate::http::request::json_line;
-use crate::state::served_kinds::ServedKinds;
 use api::kinds::apiregistration::api_service::{BUILTIN_GROUPS, CUSTOM_PRIORITIES};
 use api::kinds::version_order;
 use bytes::Bytes;

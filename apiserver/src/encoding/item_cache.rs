@@ -25,7 +25,7 @@ struct CachedItems {
 
 impl ItemCache {
     /// Returns the stored bytes of `object` as the item of a list.
-    pub(super) fn item(&self, encoder: Encoder, object: &Object) -> Result<Bytes, Status> {
+    pub(crate) fn item(&self, encoder: Encoder, object: &Object) -> Result<Bytes, Status> {
         let key = (object.revision, object.hash, encoder);
         if let Some(item) = self.0.lock().items.get(&key) {
             return Ok(item.clone());

@@ -1,5 +1,5 @@
 //! Content negotiation: the response format from `Accept`, and the body format from `Content-Type`.
-use api::status::Status;
+use api::status::{Reason, Status};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResponseFormat {
@@ -114,7 +114,7 @@ pub fn check_acceptable(accept: Option<&str>, list: bool) -> Result<(), Status> 
         "406: Not Acceptable\n\nAvailable representations: application/json, application/yaml, \
          application/vnd.kubernetes.protobuf{streams}"
     );
-    Err(Status::new(406, "NotAcceptable", message).detailed())
+    Err(Status::new(406, Reason::NotAcceptable, message).detailed())
 }
 
 /// The client's preferred media type among `known`; the first one if there is no `Accept` header.
@@ -132,7 +132,7 @@ pub fn preferred_of<'a>(accept: Option<&str>, known: &[&'a str]) -> Option<&'a s
 fn not_acceptable(known: &str) -> Status {
     Status::new(
         406,
-        "NotAcceptable",
+        Reason::NotAcceptable,
         format!("only the following media types are accepted: {known}"),
     )
 }
@@ -272,7 +272,7 @@ pub fn body_format(content_type: Option<&str>) -> Result<BodyFormat, Status> {
             let message = "the body of the request was in an unknown format - accepted media types \
                 include: \
                 application/json, application/yaml, application/vnd.kubernetes.protobuf";
-            Err(Status::new(415, "UnsupportedMediaType", message))
+            Err(Status::new(415, Reason::UnsupportedMediaType, message))
         }
     }
 }

@@ -2,7 +2,7 @@
 //! `util/proxy/proxy.go`). A member needs no route to pods: it reaches them through their nodes.
 use super::client::{Address, CallError};
 use crate::http::request::Duplex;
-use crate::state::nodes::Nodes;
+use crate::interfaces::nodes::Nodes;
 use api::typed::ServiceType;
 use api::typed::core_v1::{Pod, Service};
 use api::typed::discovery_v1::{self, EndpointSlice};
@@ -16,16 +16,16 @@ use store::view::View;
 use tokio::net::TcpStream;
 
 /// The resources that `find` reads.
-pub(super) const RESOURCES: [&str; 2] = [Service::RESOURCE, EndpointSlice::RESOURCE];
+pub(crate) const RESOURCES: [&str; 2] = [Service::RESOURCE, EndpointSlice::RESOURCE];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Endpoint {
+pub(crate) enum Endpoint {
     Pod { namespace: Arc<str>, name: Arc<str>, port: u16 },
     Host { host: Arc<str>, port: u16 },
 }
 
 /// Returns the ready endpoints of `address`: at least one.
-pub(super) fn find(view: &View, address: &Address) -> Result<Vec<Endpoint>, CallError> {
+pub(crate) fn find(view: &View, address: &Address) -> Result<Vec<Endpoint>, CallError> {
     let (namespace, name, port) = match address {
         Address::Service { namespace, name, port } => (namespace, &**name, *port),
         Address::Host { host, port } => {
@@ -74,7 +74,7 @@ fn endpoint(namespace: &Arc<str>, one: discovery_v1::Endpoint<'_>, port: u16) ->
 
 impl Endpoint {
     /// Opens a TCP connection.
-    pub(super) async fn connect(
+    pub(crate) async fn connect(
         &self,
         member: &Member,
         nodes: Option<&dyn Nodes>,

@@ -5,11 +5,11 @@ use super::client::{
 };
 use super::endpoints::Endpoint;
 use super::pool::{KnownServer, ServerConnection, ServerPool, WatchConnection};
+use crate::interfaces::nodes::Nodes;
 use crate::limits::{
     AGGREGATED_STREAMS_MAX, EXTENSION_ENDPOINTS_TRIED_MAX, HEADER_BYTES_MAX, WATCH_WINDOW_BYTES,
     WATCHES_A_CONNECTION,
 };
-use crate::state::nodes::Nodes;
 use bytes::Bytes;
 use consensus::Member;
 use futures::StreamExt as _;

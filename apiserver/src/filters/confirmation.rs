@@ -8,14 +8,15 @@
 //!
 //! The default is a linearizable read in `begin`. `Need` lists the exceptions, so a new route is
 //! safe without a change here.
-use crate::authentication::bearer;
-use crate::authorization::{self, history};
+use crate::authorization::history;
 use crate::filters::timeout;
+use crate::http::bearer;
 use crate::http::request::{Request, Response};
 use crate::limits::{REQUEST_MAX, REVISION_WAIT_MAX, STALE_WAIT_MAX};
 use crate::request::handler::Handler;
 use crate::request::info::{self, RequestInfo, Route};
 use crate::request::options::Parameters;
+use crate::request::public_paths;
 use crate::request::unconfirmed_write::{FirstCommand, UnconfirmedWrite};
 use crate::state::{ServerState, consistency};
 use api::as_of::AsOf;
@@ -168,7 +169,7 @@ impl RequestHead<'_> {
 
     fn need_of_url(&self, state: &ServerState) -> Need {
         match (info::trim_path(self.path), self.as_of) {
-            _ if authorization::allows_anonymous(self.path) => Need::Nothing,
+            _ if public_paths::allows_anonymous(self.path) => Need::Nothing,
             ("/metrics" | "/rutter/v1/status", _) => Need::Nothing,
             // A backup may save the last member's log. Its answers say whether they are confirmed.
             (

@@ -2,7 +2,7 @@
 use crate::limits::REQUEST_MAX;
 use crate::request::options::Parameters;
 use api::format::duration;
-use api::status::Status;
+use api::status::{Reason, Status};
 use std::time::Duration;
 
 /// Returns the timeout of a request.
@@ -30,7 +30,7 @@ pub async fn within<T>(
     rt::timeout(limit, work).await.unwrap_or_else(|| {
         let error = "Timeout: request did not complete within requested timeout - context deadline \
             exceeded";
-        Err(Status::new(504, "Timeout", error).detailed())
+        Err(Status::new(504, Reason::Timeout, error).detailed())
     })
 }
 
@@ -76,6 +76,9 @@ mod tests {
         assert_eq!(done, Ok(7));
         let late =
             within(Duration::from_millis(5), std::future::pending::<Result<(), Status>>()).await;
-        assert_eq!(late.map_err(|status| (status.code, status.reason)), Err((504, "Timeout")));
+        assert_eq!(
+            late.map_err(|status| (status.code, status.reason)),
+            Err((504, Reason::Timeout))
+        );
     }
 }

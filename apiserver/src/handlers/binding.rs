@@ -1,15 +1,13 @@
 //! `pods/binding` and `bindings`: assigns a pod to the node that the client names.
 use crate::admission;
-use crate::encoding::{decode, object};
 use crate::http::request::Response;
 use crate::limits::WRITE_ATTEMPTS;
-use crate::request::metadata;
 use crate::request::options::write_options;
-use crate::request::resource::{MODIFIED, ResourceRequest};
+use crate::resource::{MODIFIED, ResourceRequest, decode, metadata, object};
 use crate::write::submit::submit;
 use api::admission::pod_topology_labels;
 use api::kinds::core::pod::conditions::mark_scheduled;
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::writes::WriteError;
 use model::command::Refusal;
 use serde_json::{Value, json};
@@ -109,8 +107,8 @@ fn target_node(binding: &Value) -> Result<String, Status> {
     }
     match errors.len() {
         0 => Ok(text("name").to_owned()),
-        1 => Err(Status::new(500, "", errors.concat())),
-        _ => Err(Status::new(500, "", format!("[{}]", errors.join(", ")))),
+        1 => Err(Status::new(500, Reason::Unspecified, errors.concat())),
+        _ => Err(Status::new(500, Reason::Unspecified, format!("[{}]", errors.join(", ")))),
     }
 }
 

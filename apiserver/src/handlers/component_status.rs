@@ -1,11 +1,10 @@
 //! Serves ComponentStatus, a deprecated kind that is not stored. One Rutter process is the whole
 //! control plane, so a member that reaches a quorum reports all components as healthy.
-use crate::encoding::object;
 use crate::http::request::Response;
 use crate::read::list;
 use crate::read::selection::Selection;
 use crate::request::options::list_options;
-use crate::request::resource::ResourceRequest;
+use crate::resource::{ResourceRequest, object};
 use api::status::Status;
 use model::object::facet::Facet;
 use model::object::{Object, Uid};

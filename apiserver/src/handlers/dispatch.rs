@@ -7,7 +7,7 @@ use crate::http::request::Response;
 use crate::read::{get, list, watch};
 use crate::request::handler::Handler;
 use crate::request::options::list_options;
-use crate::request::resource::{ResourceRequest, no_resource, not_allowed};
+use crate::resource::{ResourceRequest, no_resource, not_allowed};
 use crate::streams;
 use crate::write::{self, delete_collection};
 use api::status::Status;
@@ -32,9 +32,9 @@ pub async fn dispatch(request: ResourceRequest, permit: Permit) -> Result<Respon
             Box::pin(watch::watch(request, &options)).await
         }
         Handler::Create => Box::pin(create_object(&request)).await,
-        Handler::Update => Box::pin(write::update(&request)).await,
-        Handler::Patch => Box::pin(write::patch(&request)).await,
-        Handler::Delete => Box::pin(write::delete(&request)).await,
+        Handler::Update => Box::pin(write::verbs::update(&request)).await,
+        Handler::Patch => Box::pin(write::verbs::patch(&request)).await,
+        Handler::Delete => Box::pin(write::verbs::delete(&request)).await,
         Handler::DeleteCollection => Box::pin(delete_collection::delete_collection(&request)).await,
         Handler::GetScale => Box::pin(scale::get(&request)).await,
         Handler::UpdateScale => Box::pin(scale::update(&request)).await,
@@ -116,7 +116,7 @@ async fn create_object(request: &ResourceRequest) -> Result<Response, Status> {
     if matches!(source(request), Source::History) {
         Box::pin(history::create(request)).await
     } else if kind.stored() {
-        write::create(request).await
+        write::verbs::create(request).await
     } else if &*kind.kind == "Binding" {
         Box::pin(binding::bind(request)).await
     } else {

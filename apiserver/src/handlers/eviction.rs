@@ -2,12 +2,11 @@
 //! budget and deletes the pod, so a failed eviction costs nothing and two evictions cannot use the
 //! same allowance. The disruption controller computes the allowance.
 use crate::admission;
-use crate::encoding::decode;
 use crate::handlers::binding::created;
 use crate::http::request::Response;
 use crate::limits::WRITE_ATTEMPTS;
 use crate::request::options::{DeleteOptions, delete_options, write_options};
-use crate::request::resource::{MODIFIED, ResourceRequest};
+use crate::resource::{MODIFIED, ResourceRequest, decode};
 use crate::write::deletion::{self, DeleteOutcome};
 use crate::write::submit::submit;
 use api::kinds::core::pod::eviction::{consume_budget, set_disruption_target};
@@ -26,7 +25,7 @@ pub async fn evict(request: &ResourceRequest) -> Result<Response, Status> {
     let decoded = decode::message(&request.http, "api.policy.v1.Eviction", validation)?;
     let (mut eviction, warnings) =
         decoded.map(|decoded| (decoded.value, decoded.warnings)).unwrap_or_default();
-    let named = crate::request::metadata::text(&eviction, "name");
+    let named = crate::resource::metadata::text(&eviction, "name");
     if !named.is_empty() && named != request.target.name {
         return Err(Status::bad_request("name in URL does not match name in Eviction object"));
     }

@@ -6,7 +6,7 @@ pub mod reading;
 mod transactions;
 
 use crate::http::request::Response;
-use crate::request::resource::{ResourceRequest, not_allowed};
+use crate::resource::{ResourceRequest, not_allowed};
 use api::status::Status;
 
 /// Answers a POST of one of the debugger's kinds.

@@ -4,7 +4,7 @@ use crate::authorization::permit::Permit;
 use crate::http::request::Response;
 use crate::limits::{DECODED_BYTES_PER_QUEUE, INLINE_DECODED_BYTES_MAX};
 use crate::request::handler::{Handler, Verb};
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use api::status::Status;
 use futures::FutureExt as _;
 use model::json::memory;

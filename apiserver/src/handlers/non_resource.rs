@@ -3,13 +3,15 @@ use crate::authentication::issuer_discovery;
 use crate::discovery::catalog::Catalog;
 use crate::discovery::openapi::with_etag;
 use crate::encoding::negotiation::aggregated;
-use crate::encoding::{decode, pretty};
+use crate::encoding::pretty;
+use crate::handlers::metrics_page;
 use crate::http::request::{Content, JSON, Request, Response, TEXT};
-use crate::metrics::page;
+use crate::interfaces::operator::{Operation, OperationOutput};
 use crate::request::info::{self, Route};
 use crate::request::options::Parameters;
+use crate::request::public_paths;
+use crate::resource::decode;
 use crate::state::ServerState;
-use crate::state::operator::{Operation, OperationOutput};
 use crate::{authorization, discovery};
 use api::authorization::AuthorizationAttributes;
 use api::cluster_network::ClusterNetwork;
@@ -50,7 +52,7 @@ impl<'a> UrlHandler<'a> {
     fn of(method: &Method, path: &'a str) -> Self {
         let trimmed = info::trim_path(path);
         // Kubernetes accepts a trailing slash for the other documents, but not for these.
-        let is_exact = authorization::is_health_check(path)
+        let is_exact = public_paths::is_health_check(path)
             || trimmed == "/metrics"
             || path.starts_with("/openapi/");
         match (method.as_str(), trimmed.strip_prefix("/rutter/v1/")) {
@@ -137,7 +139,7 @@ pub async fn serve(
             serve_operation(state, &request, permit.handler, name).await
         }
         UrlHandler::NotFound => Ok(Response::page_not_found()),
-        UrlHandler::NotAllowed => Err(crate::request::resource::not_allowed()),
+        UrlHandler::NotAllowed => Err(crate::resource::not_allowed()),
     }
 }
 
@@ -166,19 +168,19 @@ async fn serve_document(
                 issuer_discovery::key_set(request.http.header(ACCEPT), &state.keys.get())
             }
             "/metrics" => {
-                Ok(Response::new(200, METRICS, Content::Whole(page::render(state).into())))
+                Ok(Response::new(200, METRICS, Content::Whole(metrics_page::render(state).into())))
             }
             "/healthz" | "/livez" | "/readyz" => Ok(health(state, &path, request.query).await),
             other if other.starts_with("/openapi/") => {
                 let hash = request.query.get("hash").filter(|_| request.past.is_none());
                 state.openapi.serve(catalog, request.http.clone(), path, hash.map(Into::into)).await
             }
-            other if authorization::is_health_check(other) => {
+            other if public_paths::is_health_check(other) => {
                 Ok(health(state, other, request.query).await)
             }
             _ => Ok(Response::page_not_found()),
         },
-        Route::Resource(_) => Err(crate::request::resource::no_resource()),
+        Route::Resource(_) => Err(crate::resource::no_resource()),
     }
 }
 

@@ -1,8 +1,8 @@
 //! The rules of a server whose log is the recording of another cluster.
 use crate::request::handler::{Handler, Verb};
 use crate::request::options::write_options;
-use crate::request::resource::ResourceRequest;
-use api::status::Status;
+use crate::resource::ResourceRequest;
+use api::status::{Reason, Status};
 use api::typed::core_v1::{Node, Pod};
 
 /// Returns warnings about what the answer may lack.
@@ -12,7 +12,7 @@ use api::typed::core_v1::{Node, Pod};
 pub(super) fn check(request: &ResourceRequest, handler: Handler) -> Result<Vec<String>, Status> {
     let view = request.state.member().view();
     let recording = view.recording().unwrap_or_default();
-    let refusal = |message: &str| Err(Status::new(405, "MethodNotAllowed", message));
+    let refusal = |message: &str| Err(Status::new(405, Reason::MethodNotAllowed, message));
     let kind = &request.kind;
     match (&*kind.group, &*kind.plural) {
         // An explanation has the warnings in its text.

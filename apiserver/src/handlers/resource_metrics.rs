@@ -2,12 +2,11 @@
 //! (upstream: metrics-server). Selectors apply to the Nodes and Pods themselves. Lists are not
 //! paginated.
 use crate::encoding::negotiation::ResponseFormat;
-use crate::encoding::object;
 use crate::http::request::Response;
 use crate::read::list;
 use crate::read::selection::Selection;
 use crate::request::options::list_options;
-use crate::request::resource::{ResourceRequest, no_resource};
+use crate::resource::{ResourceRequest, no_resource, object};
 use api::kind::Kind;
 use api::status::Status;
 use api::usage::GROUP;

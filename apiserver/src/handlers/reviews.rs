@@ -4,9 +4,8 @@ mod rules;
 
 use crate::admission;
 use crate::authentication::authenticator::TokenError;
-use crate::encoding::{decode, object};
 use crate::http::request::Response;
-use crate::request::resource::ResourceRequest;
+use crate::resource::{ResourceRequest, decode, object};
 use api::status::Status;
 use serde_json::{Value, json};
 
@@ -26,7 +25,7 @@ pub async fn review(request: &ResourceRequest) -> Result<Response, Status> {
         "SelfSubjectRulesReview" => rules::evaluate(request, &review["spec"])?,
         "SelfSubjectReview" => json!({"userInfo": request.user.to_value()}),
         "TokenReview" => review_token(request, &review["spec"]).await?,
-        _ => return Err(crate::request::resource::not_allowed()),
+        _ => return Err(crate::resource::not_allowed()),
     };
     if !review["metadata"].is_object() {
         review["metadata"] = json!({});

@@ -1,12 +1,9 @@
 //! The `/scale` subresource: reads and writes an object's replicas as an autoscaling/v1 Scale.
 use crate::encoding::negotiation::{PatchType, ResponseFormat};
-use crate::encoding::scale::{paths, to_scale, with_replicas};
-use crate::encoding::{decode, object};
-use crate::extension::conversion;
 use crate::http::request::Response;
-use crate::request::metadata;
 use crate::request::options::write_options;
-use crate::request::resource::ResourceRequest;
+use crate::resource::scale::{paths, to_scale, with_replicas};
+use crate::resource::{ResourceRequest, conversion, decode, metadata, object};
 use crate::write::commit::Written;
 use crate::write::patch::{self, Reads};
 use crate::write::{self, Warnings};

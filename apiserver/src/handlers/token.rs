@@ -2,12 +2,10 @@
 use crate::admission::{self, node_restriction};
 use crate::authentication::token_request;
 use crate::authorization;
-use crate::encoding::{decode, object};
 use crate::http::request::Response;
 use crate::limits::TOKEN_SECONDS;
-use crate::request::metadata;
 use crate::request::options::write_options;
-use crate::request::resource::ResourceRequest;
+use crate::resource::{ResourceRequest, decode, metadata, object};
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
 use serde_json::{Value, json};

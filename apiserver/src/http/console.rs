@@ -1,5 +1,6 @@
 //! The console's files, which need no authentication, and the protection of its origin.
 use crate::http::request::{Content, Request, Response};
+use api::status::{Reason, Status};
 use bytes::Bytes;
 use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use hyper::{HeaderMap, Method};
@@ -18,7 +19,7 @@ pub(crate) fn serve(handler: ConsoleHandler, request: &Request) -> Option<Respon
     // Behind a proxy, the pages of pods have no sandbox, and would share the console's origin.
     if is_through_proxy(request) {
         let message = "the console is not served through an HTTP proxy; run `rutter console`";
-        return Some(api::status::Status::new(403, "Forbidden", message).into());
+        return Some(Status::new(403, Reason::Forbidden, message).into());
     }
     Some(Response { code: head.status, headers: head.headers, content: Content::Whole(body) })
 }

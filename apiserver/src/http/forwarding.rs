@@ -1,6 +1,6 @@
 //! The headers of a request that is passed to a pod or to an aggregated API server, and of its
 //! response.
-use crate::authentication::bearer;
+use crate::http::bearer;
 use crate::http::request::{Duplex, Request};
 use hyper::HeaderMap;
 use hyper::header::{self, HeaderName, HeaderValue};

@@ -1,7 +1,7 @@
 //! Request and response types that do not depend on sockets. The HTTPS listener, the simulator and
 //! tests all use them.
 use crate::limits::{AGENT_BYTES_MAX, PLAIN_BYTES_MAX, WARNING_BYTES, WARNINGS_BYTES_MAX};
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::user::UserInfo;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -88,7 +88,7 @@ impl<'a> PendingBody<'a> {
 pub(crate) fn body_too_large(bytes_max: usize) -> Status {
     let reason = if bytes_max == PLAIN_BYTES_MAX { " for a body that is not stored" } else { "" };
     let message = format!("Request entity too large: limit is {bytes_max}{reason}");
-    Status::new(413, "RequestEntityTooLarge", message)
+    Status::new(413, Reason::RequestEntityTooLarge, message)
 }
 
 /// A streaming body: watch events, or the chunks of a long list.

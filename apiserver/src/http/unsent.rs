@@ -1,7 +1,7 @@
 //! Charges a response to its connection until the last byte of it is sent. A client that does not
 //! read loses its connections before the member runs out of memory.
-use crate::filters::holder::Holder;
 use crate::http::request::{Content, Response};
+use crate::limits::holder::Holder;
 use crate::limits::{CHARGED_BYTES_MIN, QUEUED_PIECE_BYTES, TINY_PIECE_BYTES};
 use bytes::Bytes;
 use futures::StreamExt as _;

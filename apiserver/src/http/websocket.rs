@@ -1,7 +1,7 @@
 //! The WebSocket handshake (RFC 6455, section 4), and send-only streams for logs and watches.
-use crate::authentication::bearer;
+use crate::http::bearer;
 use crate::http::request::{Content, Duplex, Request, Response, TEXT, Upgrade};
-use api::status::Status;
+use api::status::{Reason, Status};
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, SinkExt as _, StreamExt as _};
 use hyper::header::{
@@ -70,7 +70,7 @@ impl Handshake {
                 "requested protocol(s) are not supported: {:?}; supports {ours:?}",
                 self.offered
             );
-            Status::new(403, "Forbidden", message)
+            Status::new(403, Reason::Forbidden, message)
         })
     }
 

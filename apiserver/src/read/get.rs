@@ -1,10 +1,9 @@
 //! GET of one object.
 use crate::authorization::history::SecretRedactor;
-use crate::encoding::object;
-use crate::extension::conversion::{self, Converter};
 use crate::http::request::Response;
 use crate::request::options::{ResourceVersionMatch, revision};
-use crate::request::resource::ResourceRequest;
+use crate::resource::conversion::{self, Converter};
+use crate::resource::{ResourceRequest, object};
 use crate::state::consistency;
 use api::status::Status;
 use model::revision::Revision;

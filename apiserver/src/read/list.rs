@@ -2,15 +2,15 @@
 mod encoder;
 
 use crate::authorization::history::{self, SecretRedactor};
-use crate::extension::conversion::Converter;
-use crate::filters::holder::Holder;
 use crate::http::request::Response;
+use crate::limits::holder::Holder;
 use crate::limits::{CONTINUE_MILLIS_MAX, CONVERSION_OBJECTS_MAX, OBJECTS_PER_STEP};
 use crate::read::selection::Selection;
 use crate::request::options::{ListOptions, ResourceVersionMatch};
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
+use crate::resource::conversion::Converter;
 use crate::state::consistency;
-use api::status::Status;
+use api::status::{Reason, Status};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::injected_bugs::{Bug, injected};
@@ -294,7 +294,7 @@ impl ContinueToken {
                 Continuing with the provided token results in an inconsistent list - objects that \
                 were created, modified, or deleted \
                 between the time the first chunk was returned and now may show up in the list.";
-            let mut status = Status::new(410, "Expired", message);
+            let mut status = Status::new(410, Reason::Expired, message);
             status.continuing = Self { revision: None, ..self.clone() }.text();
             status
         })

@@ -1,9 +1,9 @@
 //! Applies the label and field selectors of a list or watch. They are evaluated on the facet; only
 //! selectable fields of custom kinds require decoding the object.
-use crate::encoding::object::VersionEncoder;
-use crate::extension::conversion::Converter;
 use crate::request::options::ListOptions;
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
+use crate::resource::conversion::Converter;
+use crate::resource::object::VersionEncoder;
 use api::selector::{FieldSelector, LabelSelector, Term};
 use api::status::Status;
 use model::object::Object;

@@ -4,15 +4,14 @@
 //! are sent in one write, or as one WebSocket message each.
 mod chunk;
 mod definition;
-pub mod encoded_events;
 mod encoder;
 
 use crate::authorization::history;
 use crate::encoding::negotiation::ResponseFormat;
-use crate::filters::holder::Holder;
-use crate::filters::seat::Seat;
+use crate::flow_control::seat::Seat;
 use crate::http::request::{Chunks, Content, JSON, PROTOBUF_WATCH, Response};
 use crate::http::websocket::{self, Handshake};
+use crate::limits::holder::Holder;
 use crate::limits::{
     BOOKMARK_BEFORE_END, BOOKMARK_EVERY, CHUNK_BYTES, OBJECTS_PER_STEP, WATCH_END_MAX,
     WATCH_SECONDS_MIN,
@@ -20,10 +19,10 @@ use crate::limits::{
 use crate::read::list;
 use crate::read::selection::Selection;
 use crate::request::options::{ListOptions, ResourceVersionMatch};
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use crate::state::consistency;
 use crate::state::{ServerState, WatchGuard};
-use api::status::Status;
+use api::status::{Reason, Status};
 use bytes::Bytes;
 use chunk::Chunk;
 use consensus::Watch;
@@ -458,7 +457,7 @@ fn ended(mut definition: DefinitionWatch) -> BoxFuture<'static, WakeReason> {
 fn expired(too_old: RevisionTooOld) -> Status {
     Status::new(
         410,
-        "Expired",
+        Reason::Expired,
         format!(
             "too old resource version: the oldest that can be watched from is {}",
             too_old.oldest

@@ -1,10 +1,10 @@
 //! The facts that the filters collect about a request: user, source address, verb, target and the
 //! authorizing rule. Audit events, metrics and the notes of commands are built from them.
-use crate::authorization::attributes;
-use crate::filters::holder::Holder;
 use crate::http::request::Request;
 use crate::limits::AUDIT_ID_BYTES_MAX;
+use crate::limits::holder::Holder;
 use crate::request::admission_record::AdmissionRecord;
+use crate::request::attributes;
 use crate::request::handler::Handler;
 use crate::request::info::{self, RequestInfo};
 use crate::request::unconfirmed_write::UnconfirmedWrite;

@@ -4,7 +4,7 @@
 use crate::limits::QUERY_PARAMETERS_MAX;
 use crate::request::info::unescape;
 use api::format::go;
-use api::status::{Cause, Status};
+use api::status::{Cause, CauseReason, Reason, Status};
 use model::revision::Revision;
 use serde_json::Value;
 
@@ -119,7 +119,12 @@ pub(crate) fn write_options(kind: &str, query: &Parameters) -> Result<WriteOptio
                 "Unsupported value: {other:?}: supported values: \"\", \"Ignore\", \"Strict\", \
                  \"Warn\""
             );
-            return Err(invalid(kind, "fieldValidation", "FieldValueNotSupported", &message));
+            return Err(invalid(
+                kind,
+                "fieldValidation",
+                CauseReason::FieldValueNotSupported,
+                &message,
+            ));
         }
     };
     let manager = query.get("fieldManager").unwrap_or_default().to_owned();
@@ -127,7 +132,7 @@ pub(crate) fn write_options(kind: &str, query: &Parameters) -> Result<WriteOptio
         return Err(invalid(
             kind,
             "fieldManager",
-            "FieldValueTooLong",
+            CauseReason::FieldValueTooLong,
             "Too long: may not be more than 128 bytes",
         ));
     }
@@ -139,7 +144,7 @@ pub(crate) fn write_options(kind: &str, query: &Parameters) -> Result<WriteOptio
             "Invalid value: {}: invalid character U+{code:04X} (at position {at})",
             go::quoted(&manager)
         );
-        return Err(invalid(kind, "fieldManager", "FieldValueInvalid", &message));
+        return Err(invalid(kind, "fieldManager", CauseReason::FieldValueInvalid, &message));
     }
     Ok(WriteOptions { dry_run, validation, manager, force: query.flag("force"), applies: false })
 }
@@ -150,7 +155,7 @@ fn dry_run<'a>(kind: &str, values: impl Iterator<Item = &'a str>) -> Result<bool
         if value != "All" {
             let message =
                 format!("Unsupported value: []string{{{value:?}}}: supported values: \"All\"");
-            return Err(invalid(kind, "dryRun", "FieldValueNotSupported", &message));
+            return Err(invalid(kind, "dryRun", CauseReason::FieldValueNotSupported, &message));
         }
         requested = true;
     }
@@ -226,7 +231,7 @@ pub(crate) fn delete_options(
         let message = format!(
             "Invalid value: {policy:?}: orphanDependents and deletionPropagation cannot be both set"
         );
-        return Err(invalid(KIND, "propagationPolicy", "FieldValueInvalid", &message));
+        return Err(invalid(KIND, "propagationPolicy", CauseReason::FieldValueInvalid, &message));
     }
     let propagation = match policy.as_deref() {
         Some("Background") => Some(DeletionPropagation::Background),
@@ -237,7 +242,12 @@ pub(crate) fn delete_options(
                 "Unsupported value: {other:?}: supported values: \"Foreground\", \"Background\", \
                  \"Orphan\", \"nil\""
             );
-            return Err(invalid(KIND, "propagationPolicy", "FieldValueNotSupported", &message));
+            return Err(invalid(
+                KIND,
+                "propagationPolicy",
+                CauseReason::FieldValueNotSupported,
+                &message,
+            ));
         }
         _ => orphan.map(|orphan| {
             if orphan { DeletionPropagation::Orphan } else { DeletionPropagation::Background }
@@ -337,7 +347,7 @@ pub(crate) fn list_options(query: &Parameters, watch_prefix: bool) -> Result<Lis
             return Err(invalid(
                 LIST_OPTIONS,
                 "resourceVersionMatch",
-                "FieldValueNotSupported",
+                CauseReason::FieldValueNotSupported,
                 &message,
             ));
         }
@@ -362,7 +372,7 @@ pub(crate) fn list_options(query: &Parameters, watch_prefix: bool) -> Result<Lis
 const LIST_OPTIONS: &str = "ListOptions";
 
 fn forbid(field: &str, reason: &str) -> Status {
-    invalid(LIST_OPTIONS, field, "FieldValueForbidden", &format!("Forbidden: {reason}"))
+    invalid(LIST_OPTIONS, field, CauseReason::FieldValueForbidden, &format!("Forbidden: {reason}"))
 }
 
 /// A watch has `sendInitialEvents` and `resourceVersionMatch=NotOlderThan` together, or neither.
@@ -380,7 +390,12 @@ fn check_watch_options(initial_events: Option<bool>, matching: Option<&str>) -> 
         (Some(_), Some(other)) if other != "NotOlderThan" => {
             let message =
                 format!("Unsupported value: {other:?}: supported values: \"NotOlderThan\"");
-            Err(invalid(LIST_OPTIONS, "resourceVersionMatch", "FieldValueNotSupported", &message))
+            Err(invalid(
+                LIST_OPTIONS,
+                "resourceVersionMatch",
+                CauseReason::FieldValueNotSupported,
+                &message,
+            ))
         }
         _ => Ok(()),
     }
@@ -397,15 +412,15 @@ pub(crate) fn revision(text: &str) -> Result<Revision, Status> {
         "resourceVersion: Invalid value: {text:?}: strconv.ParseUint: parsing {text:?}: {reason}"
     );
     // Kubernetes also reports this as a server error.
-    text.parse().map(Revision).map_err(|_| Status::new(500, "", message))
+    text.parse().map(Revision).map_err(|_| Status::new(500, Reason::Unspecified, message))
 }
 
 /// 422 about an options object of group meta.k8s.io.
 #[must_use]
-pub(crate) fn invalid(kind: &str, field: &str, reason: &'static str, message: &str) -> Status {
+pub(crate) fn invalid(kind: &str, field: &str, reason: CauseReason, message: &str) -> Status {
     let mut status = Status::new(
         422,
-        "Invalid",
+        Reason::Invalid,
         format!("{kind}.meta.k8s.io \"\" is invalid: {field}: {message}"),
     );
     status.causes = vec![Cause { reason, message: message.into(), field: field.into() }];

@@ -6,7 +6,7 @@ use crate::limits::REVISION_WAIT_MAX;
 use crate::request::options::ResourceVersionMatch;
 use crate::state::ServerState;
 use api::as_of::AsOf;
-use api::status::{Cause, Status};
+use api::status::{Cause, CauseReason, Reason, Status};
 use model::revision::{Millis, Revision};
 use std::sync::Arc;
 use std::time::Duration;
@@ -116,7 +116,7 @@ async fn before_history(state: &ServerState, moment: &str) -> Status {
     }
     Status::new(
         410,
-        "Expired",
+        Reason::Expired,
         format!("{moment} is outside the retained history: the oldest revision is {first}{time}"),
     )
 }
@@ -154,7 +154,7 @@ pub fn expired(state: &ServerState) -> Status {
         "The resourceVersion for the provided list is too old: the oldest retained revision is \
          {first}."
     );
-    Status::new(410, "Expired", message)
+    Status::new(410, Reason::Expired, message)
 }
 
 async fn not_before(state: &ServerState, revision: Revision) -> Result<Arc<View>, Status> {
@@ -171,8 +171,8 @@ async fn not_before(state: &ServerState, revision: Revision) -> Result<Arc<View>
 #[must_use]
 pub fn too_large(requested: Revision, current: Revision) -> Status {
     let message = format!("Timeout: Too large resource version: {requested}, current: {current}");
-    let mut status = Status::new(504, "Timeout", message);
-    let reason = "ResourceVersionTooLarge";
+    let mut status = Status::new(504, Reason::Timeout, message);
+    let reason = CauseReason::ResourceVersionTooLarge;
     status.causes =
         vec![Cause { reason, message: "Too large resource version".into(), field: String::new() }];
     status.retry_after_seconds = 1;

@@ -1,5 +1,5 @@
 //! Runs CEL expressions and large requests without blocking the threads that serve the others.
-use crate::filters::holder::Holder;
+use crate::limits::holder::Holder;
 use crate::limits::{
     DECODED_BYTES_MAX, DECODED_BYTES_PER_QUEUE, WORKER_QUEUES, WORKER_THREADS_MAX,
     WORKER_THREADS_PER_QUEUE,

@@ -2,9 +2,10 @@
 //! request's options, such as `PodExecOptions`.
 use super::port_forward_websocket::requested_ports;
 use crate::admission::AdmissionChain;
+use crate::attempt::Attempt;
 use crate::request::info;
 use crate::request::options::Parameters;
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use api::admission::request::Operation;
 use api::status::Status;
 use serde_json::{Value, json};
@@ -17,7 +18,7 @@ const FLAGS: [&str; 4] = ["stdin", "stdout", "stderr", "tty"];
 /// Their refusal, or 400 for an invalid port.
 pub(super) async fn admit(request: &mut ResourceRequest) -> Result<(), Status> {
     let view = request.state.member().view();
-    let chain = AdmissionChain::of(request, &view, Operation::Connect, false, None);
+    let chain = AdmissionChain::new(Attempt::new(request, &view, Operation::Connect, false, None));
     if !chain.is_dynamic() {
         return Ok(());
     }
@@ -29,7 +30,7 @@ pub(super) async fn admit(request: &mut ResourceRequest) -> Result<(), Status> {
         request.query = query(&options);
         options = self::options(request)?;
     }
-    let chain = AdmissionChain::of(request, &view, Operation::Connect, false, None);
+    let chain = AdmissionChain::new(Attempt::new(request, &view, Operation::Connect, false, None));
     chain.validate(&options).await.map(drop)
 }
 

@@ -3,7 +3,7 @@
 use super::node_frames::Stdin;
 use super::pod_target::{container, pod};
 use crate::request::handler::Stream;
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use api::status::Status;
 use messages::StreamKind;
 use model::object::Object;

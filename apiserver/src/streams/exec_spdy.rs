@@ -9,7 +9,7 @@ use super::pod_target::open;
 use super::spdy_transport::{SpdyReader, SpdySender, over_connection};
 use crate::http::request::{Content, Request, Response, TEXT};
 use crate::limits::{RESIZE_BYTES_MAX, STREAMS_WAIT_MAX};
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use crate::state::ServerState;
 use api::status::Status;
 use https::spdy::{self, Frame, FrameWriter, VERSION};

@@ -12,7 +12,7 @@ use super::websocket_reader::WebSocketReader;
 use crate::http::request::{Duplex, Response};
 use crate::http::websocket::Handshake;
 use crate::limits::CLIENT_GO_STREAMS_DELAY;
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use crate::state::ServerState;
 use api::status::Status;
 use serde_json::Value;

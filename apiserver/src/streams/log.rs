@@ -4,9 +4,9 @@ use crate::http::request::{Content, Response, TEXT};
 use crate::http::websocket::{self, Handshake};
 use crate::limits::CHUNK_BYTES;
 use crate::request::options::invalid;
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use api::format::base64;
-use api::status::Status;
+use api::status::{CauseReason, Status};
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt as _, TryStreamExt as _};
 use messages::StreamKind;
@@ -28,14 +28,20 @@ pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
     let query = &request.query;
     let since_time = query.get("sinceTime").map(|text| {
         let message = format!("Invalid value: {text:?}: must be an RFC 3339 time");
-        Millis::parse(text)
-            .ok_or_else(|| invalid("PodLogOptions", "sinceTime", "FieldValueInvalid", &message))
+        Millis::parse(text).ok_or_else(|| {
+            invalid("PodLogOptions", "sinceTime", CauseReason::FieldValueInvalid, &message)
+        })
     });
     let since_seconds = query.signed("sinceSeconds")?;
     let since_time = since_time.transpose()?.map(|millis| millis.0);
     if since_seconds.is_some() && since_time.is_some() {
         let message = "Forbidden: at most one of `sinceTime` or `sinceSeconds` may be specified";
-        return Err(invalid("PodLogOptions", "sinceSeconds", "FieldValueForbidden", message));
+        return Err(invalid(
+            "PodLogOptions",
+            "sinceSeconds",
+            CauseReason::FieldValueForbidden,
+            message,
+        ));
     }
     let tail = query.signed("tailLines")?;
     let bytes = query.signed("limitBytes")?;
@@ -47,7 +53,7 @@ pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
     for (name, bound, minimum, requirement) in bounds {
         if let Some(bound) = bound.filter(|bound| *bound < minimum) {
             let message = format!("Invalid value: {bound}: must be {requirement}");
-            return Err(invalid("PodLogOptions", name, "FieldValueInvalid", &message));
+            return Err(invalid("PodLogOptions", name, CauseReason::FieldValueInvalid, &message));
         }
     }
     let size = |number: Option<i64>| number.and_then(|number| u64::try_from(number).ok());
@@ -56,7 +62,7 @@ pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
         return Err(invalid(
             "PodLogOptions",
             "stream",
-            "FieldValueForbidden",
+            CauseReason::FieldValueForbidden,
             "Forbidden: may not be specified",
         ));
     }

@@ -5,8 +5,8 @@ use super::{log, pod_target};
 use crate::http::request::{Content, Response};
 use crate::request::info::RequestInfo;
 use crate::request::options::Parameters;
-use crate::request::resource::{ResourceRequest, no_resource};
-use api::status::Status;
+use crate::resource::{ResourceRequest, no_resource};
+use api::status::{Reason, Status};
 use api::typed::core_v1::Node;
 use hyper::header::HeaderValue;
 use model::object::Object;
@@ -65,7 +65,7 @@ pub(super) async fn serve(
                 "the server could not find the requested resource: node {name:?} does not serve \
                  {rest:?}"
             );
-            Err(Status::new(404, "NotFound", reason).detailed())
+            Err(Status::new(404, Reason::NotFound, reason).detailed())
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Finds the pod and container of a streaming request, and opens a stream to the pod's node.
 use crate::http::request::Duplex;
-use crate::request::resource::ResourceRequest;
+use crate::interfaces::nodes::Nodes;
+use crate::resource::ResourceRequest;
 use crate::state::ServerState;
-use crate::state::nodes::Nodes;
 use api::status::Status;
 use messages::{PodStream, StreamKind};
 use model::object::Object;

@@ -7,7 +7,7 @@ use super::pod_target::{open, pod};
 use super::spdy_transport::{SpdyReader, SpdySender, over_connection, over_websocket};
 use crate::http::request::{Content, Response, TEXT};
 use crate::http::websocket::Handshake;
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use api::status::Status;
 use https::spdy::{self, Frame, VERSION};
 use hyper::header::{CONNECTION, HeaderName, UPGRADE};

@@ -9,7 +9,7 @@ use crate::http::request::{Duplex, Response};
 use crate::http::websocket::Handshake;
 use crate::limits::FORWARD_PORTS_MAX;
 use crate::request::options::Parameters;
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use crate::state::ServerState;
 use api::status::Status;
 use messages::StreamKind;

@@ -10,8 +10,8 @@ use crate::http::forwarding::{self, client_host};
 use crate::http::request::{Content, Duplex, RelayedChunks, Response, TEXT};
 use crate::limits::PROXY_RESPONSE_TIMEOUT;
 use crate::request::info;
-use crate::request::resource::ResourceRequest;
-use api::status::Status;
+use crate::resource::ResourceRequest;
+use api::status::{Reason, Status};
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use http_body_util::Full;
@@ -62,7 +62,8 @@ pub(super) async fn proxy(request: ResourceRequest) -> Result<Response, Status> 
         send(&request, stream, port).await
     };
     let response = rt::timeout(PROXY_RESPONSE_TIMEOUT, sending).await;
-    response.unwrap_or_else(|| Err(Status::new(504, "Timeout", "the pod did not answer in time")))
+    response
+        .unwrap_or_else(|| Err(Status::new(504, Reason::Timeout, "the pod did not answer in time")))
 }
 
 fn unreachable_backend(cause: &dyn std::fmt::Display) -> Status {

@@ -1,18 +1,18 @@
-//! The last step of a write. The object, its allocations and its quota charges form one command, so
-//! all are stored or none.
-use crate::admission::AdmissionChain;
-use crate::encoding::object;
-use crate::extension::conversion;
+//! The last step of a write, which builds its command and interprets the outcome.
+//!
+//! The object, its allocations and its quota charges form one command, so all are stored or none.
+//! If a condition fails, the log returns the index of that write. The writes must therefore keep
+//! their order: the object first, then its allocations, then the quotas. The index then tells
+//! whether the client has a conflict, or whether the server can try again.
 use crate::http::request::Response;
 use crate::limits::{DRAW_ATTEMPTS, QUOTA_ATTEMPTS, WRITE_ATTEMPTS};
-use crate::request::metadata;
-use crate::request::resource::{MODIFIED, ResourceRequest};
+use crate::resource::{MODIFIED, ResourceRequest, conversion, metadata, object};
 use crate::write::quota;
 use crate::write::submit::submit;
 use api::kinds;
 use api::kinds::excerpt::PodRemainder;
 use api::kinds::strategy::Allocation;
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::validation::invalid::invalid;
 use model::command::{Change, Condition, Refusal, Write};
 use model::injected_bugs::{Bug, injected};
@@ -28,12 +28,14 @@ const _: () =
 
 /// The object that a write returns to the client.
 pub enum Written {
+    /// The object as the command has left it.
     Stored(Arc<Object>),
     /// The result of a dry run, or the last state of an object that the update removed.
     NotStored(Value),
 }
 
 impl Written {
+    /// Encodes the object in the format that the client accepts.
     pub(super) fn respond(&self, request: &ResourceRequest, code: u16) -> Result<Response, Status> {
         match self {
             Self::Stored(stored) => object::respond(request, code, stored),
@@ -41,7 +43,7 @@ impl Written {
         }
     }
 
-    /// The object in the version of the request.
+    /// Returns the decoded object in the version of the request.
     #[must_use]
     pub fn into_value(self, request: &ResourceRequest) -> Value {
         match self {
@@ -54,6 +56,7 @@ impl Written {
 /// A new object that has passed admission.
 pub(super) struct NewObject {
     pub value: Value,
+    /// The uid and the creation time that validating admission has seen.
     pub identity: Identity,
     pub allocations: Vec<Allocation>,
     /// How often its random allocations were drawn.
@@ -72,8 +75,11 @@ pub(super) fn create_dry_run(
     quota::charges(request, view, None, value).map(drop)
 }
 
-/// Stores a new object, and retries conflicts on quotas. Returns `None` if a random allocation is
-/// taken, and must be drawn again.
+/// Stores a new object. Returns `None` if another object has taken one of its random allocations,
+/// which the caller must then draw again.
+///
+/// A conflict on a quota is retried here with a newer view. The object stays the same in that case,
+/// so admission need not see it again.
 pub(super) async fn create(
     request: &ResourceRequest,
     mut view: Arc<View>,
@@ -83,17 +89,27 @@ pub(super) async fn create(
     let strategy = kinds::strategy(&request.kind);
     let mut quota_conflicts = 0;
     loop {
+        // Compute the charges. A quota may only seem full, because its controller has not yet
+        // released the usage of deleted objects. So it is recounted before the client is refused.
         let charges = match quota::charges(request, &view, None, value) {
-            Err(_)
-                if quota_conflicts < QUOTA_ATTEMPTS && quota::recount(request, &view).await? =>
-            {
+            Ok(charges) => charges,
+            Err(exceeded) => {
+                if quota_conflicts >= QUOTA_ATTEMPTS {
+                    return Err(exceeded);
+                }
+                let has_released_usage = quota::recount(request, &view).await?;
+                if !has_released_usage {
+                    return Err(exceeded);
+                }
                 quota_conflicts += 1;
                 view = request.newest_view().await?;
                 continue;
             }
-            charges => charges?,
         };
         let (charges, late_charges) = quota::split(charges);
+
+        // Build the command. The initial objects are those that a new namespace starts with, such
+        // as its service account.
         let name = metadata::text(value, "name");
         let change = Change::Put(Body { identity: Some(identity), ..body(request, value)? });
         let mut writes =
@@ -107,6 +123,8 @@ pub(super) async fn create(
                 writes.push(put_new(key, &initial)?);
             }
         }
+
+        // Submit the command. The first result belongs to the first write, which is the object.
         let refused = match submit(request, view.revision(), writes).await? {
             Ok(objects) => {
                 if !late_charges.is_empty() {
@@ -119,12 +137,16 @@ pub(super) async fn create(
             }
             Err(refused) => refused,
         };
+
+        // The index of the refused write names the conflict: 0 is the object itself, and the
+        // allocations follow it.
         let Some(index) = refused.write.checked_sub(1) else {
             return Err(already_exists(request, value));
         };
         let may_retry = refused.refusal == Refusal::Exists && draws < DRAW_ATTEMPTS;
         match allocations.get(index) {
             Some(allocation) if allocation.random && may_retry => return Ok(None),
+            // The client has asked for this very value, or the draws are used up.
             Some(allocation) => {
                 return Err(invalid(&request.kind, name, vec![allocation.conflict.clone()]));
             }
@@ -138,20 +160,21 @@ pub(super) async fn create(
     }
 }
 
-/// One attempt of an update, and the state that it read.
-pub(super) struct UpdateAttempt<'a> {
-    /// Counts from 1.
+/// An update that has passed admission, and the state on which it has decided.
+pub(super) struct PendingUpdate<'a> {
+    /// The number of the attempt, counted from 1.
     pub number: usize,
     /// The client named a `resourceVersion`, so a conflict on the object is not retried.
     pub conditional: bool,
     pub dry_run: bool,
     pub view: &'a View,
+    /// The stored object, whose revision is the condition of the command.
     pub current: Arc<Object>,
-    /// `current`, decoded and defaulted.
+    /// The decoded form of `current`, with defaults.
     pub old: &'a Value,
-    /// Set if `old` and the new object are excerpts.
+    /// The parts of a pod that were not decoded, if `old` and the new object are excerpts.
     pub remainder: Option<PodRemainder<'a>>,
-    /// Those that `old` does not have.
+    /// The allocations of the new object that `old` does not have.
     pub allocations: Vec<Allocation>,
 }
 
@@ -160,17 +183,22 @@ pub(super) struct UpdateAttempt<'a> {
 /// retry.
 pub(super) async fn update(
     request: &ResourceRequest,
-    attempt: UpdateAttempt<'_>,
+    pending: PendingUpdate<'_>,
     mut new: Value,
 ) -> Result<Option<Written>, Status> {
-    let UpdateAttempt { number, conditional, dry_run, view, current, old, remainder, allocations } =
-        attempt;
+    let PendingUpdate { number, conditional, dry_run, view, current, old, remainder, allocations } =
+        pending;
+    assert!(remainder.is_none() || !dry_run, "a dry run responds with the whole object");
+
+    // Quotas and conversion come first, so that a dry run reports their errors too.
     let charges = quota::charges(request, view, Some(old), &new)?;
     let removes = metadata::can_be_removed(&request.kind, &new);
-    let storable = if removes { None } else { conversion::to_storage(request, &new).await? };
+    let converted = if removes { None } else { conversion::to_storage(request, &new).await? };
     if dry_run {
         return Ok(Some(Written::NotStored(new)));
     }
+
+    // Build the command. Its condition keeps it from overwriting a change that it has not seen.
     let key = current.key.clone();
     let condition = if injected(Bug::PatchConflictIgnored) {
         Condition::Exists
@@ -180,10 +208,12 @@ pub(super) async fn update(
     let mut writes = if removes {
         remove(request, view, key, condition, old)
     } else if let Some(remainder) = remainder {
+        // Only an excerpt was decoded, so the rest of the stored pod is put back as it was.
         let body = remainder.body(new.take()).map_err(body_error)?;
         vec![Write { key, condition, change: Change::Put(body) }]
     } else {
-        let mut writes = vec![put(request, key, condition, storable.as_ref().unwrap_or(&new))?];
+        // Store the object, reserve its new addresses and ports, and free those that it has lost.
+        let mut writes = vec![put(request, key, condition, converted.as_ref().unwrap_or(&new))?];
         for allocation in allocations {
             writes.push(put_new(allocation.key, &allocation.object)?);
         }
@@ -195,6 +225,8 @@ pub(super) async fn update(
     if !removes {
         writes.extend(charges);
     }
+
+    // Submit the command. After a refusal, the index of the write tells what has changed.
     match submit(request, view.revision(), writes).await? {
         Ok(_) if removes => {
             new["metadata"]["resourceVersion"] = current.revision.to_string().into();
@@ -204,18 +236,17 @@ pub(super) async fn update(
             let stored = objects.into_iter().next().unwrap_or(current);
             Ok(Some(Written::Stored(conversion::written(request, stored).await?)))
         }
-        Err(refused) if refused.write == 0 && refused.refusal == Refusal::NotFound => {
-            Err(request.not_found())
-        }
+        Err(refused) if refused.is_object_missing() => Err(request.not_found()),
         // Only a quota changed, so even a conditional update may be retried.
         Err(refused) if refused.write >= first_charge && number < QUOTA_ATTEMPTS => Ok(None),
         Err(refused) if refused.write >= first_charge => Err(quota::contended()),
+        // Another write has changed the object, or one of its allocations.
         Err(_) if conditional || number >= WRITE_ATTEMPTS => Err(request.conflict(MODIFIED)),
         Err(_) => Ok(None),
     }
 }
 
-/// The writes that remove `old` and release its allocations.
+/// Returns the writes that remove `old` and release its allocations.
 pub(super) fn remove(
     request: &ResourceRequest,
     view: &View,
@@ -228,7 +259,7 @@ pub(super) fn remove(
         .collect()
 }
 
-/// The write that stores `value` in its storage version. Fails with 413 if it is too large.
+/// Returns the write that stores `value` in its storage version. Fails with 413 if it is too large.
 pub(super) fn put(
     request: &ResourceRequest,
     key: Key,
@@ -238,6 +269,7 @@ pub(super) fn put(
     Ok(Write { key, condition, change: Change::Put(body(request, value)?) })
 }
 
+/// Encodes `value` for the log, in its storage version and with its facet.
 fn body(request: &ResourceRequest, value: &Value) -> Result<Body, Status> {
     let stored = kinds::to_storage(&request.kind, value);
     // `submit` applies the limit of this client.
@@ -246,27 +278,20 @@ fn body(request: &ResourceRequest, value: &Value) -> Result<Body, Status> {
 
 fn body_error(error: BodyError) -> Status {
     match error {
-        BodyError::TooLarge(_) => Status::new(413, "RequestEntityTooLarge", error.to_string()),
+        BodyError::TooLarge(_) => {
+            Status::new(413, Reason::RequestEntityTooLarge, error.to_string())
+        }
         _ => Status::bad_request(error.to_string()),
     }
 }
 
-/// The write that creates an object which a strategy built.
+/// Returns the write that creates an object which a strategy has built.
 fn put_new(key: Key, value: &Value) -> Result<Write, Status> {
     Ok(api::writes::create(&key.resource, value)?)
 }
 
-/// Fills in the addresses and ports of a valid object.
-pub(super) fn allocate(
-    admission: &AdmissionChain<'_>,
-    value: &mut Value,
-) -> Result<Vec<Allocation>, Status> {
-    let Some(allocate) = kinds::strategy(&admission.request.kind).allocate else {
-        return Ok(Vec::new());
-    };
-    admission.run(|admission, value| allocate(admission, value, rt::random), value)
-}
-
+/// Returns the writes that free the allocations of `old`. It skips those that `view` lacks, because
+/// deleting a missing object would make the log refuse the whole command.
 fn release(request: &ResourceRequest, view: &View, old: &Value) -> impl Iterator<Item = Write> {
     let keys = (kinds::strategy(&request.kind).allocated_keys)(old)
         .into_iter()

@@ -1,12 +1,12 @@
 //! DELETE of a collection: deletes the selected objects in batches, with one command for each
 //! batch.
-use crate::admission::{self, AdmissionChain};
+use crate::admission;
 use crate::http::request::Response;
 use crate::limits::{DELETE_BATCH, DELETE_BATCH_BYTES, WRITE_ATTEMPTS};
 use crate::read::list::{page, respond};
 use crate::read::selection::Selection;
 use crate::request::options::{DeleteOptions, list_options};
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use crate::state::consistency;
 use crate::write::deletion;
 use crate::write::submit::submit;
@@ -30,10 +30,11 @@ pub async fn delete_collection(request: &ResourceRequest) -> Result<Response, St
     let listed = page(request, &list, &selection, &mut request.pace()).await;
     let (mut meta, mut objects) = listed.map(|page| (page.metadata(), page.objects))?;
     objects.truncate(list.limit.unwrap_or(usize::MAX));
+
+    // Delete the objects in batches, because all of them may not fit into one command.
     let view = request.state.member().view();
     // A conflict in a batch would make webhooks see all of its objects again.
-    let batches = if AdmissionChain::of(request, &view, Operation::Delete, false, None).is_dynamic()
-    {
+    let batches = if admission::is_dynamic(request, &view, Operation::Delete) {
         objects.chunks(1).collect()
     } else {
         batches(&objects, |object| object.bytes.len())
@@ -42,6 +43,8 @@ pub async fn delete_collection(request: &ResourceRequest) -> Result<Response, St
     for batch in batches {
         delete_batch(request, &options, batch).await?;
     }
+
+    // Respond with the objects as they were listed.
     if let Some(converter) = converter
         && let Err(status) = converter.objects(&request.seat, &mut objects).await
     {
@@ -102,7 +105,7 @@ async fn delete_batch(
             return Ok(());
         }
     }
-    Err(request.conflict(crate::request::resource::MODIFIED))
+    Err(request.conflict(crate::resource::MODIFIED))
 }
 
 #[cfg(test)]

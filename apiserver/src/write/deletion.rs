@@ -1,14 +1,17 @@
 //! Decides whether a deletion removes an object or only marks it (Kubernetes' `BeforeDelete` and
 //! `updateForGracefulDeletionAndFinalizers`). Delete, delete of a collection and eviction share it.
-use crate::admission::AdmissionChain;
-use crate::encoding::{decode, object};
-use crate::extension::conversion::{self, Converter};
+//!
+//! An object is removed at once unless something must happen first: a finalizer's controller has
+//! work to do, or a pod's containers get a grace period to stop. The object then gets a deletion
+//! timestamp and stays. Repeating the deletion can shorten that period, but cannot raise it.
+use crate::admission::{self, AdmissionChain};
+use crate::attempt::Attempt;
 use crate::http::request::Response;
-use crate::request::metadata;
 use crate::request::options::{
     DeleteOptions, DeletionPropagation, FieldValidation, delete_options, revision,
 };
-use crate::request::resource::ResourceRequest;
+use crate::resource::conversion::{self, Converter};
+use crate::resource::{ResourceRequest, decode, metadata, object};
 use crate::write::{commit, secrets};
 use api::admission::request::Operation;
 use api::kind::DeleteReturns;
@@ -26,6 +29,7 @@ use store::view::View;
 const FOREGROUND: &str = "foregroundDeletion";
 const ORPHAN: &str = "orphan";
 
+/// What a deletion does to one object.
 pub enum DeleteOutcome {
     /// The object is already being deleted, and the request changes nothing.
     Unchanged,
@@ -102,7 +106,8 @@ pub fn check_preconditions(
     Ok(())
 }
 
-/// Runs admission, then applies the propagation policy, the finalizers and the grace period.
+/// Decides what the deletion of `current` does, and writes nothing. The caller can therefore join
+/// the result with other writes in one command, as an eviction does with its disruption budget.
 ///
 /// # Errors
 /// The rejection of admission, 400 for an object with damaged metadata.
@@ -114,8 +119,9 @@ pub async fn plan(
 ) -> Result<DeleteOutcome, Status> {
     let strategy = &kinds::strategy(&request.kind).delete;
     request.check_definition(view)?;
-    let is_reviewed =
-        || AdmissionChain::of(request, view, Operation::Delete, false, None).is_dynamic();
+
+    // Decrypt and decode the object.
+    let is_reviewed = || admission::is_dynamic(request, view, Operation::Delete);
     let current = &match request.state.config.keys.open(current) {
         // A Secret whose key is lost can still be deleted, unless a webhook or policy must see it.
         Err(_) if !options.dry_run && !is_reviewed() => current.clone(),
@@ -127,17 +133,22 @@ pub async fn plan(
         Some(converter) => converter.stored_value(current),
         None => object::value(request, current),
     };
+
+    // Admission may refuse the deletion. There is no new object that it could change.
     if request.target.subresource == "eviction" {
         // An eviction is the creation of an Eviction, which webhooks have seen already.
-        AdmissionChain::of(request, view, Operation::Create, options.dry_run, Some(&old))
-            .validate_with_plugins(&old)?;
+        let attempt = Attempt::new(request, view, Operation::Create, options.dry_run, Some(&old));
+        AdmissionChain::new(attempt).validate_with_plugins(&old)?;
     } else {
-        let admission =
-            AdmissionChain::of(request, view, Operation::Delete, options.dry_run, Some(&old));
+        let attempt = Attempt::new(request, view, Operation::Delete, options.dry_run, Some(&old));
+        let admission = AdmissionChain::new(attempt);
         admission.mutate(&mut Value::Null).await?;
         admission.validate(&old).await?;
     }
 
+    // Add the finalizers of the kind and of the propagation policy. They come before the decision,
+    // because they block the removal like any other. A kind's default policy does not replace one
+    // that the object already has as a finalizer.
     let mut new = old.clone();
     strategy.add_finalizer(&mut new);
     let meta = metadata::fields_mut(&request.kind, &mut new)?;
@@ -146,6 +157,8 @@ pub async fn plan(
         meta,
         options.propagation.or(orphans.then_some(DeletionPropagation::Orphan)),
     );
+
+    // Remove the object at once if it has nothing to wait for.
     let has_finalizers =
         meta.get("finalizers").and_then(Value::as_array).is_some_and(|list| !list.is_empty());
     let blocked =
@@ -163,6 +176,8 @@ pub async fn plan(
         )));
     }
 
+    // Otherwise mark it. An object that is marked already keeps its deadline, unless this request
+    // has a shorter grace period, as with `kubectl delete --now` for a terminating pod.
     let shortens_grace = old["metadata"]["deletionGracePeriodSeconds"]
         .as_u64()
         .is_some_and(|before| grace_seconds < before);
@@ -208,12 +223,13 @@ fn set_propagation_finalizer(
     }
 }
 
-/// The HTTP status code for a deletion that has only begun.
+/// Returns the HTTP status code for a deletion that has only begun.
 pub(super) fn pending_code(options: &DeleteOptions) -> u16 {
     if options.accepts { 202 } else { 200 }
 }
 
-/// Responds with a Status if the object was removed and its kind does not return the object.
+/// Responds to a deletion with the object. If the object was removed, and its kind does not return
+/// removed objects, the response is a Status of success instead.
 pub(super) async fn respond(
     request: &ResourceRequest,
     options: &DeleteOptions,

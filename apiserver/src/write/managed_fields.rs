@@ -1,8 +1,8 @@
 //! Keeps `metadata.managedFields` for a request: calls `api::server_side_apply` with the request's
 //! field manager.
-use crate::extension::conversion::Converter;
 use crate::request::options::WriteOptions;
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
+use crate::resource::conversion::Converter;
 use api::server_side_apply::FieldManager;
 use api::server_side_apply::schema_path::SchemaPath;
 use api::server_side_apply::versions::Versions;
@@ -20,24 +20,13 @@ pub async fn apply(
     mut requested: Value,
     options: &WriteOptions,
 ) -> Result<Value, Status> {
-    let status = request.target.subresource == "status";
-    if let Some(fields) = requested.as_object_mut() {
-        fields.retain(|name, _| match name.as_str() {
-            "apiVersion" | "kind" | "metadata" => true,
-            "status" => status || request.kind.subresource("status").is_none(),
-            _ => !status,
-        });
-    }
-    if status
-        && !api::kinds::strategy(&request.kind).subresource("status").metadata.contains(&"labels")
-        && let Some(meta) = requested.get_mut("metadata").and_then(Value::as_object_mut)
-    {
-        meta.remove("labels");
-    }
+    remove_unwritable_fields(request, &mut requested);
+
     let version = request.kind.api_version();
     let time = now();
     let writer = field_manager(request, options, &version, &time);
     let mut merged = match old.zip(Converter::of(request)) {
+        // Other managers may have written in other versions, whose fields only the webhook knows.
         Some((old, converter)) => {
             let convert = |objects, to| converter.values(&request.seat, objects, to);
             let versions = Versions { webhook: &converter.webhook, convert };
@@ -64,7 +53,8 @@ pub fn update(
     }
     // The creator does not own the status if that is a subresource.
     let unowned = old.is_none() && request.kind.subresource("status").is_some();
-    let status = new.as_object_mut().filter(|_| unowned).and_then(|new| new.remove("status"));
+    let status =
+        if unowned { new.as_object_mut().and_then(|new| new.remove("status")) } else { None };
     api::server_side_apply::record_update(
         SchemaPath::of(&request.kind),
         old,
@@ -76,8 +66,8 @@ pub fn update(
     }
 }
 
-/// As `update`, if admission has changed `requested` into `new`: the client does not own those
-/// changes.
+/// Does the work of `update` if admission has changed `requested` into `new`. The client does not
+/// own those changes, so its fields are computed from `requested`.
 pub fn update_as_requested(
     request: &ResourceRequest,
     old: &Value,
@@ -91,6 +81,13 @@ pub fn update_as_requested(
         Some(fields) => metadata.insert("managedFields".into(), fields.take()),
         None => metadata.remove("managedFields"),
     };
+}
+
+/// Whether an update needs `update_other_versions`. Only with a conversion webhook can a field have
+/// another path in another version. `apply` converts by itself, and in a transaction `update`
+/// records nothing.
+pub fn must_update_other_versions(request: &ResourceRequest, options: &WriteOptions) -> bool {
+    request.kind.conversion.is_some() && !options.applies && request.draft.is_none()
 }
 
 /// After `update`, takes the changed fields from the managers that wrote in other versions. If the
@@ -112,6 +109,25 @@ pub async fn update_other_versions(
         Err(error) => {
             tracing::warn!(%error, "a conversion failed; managed fields of other versions stay");
         }
+    }
+}
+
+/// Removes the parts of a configuration that the request's URL cannot write, so that the client
+/// does not become their owner. For example, an apply to `/status` must not take over the spec.
+fn remove_unwritable_fields(request: &ResourceRequest, requested: &mut Value) {
+    let is_status = request.target.subresource == "status";
+    if let Some(fields) = requested.as_object_mut() {
+        fields.retain(|name, _| match name.as_str() {
+            "apiVersion" | "kind" | "metadata" => true,
+            "status" => is_status || request.kind.subresource("status").is_none(),
+            _ => !is_status,
+        });
+    }
+    if is_status
+        && !api::kinds::strategy(&request.kind).subresource("status").metadata.contains(&"labels")
+        && let Some(meta) = requested.get_mut("metadata").and_then(Value::as_object_mut)
+    {
+        meta.remove("labels");
     }
 }
 

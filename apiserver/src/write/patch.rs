@@ -1,16 +1,14 @@
 //! Reads, checks and applies the four patch types: JSON patch, merge patch, strategic merge patch
 //! and apply.
-use crate::encoding::decode;
 use crate::encoding::negotiation::{BodyFormat, PatchType, media};
-use crate::request::metadata;
 use crate::request::options::{FieldValidation, WriteOptions, invalid, write_options};
-use crate::request::resource::ResourceRequest;
+use crate::resource::{ResourceRequest, decode, metadata};
 use api::codec::json;
 use api::format::go;
 use api::kind::Kind;
 use api::schema::{self, structure};
 use api::server_side_apply::schema_path::SchemaPath;
-use api::status::{Cause, Status};
+use api::status::{Cause, CauseReason, Reason, Status};
 use hyper::header::CONTENT_TYPE;
 use model::object::Object;
 use serde_json::Value;
@@ -47,7 +45,8 @@ impl PatchRequest {
         }
     }
 
-    /// A JSON patch is a list, and its operations may read any field.
+    /// Returns the parts of the stored object that the patch needs. A JSON patch is a list, and its
+    /// operations may read any field.
     pub(super) fn reads(&self) -> Reads {
         let is_part = |name: &String| matches!(name.as_str(), "metadata" | "status");
         match self.document.as_object() {
@@ -79,13 +78,14 @@ impl PatchRequest {
         ))
     }
 
-    /// The 422 for a patch whose result is not an object of its kind. It patches `current` again,
-    /// because the message quotes the whole object, of which the caller may have only an excerpt.
+    /// Returns the 422 for a patch whose result is not an object of its kind. It patches `current`
+    /// again, because the message quotes the whole object, of which the caller may have only an
+    /// excerpt.
     fn invalid_result(&self, request: &ResourceRequest, current: &Object, reason: &str) -> Status {
         let shown = if self.patch_type == PatchType::Strategic {
             go::format_value(&self.document)
         } else {
-            let old = crate::encoding::object::value(request, current);
+            let old = crate::resource::object::value(request, current);
             match apply(&request.kind, self.patch_type, &old, &self.document) {
                 Ok(patched) => patched.to_string(),
                 Err(status) => return status,
@@ -93,8 +93,10 @@ impl PatchRequest {
         };
         let message = format!("Invalid value: {}: {reason}", go::quoted(&shown));
         let mut status =
-            Status::new(422, "Invalid", format!(" \"\" is invalid: patch: {message}")).detailed();
-        status.causes = vec![Cause { reason: "FieldValueInvalid", message, field: "patch".into() }];
+            Status::new(422, Reason::Invalid, format!(" \"\" is invalid: patch: {message}"))
+                .detailed();
+        status.causes =
+            vec![Cause { reason: CauseReason::FieldValueInvalid, message, field: "patch".into() }];
         status
     }
 
@@ -135,31 +137,60 @@ impl PatchRequest {
 /// # Errors
 /// 415 for an unknown patch type, 400 for a malformed patch, 422 for invalid options.
 pub async fn read(request: &ResourceRequest) -> Result<PatchRequest, Status> {
-    let unsupported = || {
-        if request.kind.custom() {
-            let message = format!(
-                "the body of the request was in an unknown format - accepted media types include: \
-                 {CUSTOM_KIND_TYPES}"
-            );
-            return Status::new(415, "UnsupportedMediaType", message);
-        }
-        Status::new(415, "UnsupportedMediaType", "415: Unsupported Media Type").detailed()
-    };
+    let patch_type = read_type(request)?;
+    let options = read_options(request, patch_type)?;
+
+    // The configuration of an apply is YAML, which includes JSON.
+    let form = if patch_type == PatchType::Apply { BodyFormat::Yaml } else { BodyFormat::Json };
+    let decoded = decode::decode_blocking(form, &request.http.body, move |bytes| {
+        decode_patch(patch_type, bytes)
+    })
+    .await?;
+    let (patch, duplicates) = decoded;
+
+    let fits = if patch_type == PatchType::Json { patch.is_array() } else { patch.is_object() };
+    if fits {
+        return Ok(PatchRequest { patch_type, document: patch, options, duplicates });
+    }
+    let want = if patch_type == PatchType::Json { "a list of operations" } else { "an object" };
+    Err(Status::bad_request(format!("error decoding patch: it must be {want}")))
+}
+
+/// Returns the patch type that the header `Content-Type` names.
+fn read_type(request: &ResourceRequest) -> Result<PatchType, Status> {
     let patch_type = match media(request.http.header(CONTENT_TYPE)) {
         "application/json-patch+json" => PatchType::Json,
         "application/merge-patch+json" => PatchType::Merge,
         // A custom kind has no merge keys for a strategic merge patch.
         "application/strategic-merge-patch+json" if !request.kind.custom() => PatchType::Strategic,
         "application/apply-patch+yaml" => PatchType::Apply,
-        _ => return Err(unsupported()),
+        _ => return Err(unsupported_type(&request.kind)),
     };
+    Ok(patch_type)
+}
+
+/// Returns the 415 for a patch type that `kind` does not accept.
+fn unsupported_type(kind: &Kind) -> Status {
+    if kind.custom() {
+        let message = format!(
+            "the body of the request was in an unknown format - accepted media types include: \
+             {CUSTOM_KIND_TYPES}"
+        );
+        return Status::new(415, Reason::UnsupportedMediaType, message);
+    }
+    Status::new(415, Reason::UnsupportedMediaType, "415: Unsupported Media Type").detailed()
+}
+
+/// Reads the options of a patch. Only an apply can conflict with the owners of fields, so only it
+/// may have `force`, and it must name its manager.
+fn read_options(request: &ResourceRequest, patch_type: PatchType) -> Result<WriteOptions, Status> {
     let mut options = write_options("PatchOptions", &request.query)?;
     options.applies = patch_type == PatchType::Apply;
     if patch_type != PatchType::Apply && request.query.has("force") {
         return Err(invalid(
             "PatchOptions",
             "force",
-            "FieldValueForbidden",
+            CauseReason::FieldValueForbidden,
             "Forbidden: may not be specified for non-apply patch",
         ));
     }
@@ -167,22 +198,11 @@ pub async fn read(request: &ResourceRequest) -> Result<PatchRequest, Status> {
         return Err(invalid(
             "PatchOptions",
             "fieldManager",
-            "FieldValueRequired",
+            CauseReason::FieldValueRequired,
             "Required value: is required for apply patch",
         ));
     }
-    let form = if patch_type == PatchType::Apply { BodyFormat::Yaml } else { BodyFormat::Json };
-    let decoded = decode::decode_blocking(form, &request.http.body, move |bytes| {
-        decode_patch(patch_type, bytes)
-    })
-    .await?;
-    let (patch, duplicates) = decoded;
-    let fits = if patch_type == PatchType::Json { patch.is_array() } else { patch.is_object() };
-    if fits {
-        return Ok(PatchRequest { patch_type, document: patch, options, duplicates });
-    }
-    let want = if patch_type == PatchType::Json { "a list of operations" } else { "an object" };
-    Err(Status::bad_request(format!("error decoding patch: it must be {want}")))
+    Ok(options)
 }
 
 /// Applies a JSON patch, merge patch or strategic merge patch to `old`.
@@ -197,7 +217,8 @@ fn apply(kind: &Kind, patch_type: PatchType, old: &Value, patch: &Value) -> Resu
     }
 }
 
-/// Parses a patch. Also returns its duplicate fields.
+/// Parses a patch, and also returns its duplicate fields. The error for a wrong JSON type names
+/// types of Go, because it has the text of Kubernetes' error.
 fn decode_patch(patch_type: PatchType, bytes: &[u8]) -> Result<(Value, Vec<String>), Status> {
     let prefix = if patch_type == PatchType::Merge { "error decoding patch: " } else { "" };
     if patch_type == PatchType::Apply {
@@ -243,7 +264,7 @@ fn undeclared_fields(request: &ResourceRequest, unknown: &[String]) -> Status {
     schema_mismatch(request, &detail)
 }
 
-/// The error for an applied configuration that does not match the schema.
+/// Returns the error for an applied configuration that does not match the schema.
 fn schema_mismatch(request: &ResourceRequest, detail: &str) -> Status {
     let target = &request.target;
     let kind = &request.kind;
@@ -251,7 +272,11 @@ fn schema_mismatch(request: &ResourceRequest, detail: &str) -> Status {
         "{}/{}; {}/{}, Kind={}",
         target.namespace, target.name, kind.group, kind.version, kind.kind
     );
-    Status::new(500, "", format!("failed to create typed patch object ({what}): {detail}"))
+    Status::new(
+        500,
+        Reason::Unspecified,
+        format!("failed to create typed patch object ({what}): {detail}"),
+    )
 }
 
 /// Reports duplicate keys of an applied configuration in the words of Kubernetes' YAML parser.

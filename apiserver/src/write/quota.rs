@@ -1,8 +1,7 @@
 //! ResourceQuota admission. The command that writes an object also charges the quotas
 //! (`api::quota`), so concurrent clients cannot exceed a quota together. The quota controller
 //! releases usage.
-use crate::request::metadata;
-use crate::request::resource::ResourceRequest;
+use crate::resource::{ResourceRequest, metadata};
 use crate::write::submit::submit;
 use api::quota::{ChargedObject, RESOURCE, charge};
 use api::status::Status;
@@ -14,7 +13,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
 
-/// The writes that charge the namespace's quotas for replacing `old` with `new`.
+/// Returns the writes that charge the namespace's quotas for replacing `old` with `new`.
 ///
 /// # Errors
 /// 403 that names the exceeded quota.
@@ -70,7 +69,7 @@ pub fn split(charges: Vec<Write>) -> (Vec<Write>, Vec<Write>) {
     if injected(Bug::QuotaChargedLate) { (Vec::new(), charges) } else { (charges, Vec::new()) }
 }
 
-/// The error after `QUOTA_ATTEMPTS` conflicts on a quota.
+/// Returns the error for a write that has had `QUOTA_ATTEMPTS` conflicts on a quota.
 #[must_use]
 pub fn contended() -> Status {
     Status::unavailable("too many concurrent writes to this namespace's resource quotas; retry")

@@ -4,7 +4,7 @@ use crate::encryption::state::EncryptionState;
 use crate::encryption::{applies_to, sealed_with};
 use crate::limits::{KEY_POLL, KEY_WAIT_MAX};
 use crate::state::ServerState;
-use api::status::Status;
+use api::status::{Reason, Status};
 use model::command::{Change, Write};
 use model::object::Object;
 use std::sync::Arc;
@@ -35,15 +35,18 @@ pub(super) fn shown(state: &ServerState, object: &Arc<Object>) -> Arc<Object> {
     opened.unwrap_or_else(|_| crate::authorization::history::withheld(object))
 }
 
+/// Whether the write stores a Secret that must be sealed, and is not sealed yet.
 fn is_plain(write: &Write) -> bool {
-    let body = write.change.body().filter(|_| applies_to(&write.key.resource));
-    body.is_some_and(|body| sealed_with(&body.text).is_none() && !is_exempt(&write.key, &body.text))
+    let Some(body) = write.change.body() else { return false };
+    applies_to(&write.key.resource)
+        && sealed_with(&body.text).is_none()
+        && !is_exempt(&write.key, &body.text)
 }
 
 fn seal(key: &EncryptionKey, write: &mut Write) -> Result<(), Status> {
     if let Change::Put(body) = &mut write.change {
         *body = key.seal(&write.key, body).map_err(|error| {
-            Status::new(413, "RequestEntityTooLarge", format!("after encryption, {error}"))
+            Status::new(413, Reason::RequestEntityTooLarge, format!("after encryption, {error}"))
         })?;
     }
     Ok(())
@@ -76,6 +79,7 @@ async fn active_key(
     }
 }
 
+/// Returns the 503 for a Secret that cannot be sealed now.
 pub(super) fn no_key(reason: &str) -> Status {
     let mut status =
         Status::unavailable(format!("the Secret is not stored: {reason}; see `rutter status`"));

@@ -1,9 +1,13 @@
-//! The size to which a client may grow an object. See `OBJECT_RESERVE_BYTES`.
+//! Limits the size to which a client may grow an object.
+//!
+//! With a single limit, a client could fill an object so that not even a deletion timestamp fits.
+//! So there are reserves above the usual limit, for administrators and for objects that are being
+//! deleted. `OBJECT_RESERVE_BYTES` lists them.
 use crate::admission::node_restriction::restricted_node;
 use crate::authorization::authorize_at;
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use api::authorization::AuthorizationAttributes;
-use api::status::Status;
+use api::status::{Reason, Status};
 use model::command::Write;
 use model::json::memory;
 use model::limits::{OBJECT_BYTES_MAX, OBJECT_RESERVE_BYTES, OWN_NODE_BYTES_MAX};
@@ -16,15 +20,19 @@ use store::view::View;
 /// 413 with the limit.
 pub(super) fn check(request: &ResourceRequest, writes: &[Write]) -> Result<(), Status> {
     for Write { key, change, .. } in writes {
+        // Most objects are below the lowest limit, and need no further work.
         let Some(body) = change.body().filter(|body| body.text.len() > OWN_NODE_BYTES_MAX) else {
             continue;
         };
         let view = request.state.member().view();
         let bytes = body.text.len();
         let growth = bytes.saturating_sub(view.get_key(key).map_or(0, |old| old.body().text.len()));
+
+        // Choose the limit. The reserve of an administrator is only for small changes.
         let is_node = restricted_node(&request.user).is_some();
         let is_privileged =
             growth <= OBJECT_RESERVE_BYTES / 4 && !is_node && is_administrator(request, &view, key);
+        // The third reserve is missing here, because it is for controllers and the nodes' reports.
         let limit = match (body.facet.deleting.is_some(), is_privileged) {
             _ if is_node && key.namespace.is_empty() => OWN_NODE_BYTES_MAX,
             (false, false) => OBJECT_BYTES_MAX,
@@ -34,7 +42,7 @@ pub(super) fn check(request: &ResourceRequest, writes: &[Write]) -> Result<(), S
         };
         if growth > 0 && bytes > limit {
             let message = format!("an object may have at most {limit} bytes, but has {bytes}");
-            return Err(Status::new(413, "RequestEntityTooLarge", message));
+            return Err(Status::new(413, Reason::RequestEntityTooLarge, message));
         }
         if growth > 0 && body.facet.deleting.is_none() && !is_privileged {
             check_values(&view, key, &body.text)?;
@@ -50,7 +58,7 @@ fn check_values(view: &View, key: &Key, text: &[u8]) -> Result<(), Status> {
     if view.get_key(key).is_some_and(|old| memory::check(&old.body().text).is_err()) {
         return Ok(());
     }
-    Err(Status::new(413, "RequestEntityTooLarge", error.to_string()))
+    Err(Status::new(413, Reason::RequestEntityTooLarge, error.to_string()))
 }
 
 /// Whether the user may delete all objects of this resource.

@@ -1,12 +1,19 @@
-//! Submits commands to the log and turns failures into a `Status`. The member retries while an
-//! outcome is unknown.
+//! Submits commands to the log, and turns failures into a `Status`.
+//!
+//! Every write of a client passes here, so this is where Secrets are sealed and sizes are checked.
+//! The writes of a transaction go to its draft instead, until `submit_draft` submits them together.
+//!
+//! A result has two levels. The inner error, `RefusedWrite`, proves that the command has changed
+//! nothing, so the caller may decide again and submit another. The outer error ends the request.
+//! The member retries while an outcome is unknown, and a 504 means that it has given up: the write
+//! may have happened.
 use super::{secrets, size};
 use crate::limits::{REVISION_WAIT_MAX, WRITE_ATTEMPTS};
 use crate::request::draft::Draft;
-use crate::request::resource::ResourceRequest;
 use crate::request::unconfirmed_write::{FirstCommand, UnconfirmedWrite};
+use crate::resource::ResourceRequest;
 use crate::state::ServerState;
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::user::UserInfo;
 use consensus::SubmitError;
 use model::command::{Change, Command, CommandId, Outcome, Refusal, Write};
@@ -22,10 +29,17 @@ pub struct RefusedWrite {
     pub refusal: Refusal,
 }
 
+impl RefusedWrite {
+    /// Whether the request's own object, which is the first of its command, no longer exists.
+    pub(super) fn is_object_missing(&self) -> bool {
+        self.write == 0 && self.refusal == Refusal::NotFound
+    }
+}
+
 /// The result of a command that was applied.
 struct Done {
     revisions: RangeInclusive<Revision>,
-    /// Empty if the first reply was lost.
+    /// The object that each write has left. The list is empty if the first reply was lost.
     objects: Vec<Arc<Object>>,
 }
 
@@ -77,14 +91,18 @@ async fn submit_secrets(
     let state = &request.state;
     for _ in 0..WRITE_ATTEMPTS {
         match submit_unchanged(request, read, secrets::seal_all(state, &writes).await?).await? {
+            // This is the write that `seal_all` has appended: the active key has changed.
             Err(refused) if refused.write == writes.len() => {}
             Err(refused) => return Ok(Err(refused)),
-            Ok(all) => return Ok(Ok(all.iter().map(|one| secrets::shown(state, one)).collect())),
+            Ok(all) => {
+                return Ok(Ok(all.iter().map(|secret| secrets::shown(state, secret)).collect()));
+            }
         }
     }
     Err(secrets::no_key("the encryption key keeps changing"))
 }
 
+/// Submits writes that need no sealing, or are sealed already.
 async fn submit_unchanged(
     request: &ResourceRequest,
     read: Revision,
@@ -95,6 +113,7 @@ async fn submit_unchanged(
     submit_command(&request.state, unconfirmed, command(request, read, writes)).await
 }
 
+/// Builds the command of a client. `read` is the revision on which the request has decided.
 fn command(request: &ResourceRequest, read: Revision, writes: Vec<Write>) -> Command {
     Command {
         id: CommandId(rt::unique()),
@@ -108,7 +127,7 @@ fn command(request: &ResourceRequest, read: Revision, writes: Vec<Write>) -> Com
     }
 }
 
-/// As `submit`, for the API server's own writes.
+/// Submits the API server's own writes, with the cluster as their author.
 ///
 /// # Errors
 /// As `submit`.
@@ -131,6 +150,7 @@ pub async fn as_cluster(
     submit_command(state, None, command).await
 }
 
+/// Submits a command and returns its objects, which it reads from a view if the outcome lacks them.
 async fn submit_command(
     state: &ServerState,
     unconfirmed: Option<&UnconfirmedWrite>,
@@ -148,11 +168,16 @@ async fn submit_command(
     }
 }
 
+/// Passes a command to the member, and sorts the result into success, a failed condition that the
+/// caller may handle, and an error for the client.
 async fn await_outcome(
     state: &ServerState,
     unconfirmed: Option<&UnconfirmedWrite>,
     command: Command,
 ) -> Result<Result<Done, RefusedWrite>, Status> {
+    // A leader authorizes a write on its own view, without asking whether it still leads. So the
+    // request's first command may enter the log only in that leader's term, which proves that the
+    // view was current. Later commands need no such proof.
     let result = match unconfirmed {
         Some(write) if write.first_command() != Some(FirstCommand::Logged) => {
             write.submit(command).await
@@ -163,6 +188,7 @@ async fn await_outcome(
         Ok(Outcome::Done { first, last, objects }) => {
             Ok(Ok(Done { revisions: first..=last, objects }))
         }
+        // This is no conflict, so a retry would not help.
         Ok(Outcome::Refused { write, refusal: Refusal::Malformed(reason) }) => {
             tracing::error!(
                 error = %reason, write,
@@ -175,34 +201,42 @@ async fn await_outcome(
             Ok(Err(RefusedWrite { write: usize::try_from(write).unwrap_or_default(), refusal }))
         }
         Err(SubmitError::TooLarge(reason)) => {
-            Err(Status::new(413, "RequestEntityTooLarge", reason))
+            Err(Status::new(413, Reason::RequestEntityTooLarge, reason))
         }
-        Err(SubmitError::NoSpace(reason)) => Err(Status::new(507, "InsufficientStorage", reason)),
+        Err(SubmitError::NoSpace(reason)) => {
+            Err(Status::new(507, Reason::InsufficientStorage, reason))
+        }
         Err(SubmitError::Unavailable(reason)) => Err(Status::unavailable(reason)),
+        // Unlike after the errors above, the command may be in the log, and the client must know
+        // that before it retries.
         Err(SubmitError::Unknown(reason)) => {
             let message = format!("Timeout: the write may or may not have happened: {reason}");
-            let mut status = Status::new(504, "Timeout", message);
+            let mut status = Status::new(504, Reason::Timeout, message);
             status.retry_after_seconds = 1;
             Err(status)
         }
     }
 }
 
-/// Reads the objects of a command whose first reply was lost.
+/// Reads the objects of a command whose first reply was lost. `keys` has the key of each write, and
+/// whether the write was a deletion.
 async fn reread(
     state: &ServerState,
     last: Revision,
     keys: &[(model::object::key::Key, bool)],
 ) -> Result<Vec<Arc<Object>>, Status> {
-    let lost = || {
-        Status::new(504, "Timeout", "Timeout: the write happened, but its result cannot be shown")
-    };
     // The view need not have exactly this revision: the client may be shown a newer object.
-    let view =
-        rt::timeout(REVISION_WAIT_MAX, state.member().reached(last)).await.ok_or_else(lost)?;
+    let view = rt::timeout(REVISION_WAIT_MAX, state.member().reached(last))
+        .await
+        .ok_or_else(result_lost)?;
     let found = keys
         .iter()
         .filter(|(_, deleted)| !deleted)
-        .map(|(key, _)| view.get_key(key).cloned().ok_or_else(lost));
+        .map(|(key, _)| view.get_key(key).cloned().ok_or_else(result_lost));
     found.collect()
+}
+
+/// Returns the error for a write that has succeeded, but whose objects cannot be read.
+fn result_lost() -> Status {
+    Status::new(504, Reason::Timeout, "Timeout: the write happened, but its result cannot be shown")
 }

@@ -1,5 +1,5 @@
 //! Validates the object of a write: inline, or on another thread if its expressions are costly.
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use api::status::Status;
 use api::validation::{self, Change};
 use cel::Effort;
@@ -18,12 +18,14 @@ pub(super) async fn validate(
     let effort = Effort::inline();
     let change = Change { old, new, subresource: &request.target.subresource };
     match validation::check(&request.kind, change, &effort) {
+        // The expressions were cut short, so the result says nothing.
         _ if effort.is_exhausted() => {}
         result => return result,
     }
     Box::pin(validate_on_thread(request, change, effort)).await
 }
 
+/// Validates again on a worker thread, which needs its own copies of the objects.
 async fn validate_on_thread(
     request: &ResourceRequest,
     change: Change<'_>,

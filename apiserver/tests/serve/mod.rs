@@ -4,10 +4,10 @@ pub mod clock;
 
 use api::user::UserInfo;
 use apiserver::http::request::{Content, Duplex, Request};
-use apiserver::http::{HttpServer, ServerIdentity};
+use apiserver::interfaces::nodes::Nodes;
+use apiserver::listener::{HttpServer, ServerIdentity};
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
-use apiserver::state::nodes::Nodes;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use hyper::{HeaderMap, Method};

@@ -4,7 +4,7 @@ use super::*;
 use api::status::Status;
 use apiserver::extension::https_client::HttpsExtensionClient;
 use apiserver::http::request::Duplex;
-use apiserver::state::nodes::Nodes;
+use apiserver::interfaces::nodes::Nodes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;

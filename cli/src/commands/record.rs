@@ -6,7 +6,7 @@ use crate::flags::scope::valid_name;
 use crate::{child, kubeconfig, local_time, output, program, replay};
 use api::format::shell::Command;
 use client::reflector::{self, ApiReply, ClusterApi};
-use client::{ApiError, ApiServer, Kubeconfig, KubeconfigFiles};
+use client::{ApiConnector, ApiError, Kubeconfig, KubeconfigFiles};
 use control::config::RetentionPolicy;
 use control::single::offline::{self, Member};
 use futures::FutureExt as _;
@@ -169,7 +169,7 @@ fn source(flags: &RecordFlags) -> Result<Source, Failure> {
     Ok(Source {
         server: [config.server.as_bytes(), config.authority.as_deref().unwrap_or_default()]
             .concat(),
-        api: Arc::new(ReadOnlyClient(ApiServer::new(config)?)),
+        api: Arc::new(ReadOnlyClient(ApiConnector::new(config)?)),
         context,
         namespace: flags.namespace.clone(),
         hash_key: hash_key(),
@@ -230,7 +230,7 @@ fn unwritable(dir: &Path, error: &std::io::Error) -> Failure {
 }
 
 /// Can send nothing but GET.
-struct ReadOnlyClient(ApiServer);
+struct ReadOnlyClient(ApiConnector);
 
 impl ClusterApi for ReadOnlyClient {
     fn request<'a>(

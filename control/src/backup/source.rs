@@ -7,10 +7,10 @@ use crate::directory::recovery::KeyFiles;
 use crate::directory::recovery::{has_key_of, is_of_authority};
 use crate::encryption::key_store::KEY_FILE;
 use crate::limits::{BACKUP_QUORUM_WAIT_MAX, BACKUP_WAIT_MAX};
-use api::status::Status;
+use api::status::{Reason, Status};
 use apiserver::encryption::config;
 use apiserver::encryption::state::EncryptionState;
-use apiserver::state::operator::OperationOutput;
+use apiserver::interfaces::operator::OperationOutput;
 use bytes::Bytes;
 use consensus::{ExportError, LogEnd, Member, MemberInfo};
 use serde::{Deserialize, Serialize};
@@ -91,10 +91,10 @@ impl BackupSource {
         match blocking(move || member.export_entries(end, applied)).await? {
             Ok(entries) => self.respond(applied, current, &entries).await,
             Err(error @ (ExportError::Gap { .. } | ExportError::Lost(_))) => {
-                Err(Status::new(410, "Expired", error.to_string()))
+                Err(Status::new(410, Reason::Expired, error.to_string()))
             }
             Err(error @ (ExportError::Ahead { .. } | ExportError::Differs { .. })) if current => {
-                Err(Status::new(409, "Conflict", error.to_string()))
+                Err(Status::new(409, Reason::Conflict, error.to_string()))
             }
             Err(error) => Err(unavailable(error)),
         }

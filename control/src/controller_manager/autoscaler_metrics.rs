@@ -4,9 +4,9 @@
 //! Custom and external metrics come from aggregated API servers, and so does the usage of pods
 //! while the built-in source is off.
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
-use apiserver::extension::aggregation;
+use apiserver::aggregation;
+use apiserver::interfaces::metrics_source::MetricsSource;
 use apiserver::server::ApiServer;
-use apiserver::state::metrics_source::MetricsSource;
 use consensus::Leader;
 use controllers::horizontal_pod_autoscaler::{MetricsRequest, Query, Readings};
 use futures::stream::FuturesUnordered;

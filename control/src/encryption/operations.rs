@@ -4,7 +4,7 @@ use super::{Answer, Encryption};
 use crate::limits::{KEYS_FORGOTTEN_MAX, KEYS_MAX};
 use crate::member_protocol::{KeyRequest, KeyResponse};
 use crate::submit::{Actor, command};
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::typed::core_v1::{Namespace, Secret};
 use apiserver::encryption::key::EncryptionKey;
 use apiserver::encryption::state::{EncryptionState, KeyRecord, PlainText};
@@ -178,5 +178,5 @@ fn names(answers: &[Answer], select: impl Fn(Option<&Vec<String>>) -> bool) -> V
 }
 
 fn conflict(message: String) -> Status {
-    Status::new(409, "Conflict", message)
+    Status::new(409, Reason::Conflict, message)
 }

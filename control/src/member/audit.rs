@@ -5,7 +5,7 @@ use crate::config::AuditFile;
 use crate::error::{Cause, ControlError, PathError};
 use crate::limits::{AUDIT_BATCH_WAIT, AUDIT_BYTES_MAX};
 use api::audit::Policy;
-use apiserver::audit::sink::{AuditConfig, Sink};
+use apiserver::interfaces::audit_sink::{AuditConfig, Sink};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;

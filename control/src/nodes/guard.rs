@@ -117,7 +117,8 @@ pub async fn admit_machine(member: &Member, node: &str, join: &str) -> Result<()
     for _ in 0..REPORT_RETRIES {
         let view = member.view();
         let Some(object) = view.get(Node::RESOURCE, "", node) else { return Ok(()) };
-        let write = annotate(object, JOIN_ANNOTATION, join).map_err(LinkError::Refused)?;
+        let write = annotate(object, JOIN_ANNOTATION, join)
+            .map_err(|rejection| LinkError::Refused(rejection.to_string()))?;
         let by = Actor { actor: &actor, agent: "rutter" };
         let outcome = command(member, by, view.revision(), &note, Vec::from_iter(write)).await;
         if matches!(outcome, Ok(Outcome::Done { .. })) {

@@ -4,7 +4,7 @@ use crate::member_protocol::{MemberRequest, MemberResponse};
 use crate::nodes::Nodes;
 use api::parts::{self, Choice, Part};
 use api::status::Status;
-use apiserver::state::metrics_source::MetricsSource;
+use apiserver::interfaces::metrics_source::MetricsSource;
 use futures::future::BoxFuture;
 use model::usage::{TimedSample, UsageSubject};
 

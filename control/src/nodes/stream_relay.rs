@@ -10,7 +10,7 @@ use crate::member_protocol::{MemberRequest, Reach};
 use crate::nodes::Nodes;
 use crate::nodes::evictable_stream::EvictableStream;
 use crate::nodes::stream_connections::StreamConnection;
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::typed::core_v1::Node;
 use apiserver::http::request::Duplex;
 use bytes::Bytes;
@@ -44,7 +44,7 @@ enum OpenError {
     Refused(Status),
 }
 
-impl apiserver::state::nodes::Nodes for Nodes {
+impl apiserver::interfaces::nodes::Nodes for Nodes {
     fn open(
         &self,
         node: &str,
@@ -374,7 +374,7 @@ fn unavailable(node: &str, error: &LinkError) -> Status {
 fn refused(code: u16, message: String) -> Status {
     match code {
         400 => Status::bad_request(message),
-        404 => Status::new(404, "NotFound", message),
+        404 => Status::new(404, Reason::NotFound, message),
         503 => Status::unavailable(message),
         _ => Status::internal(message),
     }

@@ -1,10 +1,11 @@
 //! Issues service account tokens for a node's pods. Each token is for the pod's account and is
 //! bound to the pod. Pure.
+use crate::nodes::report_error::ReportError;
 use api::typed::core_v1::Pod;
 use apiserver::admission::node_restriction;
 use apiserver::authentication::signer::Signer;
 use apiserver::authentication::token_request::{BoundObjectRef, IssuedToken, TokenSpec, issue};
-use feed::report::Rejection;
+use feed::rejection::Rejection;
 use model::object::key::Key;
 use model::revision::Millis;
 use store::view::View;
@@ -26,9 +27,9 @@ pub(crate) fn for_pod(
     request: &TokenRequest<'_>,
     now: Millis,
     id: u128,
-) -> Result<IssuedToken, Rejection> {
+) -> Result<IssuedToken, ReportError> {
     let key = Key::new(Pod::RESOURCE, request.namespace, request.pod);
-    let pod = view.get_key(&key).ok_or_else(|| format!("{key} not found"))?;
+    let pod = view.get_key(&key).ok_or(Rejection::NotFound(key))?;
     let bound = BoundObjectRef {
         api_version: Pod::API_VERSION.into(),
         kind: Pod::KIND.into(),
@@ -49,8 +50,7 @@ pub(crate) fn for_pod(
         seconds: i64::try_from(request.seconds).unwrap_or(i64::MAX),
         bound: Some(bound),
     };
-    let failed = |error: api::status::Status| format!("failed to fetch token: {}", error.message);
     // An agent needs no token beyond those of its pods' volumes, so RBAC grants none over link.
-    node_restriction::tokens::check(view, node, &wanted, &|_| false).map_err(failed)?;
-    issue(view, signer, wanted, now, id).map_err(failed)
+    node_restriction::tokens::check(view, node, &wanted, &|_| false).map_err(ReportError::Token)?;
+    issue(view, signer, wanted, now, id).map_err(ReportError::Token)
 }

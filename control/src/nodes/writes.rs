@@ -4,6 +4,7 @@ use crate::join_tokens;
 use crate::limits::{REPORT_RETRIES, REPORTS_AT_ONCE};
 use crate::nodes::fence::ReportFence;
 use crate::nodes::guard::NodeGuard;
+use crate::nodes::report_error::ReportError;
 use crate::nodes::tokens::{self, TokenRequest};
 use crate::submit::Actor;
 use api::admission::configuration::Configuration;
@@ -14,7 +15,8 @@ use apiserver::authentication::signer::Signer;
 use apiserver::node_access::NodeAccess;
 use bytes::Bytes;
 use consensus::{Member, SubmitError};
-use feed::report::{self, Rejection};
+use feed::rejection::Rejection;
+use feed::report;
 use feed::volumes;
 use futures::future::join_all;
 use link::error::LinkError;
@@ -98,9 +100,14 @@ impl ReportWriter {
             FromNode::CsiDrivers { drivers } => self.record_csi_drivers(&drivers).await,
             FromNode::Expanded { namespace, name, uid, capacity } => {
                 let key = Key::new(PersistentVolumeClaim::RESOURCE, &namespace, &name);
-                let record = |view: &View| volumes::expanded(view, node, &key, &uid, &capacity);
+                let record =
+                    |view: &View| Ok(volumes::expanded(view, node, &key, &uid, &capacity)?);
                 if let Err(error) = self.write(record).await {
-                    tracing::debug!(node, error, "cannot record an expansion; the node will retry");
+                    tracing::debug!(
+                        node,
+                        error = error.to_string(),
+                        "cannot record an expansion; the node will retry"
+                    );
                 }
             }
             FromNode::Status { id, resource, namespace, name, uid, status } => {
@@ -108,18 +115,19 @@ impl ReportWriter {
                 let update = |view: &View| {
                     let status = parsed(&status)?;
                     self.check_addresses(&status)?;
-                    report::update_status(view, node, &key, &uid, status)
+                    Ok(report::update_status(view, node, &key, &uid, status)?)
                 };
                 return Some(reported(id, self.write(update).await));
             }
             FromNode::Removed { id, namespace, name, uid } => {
                 let key = Key::new(Pod::RESOURCE, &namespace, &name);
-                let remove = |view: &View| report::remove_pod(view, node, &key, &uid);
+                let remove = |view: &View| Ok(report::remove_pod(view, node, &key, &uid)?);
                 return Some(reported(id, self.write(remove).await));
             }
             FromNode::Token { id, ref namespace, ref pod, ref uid, ref audience, seconds } => {
                 let request = TokenRequest { namespace, pod, uid, audience, seconds };
-                return Some(ToNode::Token { id, result: self.issue_token(&request) });
+                let result = self.issue_token(&request).map_err(|error| error.to_string());
+                return Some(ToNode::Token { id, result });
             }
             FromNode::Hello { .. }
             | FromNode::ForStreams
@@ -144,7 +152,7 @@ impl ReportWriter {
             {
                 Node::FIELD.metadata().annotations().insert(&mut object, JOIN_ANNOTATION, join);
             }
-            report::register(view, node, object)
+            Ok(report::register(view, node, object)?)
         };
 
         let mut written = self.write(register).await;
@@ -155,7 +163,7 @@ impl ReportWriter {
         if let Err(error) = written {
             tracing::warn!(
                 node,
-                error,
+                error = error.to_string(),
                 "cannot create or update the Node object from its agent's report"
             );
         }
@@ -167,20 +175,26 @@ impl ReportWriter {
         if let Ok(event) = &event {
             crate::metrics::count_event(self.member.monitor(), Event::new(event));
         }
-        let record = |view: &View| report::event(view, node, event.as_ref().map_err(Clone::clone)?);
+        let record =
+            |view: &View| Ok(report::event(view, node, event.as_ref().map_err(Clone::clone)?)?);
         if let Err(error) = self.write(record).await {
-            tracing::debug!(node, error, "cannot record an Event from a node; dropping it");
+            tracing::debug!(
+                node,
+                error = error.to_string(),
+                "cannot record an Event from a node; dropping it"
+            );
         }
     }
 
     async fn record_reclaim(&self, volume: &str, revision: Revision, result: &Result<(), String>) {
         let node = self.node.as_str();
         let now = self.member.now();
-        let record = |view: &View| report::reclaimed(view, node, volume, revision, result, now);
+        let record =
+            |view: &View| Ok(report::reclaimed(view, node, volume, revision, result, now)?);
         if let Err(error) = self.write(record).await {
             tracing::debug!(
                 node,
-                error,
+                error = error.to_string(),
                 "cannot record that a node has reclaimed a volume; the node will retry"
             );
         }
@@ -189,41 +203,45 @@ impl ReportWriter {
     /// Writes the Node first, because provisioners expect a label for each key of the CSINode.
     async fn record_csi_drivers(&self, drivers: &[CsiNodeDriver]) {
         let node = self.node.as_str();
-        let labelled = self.write(|view| volumes::label_node(view, node, drivers)).await;
-        let listed = self.write(|view| volumes::csi_node(view, node, drivers)).await;
+        let labelled = self.write(|view| Ok(volumes::label_node(view, node, drivers)?)).await;
+        let listed = self.write(|view| Ok(volumes::csi_node(view, node, drivers)?)).await;
         if let Err(error) = labelled.and(listed) {
-            tracing::warn!(node, error, "cannot record a node's CSI drivers; the node will retry");
+            tracing::warn!(
+                node,
+                error = error.to_string(),
+                "cannot record a node's CSI drivers; the node will retry"
+            );
         }
     }
 
-    fn issue_token(&self, request: &TokenRequest<'_>) -> Result<IssuedToken, Rejection> {
+    fn issue_token(&self, request: &TokenRequest<'_>) -> Result<IssuedToken, ReportError> {
         let view = self.member.view();
         let now = self.member.now();
-        self.guard.check(&view).map_err(|refusal| refusal.to_string())?;
+        self.guard.check(&view)?;
         let issued = tokens::for_pod(&view, &self.signer, &self.node, request, now, rt::unique())?;
         Ok(IssuedToken { token: issued.token, expires: issued.expires })
     }
 
     /// Checks the addresses in the status of a Node or a Pod.
     fn check_addresses(&self, status: &Value) -> Result<(), Rejection> {
-        addresses::check_status(status, self.local).map_or(Ok(()), Err)
+        addresses::check_status(status, self.local).map_err(Rejection::Restricted)
     }
 
     /// Computes a write from the newest view and submits it, retrying after conflicts.
     async fn write(
         &self,
-        make: impl Fn(&View) -> Result<Option<Write>, Rejection>,
-    ) -> Result<Revision, Rejection> {
-        let mut failure = "too many write conflicts on this object; retry".to_owned();
+        make: impl Fn(&View) -> Result<Option<Write>, ReportError>,
+    ) -> Result<Revision, ReportError> {
+        let mut failure = ReportError::Conflicts;
         for _ in 0..REPORT_RETRIES {
             let view = self.member.view();
-            self.guard.check(&view).map_err(|refusal| refusal.to_string())?;
+            self.guard.check(&view)?;
             let Some(write) = make(&view)? else { return Ok(view.revision()) };
             let is_node = &*write.key.resource == Node::RESOURCE;
             if is_node
                 && write.change.body().is_some_and(|body| body.text.len() > OWN_NODE_BYTES_MAX)
             {
-                return Err(format!("a node may give its Node at most {OWN_NODE_BYTES_MAX} bytes"));
+                return Err(ReportError::NodeTooLarge);
             }
             // Nothing depends on the order of an Event's updates.
             let is_event = &*write.key.resource == Event::RESOURCE;
@@ -231,7 +249,7 @@ impl ReportWriter {
             if let (Some(fence), Condition::Revision(version)) = (fence, &write.condition)
                 && !fence.allows(*version, view.revision()).await
             {
-                failure = "the node may have moved to another member".into();
+                failure = ReportError::Fenced;
                 continue;
             }
             let mut writes = vec![self.admit(&view, write).await?];
@@ -255,9 +273,9 @@ impl ReportWriter {
                 Ok(Outcome::Refused { .. }) => {}
                 // The session outlasts a change of leader, and not every report is repeated.
                 Err(error @ (SubmitError::Unavailable(_) | SubmitError::Unknown(_))) => {
-                    failure = format!("cannot commit the report: {error}");
+                    failure = ReportError::LogUnavailable(error);
                 }
-                Err(error) => return Err(format!("cannot commit the report: {error:?}")),
+                Err(error) => return Err(ReportError::LogRefused(error)),
             }
         }
         Err(failure)
@@ -265,18 +283,18 @@ impl ReportWriter {
 
     /// Webhooks and policies see a new Node or CSINode. A kubelet makes its other writes through
     /// the subresource `status`.
-    async fn admit(&self, view: &View, write: Write) -> Result<Write, Rejection> {
+    async fn admit(&self, view: &View, write: Write) -> Result<Write, ReportError> {
         if write.condition != Condition::Absent || !write.key.namespace.is_empty() {
             return Ok(write);
         }
         let Some(access) = self.access.get() else {
             return match Configuration::read(view).is_empty() {
                 true => Ok(write),
-                false => Err("the member cannot call admission webhooks yet".into()),
+                false => Err(ReportError::AdmissionNotReady),
             };
         };
         let admitted = Box::pin(access.admit(view, &self.node, write)).await;
-        admitted.map_err(|status| status.message.clone())
+        admitted.map_err(ReportError::Admission)
     }
 }
 
@@ -323,17 +341,16 @@ fn subject(report: &FromNode) -> Option<String> {
     }
 }
 
-fn parsed(raw: &RawValue) -> Result<Value, Rejection> {
+fn parsed(raw: &RawValue) -> Result<Value, ReportError> {
     if raw.get().len() > OBJECT_BYTES_MAX {
-        return Err(format!("a report may have at most {OBJECT_BYTES_MAX} bytes"));
+        return Err(ReportError::ReportTooLarge);
     }
-    serde_json::from_str(raw.get())
-        .map_err(|error| format!("the report is not valid JSON: {error}"))
+    serde_json::from_str(raw.get()).map_err(|error| ReportError::Malformed(error.into()))
 }
 
-fn reported(id: u64, done: Result<Revision, Rejection>) -> ToNode {
+fn reported(id: u64, done: Result<Revision, ReportError>) -> ToNode {
     let revision = done.as_ref().map_or(0, |revision| revision.0);
-    ToNode::Reported { id, revision, result: done.map(drop) }
+    ToNode::Reported { id, revision, result: done.map(drop).map_err(|error| error.to_string()) }
 }
 
 #[cfg(test)]

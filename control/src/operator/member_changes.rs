@@ -5,7 +5,7 @@ use crate::join_tokens::Replaces;
 use crate::member_protocol::MemberHealth;
 use crate::operator::Operator;
 use crate::submit::{Actor, record_membership_change};
-use api::status::Status;
+use api::status::{Reason, Status};
 use consensus::{ChangeError, MemberInfo};
 use futures::future::join_all;
 use pki::token::Role;
@@ -68,7 +68,7 @@ impl Operator {
                 .collect();
             Status::new(
                 404,
-                "NotFound",
+                Reason::NotFound,
                 format!("there is no member {name:?}; the members are {}", names.join(", ")),
             )
         };
@@ -183,7 +183,7 @@ fn require_quorum(
 }
 
 fn conflict(error: String) -> Status {
-    Status::new(409, "Conflict", error)
+    Status::new(409, Reason::Conflict, error)
 }
 
 fn change(error: ChangeError) -> Status {

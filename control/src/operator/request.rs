@@ -1,7 +1,7 @@
 //! The requests of the operator's API, which the member and the command line share.
 use crate::backup::record::BackupCompletion;
 use api::status::Status;
-use apiserver::state::operator::Operation;
+use apiserver::interfaces::operator::Operation;
 use pki::token::Role;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};

@@ -6,7 +6,7 @@ use crate::authority::{CurrentAuthority, NODE_AUTHORITY};
 use crate::limits::{REPORT_RETRIES, REQUEST_TIMEOUT};
 use crate::submit::Actor;
 use api::kinds::apiregistration::api_service;
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::typed::apiregistration_v1::APIService;
 use api::typed::core_v1::{ConfigMap, Node};
 use apiserver::bootstrap::extension_authentication;
@@ -235,7 +235,7 @@ fn name(entry: &MembershipEntry) -> &str {
 }
 
 fn conflict(message: impl Display) -> Status {
-    Status::new(409, "Conflict", format!("nothing was changed: {message}"))
+    Status::new(409, Reason::Conflict, format!("nothing was changed: {message}"))
 }
 
 fn busy() -> Status {

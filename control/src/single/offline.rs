@@ -3,7 +3,7 @@
 use crate::error::ControlError;
 use crate::serving_certificate::ServingCertificate;
 use apiserver::encryption::Keys;
-use apiserver::http::HttpServer;
+use apiserver::listener::HttpServer;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
 pub use consensus::Member;

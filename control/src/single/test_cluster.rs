@@ -18,8 +18,8 @@ use api::parts::Part;
 use apiserver::encryption::Keys;
 use apiserver::encryption::key::EncryptionKey;
 use apiserver::encryption::state::{EncryptionState, KeyRecord};
-use apiserver::http::HttpServer;
-pub use apiserver::http::ServerIdentity;
+use apiserver::listener::HttpServer;
+pub use apiserver::listener::ServerIdentity;
 pub use apiserver::plugin_names;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
@@ -147,7 +147,7 @@ impl TestCluster {
             Stop::default(),
         );
         rt::spawn("decide", deciding);
-        rt::spawn("aggregation", apiserver::extension::aggregation::run(api.clone()));
+        rt::spawn("aggregation", apiserver::aggregation::run(api.clone()));
 
         let authority = CurrentAuthority::new(self.authority.clone());
         if config.serves_nodes {

@@ -10,7 +10,7 @@ use api::codec::yaml;
 use api::format::shell::Command;
 use api::server_side_apply::difference::{FieldPath, children};
 use api::server_side_apply::schema_path::SchemaPath;
-use api::status::Status;
+use api::status::{Reason, Status};
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
@@ -72,7 +72,7 @@ fn blame(past: Past<'_>, request: &ListRequest, name: &str) -> Result<Blame, Sta
     let mut printer = Printer { key: &key, lines: Vec::new(), values: Vec::new(), path_bytes: 0 };
     if !printer.print(describe::schema(past.kinds, &key), &FieldPath::default(), &value, 0)? {
         let next = "a field has too long a name; use `rutter log` instead";
-        return Err(Status::new(413, "RequestEntityTooLarge", next));
+        return Err(Status::new(413, Reason::RequestEntityTooLarge, next));
     }
 
     let Printer { lines, values, .. } = printer;
@@ -95,7 +95,11 @@ fn version_at(past: Past<'_>, key: &Key, until: Revision) -> Result<(Arc<Object>
         let name = describe::short_name(past.kinds, key);
         let log = Command::new("rutter log").word(&name);
         let next = format!("`{log}` shows when it was created");
-        Status::new(404, "NotFound", format!("{name} did not exist at revision {until}; {next}"))
+        Status::new(
+            404,
+            Reason::NotFound,
+            format!("{name} did not exist at revision {until}; {next}"),
+        )
     })?;
     Ok((deletion.event.object.clone(), true))
 }
@@ -221,7 +225,7 @@ impl<'v> Printer<'v> {
         self.path_bytes += path.to_string().len();
         if self.path_bytes > BLAME_PATH_BYTES_MAX {
             let message = "the fields have too long names; use `rutter log --field` instead";
-            return Err(Status::new(413, "RequestEntityTooLarge", message));
+            return Err(Status::new(413, Reason::RequestEntityTooLarge, message));
         }
 
         let shown =
@@ -241,7 +245,7 @@ impl<'v> Printer<'v> {
             let message = format!(
                 "the object has more than {BLAME_LINES_MAX} lines; use `rutter log --field` instead"
             );
-            return Err(Status::new(413, "RequestEntityTooLarge", message));
+            return Err(Status::new(413, Reason::RequestEntityTooLarge, message));
         }
         self.lines.push(Line { text: format!("{:indent$}{text}", ""), path: None, revision: None });
         Ok(())

@@ -7,7 +7,7 @@ use crate::operation::change_at;
 use crate::past::Past;
 use crate::scan::Scan;
 use crate::undo::is_initial;
-use api::status::Status;
+use api::status::{Reason, Status};
 use model::object::Object;
 use model::revision::Revision;
 use model::watch_event::EventType;
@@ -114,7 +114,7 @@ pub fn get(
     let own = &*change.event.object.key.namespace;
     if !own.is_empty() && own != namespace {
         let message = format!("revision {revision} is in another namespace; add -n {own}");
-        return Err(Status::new(404, "NotFound", message));
+        return Err(Status::new(404, Reason::NotFound, message));
     }
     let selection = Selection { all: true, ..Selection::default() };
     Ok(Change::new(&change, versions(&change).describe(past, &selection), content))

@@ -5,7 +5,7 @@ use super::plan::{Plan, Step, collect, transaction_of};
 use crate::describe::short_name;
 use crate::limits::LATER_CHANGES_MAX;
 use crate::past::Past;
-use api::status::Status;
+use api::status::{Reason, Status};
 use model::object::Uid;
 use model::object::key::Key;
 use model::revision::Revision;
@@ -68,7 +68,7 @@ pub(super) fn check_namespaces(
                 "the objects belong to an earlier namespace {name}, which may have had other \
                  users; to give them to today's, use `rutter restore --into-new-namespace`"
             );
-            return Err(Status::new(409, "Conflict", message));
+            return Err(Status::new(409, Reason::Conflict, message));
         }
     }
     Ok(())

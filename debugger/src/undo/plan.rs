@@ -11,7 +11,7 @@ use crate::past::Past;
 use crate::scan::{Scan, bytes_of};
 use api::kinds::registry::KindRegistry;
 use api::server_side_apply::difference::difference;
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::typed::AnyObject;
 use api::typed::core_v1::Secret;
 use model::note::Note;
@@ -173,7 +173,7 @@ pub(super) fn transaction_of(command: &CommandHeader) -> Option<String> {
 #[must_use]
 pub fn too_large(next: &str) -> Status {
     let message = format!("the objects are too many or too large for one change; {next}");
-    Status::new(413, "RequestEntityTooLarge", message)
+    Status::new(413, Reason::RequestEntityTooLarge, message)
 }
 
 fn is_unchanged([old, new]: [Option<&Object>; 2]) -> bool {

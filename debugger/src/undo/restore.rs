@@ -11,7 +11,7 @@ use crate::past::Past;
 use crate::scan::Scan;
 use crate::{moment, reference};
 use api::format::shell::Command;
-use api::status::Status;
+use api::status::{Reason, Status};
 use model::object::Object;
 use model::revision::Revision;
 use store::history::query::{ChangeQuery, RecordedChange, Scope};
@@ -45,11 +45,11 @@ pub fn plan(past: Past<'_>, namespace: &str, spec: &RestoreSpec) -> Result<Plan,
     let object = object.ok_or_else(|| {
         let log = Command::new("rutter log").word(&name);
         let message = format!("there was no {name} {when}; `{log}` shows its history");
-        Status::new(404, "NotFound", message)
+        Status::new(404, Reason::NotFound, message)
     })?;
     let version = Version::open(past, &object).ok_or_else(|| {
         let message = format!("the key that encrypted {name} is forgotten; create the Secret anew");
-        Status::new(410, "Expired", message)
+        Status::new(410, Reason::Expired, message)
     })?;
 
     let mut plan = Plan { note: "restore".into(), ..Plan::default() };

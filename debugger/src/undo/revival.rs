@@ -10,7 +10,7 @@ use crate::limits::{
 };
 use crate::past::Past;
 use api::format::shell::Command;
-use api::status::Status;
+use api::status::{Reason, Status};
 use api::typed::AnyObject;
 use api::typed::meta_v1::OwnerReference;
 use api::volume_binding::objects::CLAIMS;
@@ -274,7 +274,7 @@ impl<'a> Revival<'a> {
                 "the namespace of {name} is deleted; run `{restore}`, or create it and add \
                  --into-new-namespace"
             );
-            return Err(Status::new(409, "Conflict", message));
+            return Err(Status::new(409, Reason::Conflict, message));
         }
 
         let mut value = version.into_creation();
@@ -364,7 +364,7 @@ pub(super) fn open_present(past: Past<'_>, present: &Arc<Object>) -> Result<Vers
     let name = || short_name(past.kinds, &present.key);
     if !past.access.may_read(present) {
         let message = format!("you may not read today's {}; ask an administrator", name());
-        return Err(Status::new(403, "Forbidden", message));
+        return Err(Status::new(403, Reason::Forbidden, message));
     }
     Version::open(past, present).ok_or_else(|| {
         Status::unavailable(format!("this member lacks the key of {}; see `rutter status`", name()))
@@ -389,7 +389,7 @@ fn still_deleting(past: Past<'_>, key: &Key) -> Status {
         "{name} is still being deleted, which cannot be stopped; try again when it is gone, or ask \
          `{why}`"
     );
-    Status::new(409, "Conflict", message)
+    Status::new(409, Reason::Conflict, message)
 }
 
 /// The objects in the namespace of `root` that it owns, directly or through others.

@@ -9,7 +9,7 @@ use crate::past::{Past, ReadAccess};
 use crate::scan::Scan;
 use crate::{operation, reference};
 use api::format::shell::Command;
-use api::status::Status;
+use api::status::{Reason, Status};
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
@@ -85,7 +85,7 @@ pub(super) fn select(
     if hidden.iter().any(|change| &*change.event.object.key.namespace == caller.namespace) {
         let message = "these changes include objects that you may not read; name one object, as \
                        in `rutter undo deployment/web`";
-        return Err(Status::new(403, "Forbidden", message));
+        return Err(Status::new(403, Reason::Forbidden, message));
     }
     Ok(changes)
 }
@@ -133,7 +133,7 @@ fn origin(
         let message = format!(
             "the history has no such change by {author}; find the revision with `rutter log`"
         );
-        Err(Status::new(404, "NotFound", message))
+        Err(Status::new(404, Reason::NotFound, message))
     })
 }
 
@@ -148,7 +148,7 @@ fn range(
     if first <= past.history.oldest() {
         let oldest = crate::moment::describe_oldest(past);
         let message = format!("revision {first} is not after {oldest}; give a later revision");
-        return Err(Status::new(410, "Expired", message));
+        return Err(Status::new(410, Reason::Expired, message));
     }
     let query = |namespace| ChangeQuery {
         scope: Scope::namespace(namespace),

@@ -12,9 +12,9 @@ use hyper::{Response, StatusCode, Uri};
 use std::io;
 use std::sync::Arc;
 
-/// The address and credentials of one API server. Clones are cheap.
+/// Opens connections to one API server, whose address and credentials it holds. Clones are cheap.
 #[derive(Clone)]
-pub struct ApiServer {
+pub struct ApiConnector {
     config: Arc<Kubeconfig>,
     url: Arc<ServerUrl>,
     tls: Option<Tls>,
@@ -23,14 +23,14 @@ pub struct ApiServer {
 
 /// Sends one request at a time.
 pub struct Connection {
-    server: ApiServer,
+    server: ApiConnector,
     sender: Sender,
     /// The certificate from a plug-in with which the connection was opened.
     certificate: Option<String>,
 }
 
-impl ApiServer {
-    /// Returns a client for HTTP/1.1. It does not connect yet.
+impl ApiConnector {
+    /// Returns a connector for HTTP/1.1. It does not connect yet.
     ///
     /// # Errors
     /// If the URL, a certificate or the key is invalid.

@@ -12,7 +12,7 @@ pub mod reflector;
 #[cfg(test)]
 mod tests;
 
-pub use connection::{ApiServer, Connection};
+pub use connection::{ApiConnector, Connection};
 pub use error::{ApiError, ConfigError, PluginError};
 pub use files::{KubeconfigFiles, SelectedContext};
 pub use kubeconfig::{Kubeconfig, ProxyChoice, SERVICE_ACCOUNT_DIR, service_address};

@@ -5,6 +5,7 @@ pub mod frames;
 mod limits;
 pub mod newest_services;
 pub mod policies;
+pub mod rejection;
 pub mod report;
 pub mod shared;
 pub mod updates;

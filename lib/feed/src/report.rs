@@ -1,6 +1,7 @@
 //! Turns a node's reports into writes: its own Node, the status of its pods, the removal of its
 //! terminating pods, the volumes that it has reclaimed, and Events. Pure. Other writes are refused
 //! (Kubernetes' NodeRestriction), and validation is the same as over HTTP.
+use crate::rejection::Rejection;
 use crate::validation;
 use api::admission::node_restriction::{addresses, check_new_node, check_node_update, events};
 use api::admission::taint_nodes_by_condition;
@@ -24,16 +25,13 @@ use model::revision::{Millis, Revision};
 use serde_json::{Value, json};
 use store::view::View;
 
-/// The reason for rejecting a report, which is sent back to the node.
-pub type Rejection = String;
-
 /// Creates or updates the node's own object. An update keeps the spec, and the labels and
 /// annotations of other writers. A node with a cloud-controller-manager reports only its first
 /// addresses.
 pub fn register(view: &View, node: &str, mut reported: Value) -> Result<Option<Write>, Rejection> {
     let object = AnyObject::new(&reported);
     if object.kind() != Node::KIND || object.metadata().name() != node {
-        return Err(format!("node {node} may only register the Node {node}"));
+        return Err(Rejection::RegistersOtherObject { node: node.into() });
     }
 
     validation::check_types(Node::RESOURCE, &mut reported)?;
@@ -41,9 +39,8 @@ pub fn register(view: &View, node: &str, mut reported: Value) -> Result<Option<W
     let key = Key::new(Node::RESOURCE, "", node);
     let metadata = Node::FIELD.metadata();
     let Some(old) = view.get_key(&key) else {
-        check_new_node(node, node, &reported)
-            .or_else(|| forbidden_fields(node, Node::new(&reported)))
-            .map_or(Ok(()), Err)?;
+        check_new_node(node, node, &reported)?;
+        check_new_fields(node, Node::new(&reported))?;
         metadata.annotations().insert(&mut reported, LINK_ANNOTATION, "true");
         api::cloud::taint_new_node(view, &mut reported);
         // The scheduler could otherwise act before the node lifecycle controller.
@@ -76,7 +73,7 @@ pub fn register(view: &View, node: &str, mut reported: Value) -> Result<Option<W
         // The spec of an older Node may lack defaults, and the node may not change it.
         copy(Node::FIELD.spec(), &before, &mut new);
     }
-    check_node_update(node, node, &before, &new).map_or(Ok(()), Err)?;
+    check_node_update(node, node, &before, &new)?;
     validation::updated(&key.resource, &before, &mut new)?;
     put_if_changed(old, &new)
 }
@@ -90,7 +87,7 @@ pub fn annotate(node: &Object, name: &str, text: &str) -> Result<Option<Write>, 
 
 /// Rejects fields that a node may not set on a new Node, such as owner references, finalizers and
 /// the pod CIDR.
-fn forbidden_fields(node: &str, reported: Node<'_>) -> Option<Rejection> {
+fn check_new_fields(node: &str, reported: Node<'_>) -> Result<(), Rejection> {
     fn names(message: &Value) -> impl Iterator<Item = &str> {
         message.as_object().into_iter().flatten().map(|(name, _)| name.as_str())
     }
@@ -99,8 +96,10 @@ fn forbidden_fields(node: &str, reported: Node<'_>) -> Option<Rejection> {
     let spec =
         names(reported.spec().json()).filter(|name| !matches!(*name, "taints" | "providerID"));
     let foreign: Vec<&str> = metadata.chain(spec).collect();
-    (!foreign.is_empty())
-        .then(|| format!("node {node} is not allowed to set {}", foreign.join(", ")))
+    if !foreign.is_empty() {
+        return Err(Rejection::ForbiddenFields { node: node.into(), fields: foreign.join(", ") });
+    }
+    Ok(())
 }
 
 /// Updates the status of the node or of one of its pods.
@@ -113,7 +112,7 @@ pub fn update_status(
 ) -> Result<Option<Write>, Rejection> {
     let old = owned_object(view, node, key, uid)?;
     if !reported.is_object() {
-        return Err(format!("the status of {key} is not a JSON object"));
+        return Err(Rejection::MalformedStatus(key.clone()));
     }
     let mut object = json!({});
     Pod::FIELD.status().set(&mut object, reported);
@@ -124,7 +123,10 @@ pub fn update_status(
         return put_if_changed(old, &with_status(view, node, key, old.value(), reported)?);
     };
     let body = remainder.body(with_status(view, node, key, excerpt, reported)?);
-    Ok(replace(old, body.map_err(|error| format!("{key}: {error}"))?))
+    match body {
+        Ok(body) => Ok(replace(old, body)),
+        Err(error) => Err(Rejection::UnstorableUpdate { key: key.clone(), source: error.into() }),
+    }
 }
 
 /// Merges the reported status into a Node, a pod or its excerpt, and validates the result.
@@ -154,7 +156,8 @@ fn with_status(
     }
 
     validation::updated(&key.resource, &before, &mut new)?;
-    addresses::check_pod(view, node, &before, &new).map_or(Ok(new), Err)
+    addresses::check_pod(view, node, &before, &new)?;
+    Ok(new)
 }
 
 fn take_status(object: &mut Value) -> Value {
@@ -171,7 +174,7 @@ pub fn remove_pod(
 ) -> Result<Option<Write>, Rejection> {
     let old = owned_object(view, node, key, uid)?;
     if old.facet.deleting.is_none() {
-        return Err(format!("cannot remove {key}: it has no deletionTimestamp"));
+        return Err(Rejection::NotTerminating(key.clone()));
     }
     if !old.facet.finalizers {
         let condition = Condition::Revision(old.revision);
@@ -231,10 +234,10 @@ pub fn reclaimed(
 ) -> Result<Option<Write>, Rejection> {
     // A later revision may have been released by another claim, whose data is still there.
     let old = view.get(VOLUMES, "", name).filter(|volume| volume.revision == revision);
-    let old = old.ok_or_else(|| format!("volume {name} has changed since revision {revision}"))?;
+    let old = old.ok_or_else(|| Rejection::VolumeChanged { volume: name.into(), revision })?;
     let mut new = old.value();
     if reclaim_node(&new) != Some(node) {
-        return Err(format!("node {node} was not asked to reclaim volume {name}"));
+        return Err(Rejection::ForeignVolume { node: node.into(), volume: name.into() });
     }
 
     let status = PersistentVolume::FIELD.status();
@@ -253,15 +256,13 @@ pub fn event(view: &View, node: &str, reported: &Value) -> Result<Option<Write>,
     let namespace = object.metadata().namespace();
     let name = object.metadata().name();
     if object.kind() != Event::KIND || namespace.is_empty() || name.is_empty() {
-        return Err(format!(
-            "the object from node {node} is not an Event with a namespace and a name"
-        ));
+        return Err(Rejection::MalformedEvent { node: node.into() });
     }
     if view
         .get(Namespace::RESOURCE, "", namespace)
         .is_none_or(|namespace| namespace.facet.deleting.is_some())
     {
-        return Err(format!("namespace {namespace} does not exist or is terminating"));
+        return Err(Rejection::InactiveNamespace(namespace.into()));
     }
     let key = Key::new(Event::RESOURCE, namespace, name);
     let old = view.get_key(&key);
@@ -273,7 +274,7 @@ pub fn event(view: &View, node: &str, reported: &Value) -> Result<Option<Write>,
         Event::FIELD.source().host().set(&mut event, node);
     }
     let before = old.map(|old| old.value());
-    events::check(view, node, before.as_ref(), &event).map_or(Ok(()), Err)?;
+    events::check(view, node, before.as_ref(), &event)?;
     put(Event::RESOURCE, old.map(AsRef::as_ref), &event).map(Some)
 }
 
@@ -287,14 +288,14 @@ fn owned_object<'a>(
     let pod = &*key.resource == Pod::RESOURCE;
     let itself = &*key.resource == Node::RESOURCE && &*key.name == node && key.namespace.is_empty();
     if !pod && !itself {
-        return Err(format!("node {node} may not write {key}"));
+        return Err(Rejection::ForeignObject { node: node.into(), key: key.clone() });
     }
-    let old = view.get_key(key).ok_or_else(|| format!("{key} not found"))?;
+    let old = view.get_key(key).ok_or_else(|| Rejection::NotFound(key.clone()))?;
     if pod && old.facet.field("spec.nodeName") != Some(node) {
-        return Err(format!("{key} is not on node {node}"));
+        return Err(Rejection::ForeignPod { node: node.into(), key: key.clone() });
     }
     if Uid::parse(uid) != Some(old.uid) {
-        return Err(format!("{key} was recreated with uid {}", old.uid));
+        return Err(Rejection::Recreated { key: key.clone(), uid: old.uid });
     }
     Ok(old)
 }
@@ -352,12 +353,14 @@ fn add_missing(amounts: Field<Map<'_, Amount<'_>>>, from: &Value, status: &mut V
 
 /// The write that replaces `old` with `new`, or that creates `new`.
 pub fn put(resource: &str, old: Option<&Object>, new: &Value) -> Result<Write, Rejection> {
-    api::writes::put(resource, old, new).map_err(|error| format!("{resource}: {error}"))
+    api::writes::put(resource, old, new)
+        .map_err(|source| Rejection::UnstorableObject { resource: resource.into(), source })
 }
 
 /// The write that replaces `old` with `new`; `None` if they are equal.
 pub fn put_if_changed(old: &Object, new: &Value) -> Result<Option<Write>, Rejection> {
-    api::writes::update_if_changed(old, new).map_err(|error| format!("{}: {error}", old.key))
+    api::writes::update_if_changed(old, new)
+        .map_err(|source| Rejection::UnstorableUpdate { key: old.key.clone(), source })
 }
 
 /// The write that gives `old` this body; `None` if it has it.

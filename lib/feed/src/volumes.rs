@@ -1,7 +1,8 @@
 //! Turns a node's reports about CSI drivers and expanded volumes into writes (kubelet:
 //! `nodeinfomanager`, `MarkNodeExpansionFinishedWithRecovery`).
 use crate::limits::{CSI_DRIVERS_MAX, CSI_TOPOLOGY_KEYS_MAX};
-use crate::report::{Rejection, put, put_if_changed};
+use crate::rejection::Rejection;
+use crate::report::{put, put_if_changed};
 use crate::validation;
 use api::admission::node_restriction::check_node_update;
 use api::kinds::core::pod::references::needed_by_node;
@@ -25,7 +26,7 @@ pub fn label_node(
     drivers: &[CsiNodeDriver],
 ) -> Result<Option<Write>, Rejection> {
     check_size(drivers)?;
-    let old = view.get(Node::RESOURCE, "", node).ok_or("the Node does not exist")?;
+    let old = view.get(Node::RESOURCE, "", node).ok_or(Rejection::NodeNotFound)?;
     let before = old.value();
     let mut new = old.value();
     let metadata = Node::FIELD.metadata();
@@ -37,7 +38,7 @@ pub fn label_node(
             }
         }
         // One driver's invalid or forbidden label must not keep those of the others from the Node.
-        if check_node_update(node, node, &before, &labelled).is_none()
+        if check_node_update(node, node, &before, &labelled).is_ok()
             && validation::updated(Node::RESOURCE, &before, &mut labelled.clone()).is_ok()
         {
             new = labelled;
@@ -62,7 +63,7 @@ pub fn csi_node(
     drivers: &[CsiNodeDriver],
 ) -> Result<Option<Write>, Rejection> {
     check_size(drivers)?;
-    let owner = view.get(Node::RESOURCE, "", node).ok_or("the Node does not exist")?;
+    let owner = view.get(Node::RESOURCE, "", node).ok_or(Rejection::NodeNotFound)?;
     let key = Key::new(CSINode::RESOURCE, "", node);
     let empty = json!({
         "apiVersion": CSINode::API_VERSION, "kind": CSINode::KIND,
@@ -109,7 +110,7 @@ pub fn expanded(
     let mut pods = view.list_by_field(Pod::RESOURCE, "spec.nodeName", node);
     let used = pods.any(|pod| may_use_claims(pod) && needed_by_node(&pod.value()).contains(key));
     let old = view.get_key(key).filter(|claim| used && Uid::parse(uid) == Some(claim.uid));
-    let old = old.ok_or_else(|| format!("no pod of node {node} uses {key}"))?;
+    let old = old.ok_or_else(|| Rejection::ForeignClaim { node: node.into(), key: key.clone() })?;
 
     let mut new = old.value();
     let claim = PersistentVolumeClaim::new(&new);
@@ -126,9 +127,7 @@ pub fn expanded(
 fn check_size(drivers: &[CsiNodeDriver]) -> Result<(), Rejection> {
     let is_large = |driver: &CsiNodeDriver| driver.topology.len() > CSI_TOPOLOGY_KEYS_MAX;
     if drivers.len() > CSI_DRIVERS_MAX || drivers.iter().any(is_large) {
-        return Err(format!(
-            "a node may have {CSI_DRIVERS_MAX} CSI drivers with {CSI_TOPOLOGY_KEYS_MAX} keys each"
-        ));
+        return Err(Rejection::CsiLimitExceeded);
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! The proxy's access to the Kubernetes API.
 use super::limits::CONNECT_TIMEOUT;
 use client::reflector::{self, ApiReply, ClusterApi};
-use client::{ApiError, ApiServer, Kubeconfig};
+use client::{ApiConnector, ApiError, Kubeconfig};
 use futures::future::BoxFuture;
 use serde_json::Value;
 use std::path::PathBuf;
@@ -30,7 +30,7 @@ impl ClusterApi for InClusterApi {
         Box::pin(async move {
             let mut config = Kubeconfig::in_pod(server, &self.credentials)?;
             config.server_name = Some(SERVER_NAME.into());
-            let target = ApiServer::new(config)?.with_http2();
+            let target = ApiConnector::new(config)?.with_http2();
             let late = || ApiError::Unreachable {
                 server: server.clone(),
                 source: std::io::ErrorKind::TimedOut.into(),

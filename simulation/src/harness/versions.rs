@@ -4,7 +4,7 @@ use crate::evidence::versions::{UpgradeStage, Versions};
 use crate::faults::{FaultTarget, PlannedFault, REPLACEMENT_OFFSET};
 use crate::world::clock::Nanos;
 use crate::world::trace::Node;
-use apiserver::state::operator::{Operation, Operator as _};
+use apiserver::interfaces::operator::{Operation, Operator as _};
 use consensus::Member;
 use control::operator::Operator;
 use model::cluster::Format;

@@ -1,7 +1,7 @@
 //! Real sockets for the tests of memory: the API server's listener, its clients, and other servers
 //! that answer in pieces of a chosen size.
 use crate::server::Server;
-use apiserver::http::{HttpServer, ServerIdentity};
+use apiserver::listener::{HttpServer, ServerIdentity};
 use https::{Identity, Tls, Trust};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::pki_types::pem::PemObject as _;

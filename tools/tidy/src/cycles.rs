@@ -1,5 +1,6 @@
-//! The files of a crate do not import each other in a cycle.
-use crate::repository::{code_of, crate_folders, sources};
+//! The files of a crate do not import each other in a cycle. In control and apiserver, the
+//! top-level modules do not either, so they form layers.
+use crate::repository::{assert_none, code_of, crate_folders, sources};
 use crate::{read, root};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -99,15 +100,41 @@ fn no_cycle_of_files_inside_a_crate() {
     assert!(cycles.is_empty(), "cycles of files:\n{}", cycles.join("\n"));
 }
 
-/// A module counts together with the files in its folder.
 #[test]
-fn no_two_modules_of_control_use_each_other() {
+fn the_modules_of_control_and_apiserver_form_no_cycle() {
+    for name in ["control", "apiserver"] {
+        assert_eq!(cycle(&top_level_imports(name)), None, "{name}");
+    }
+}
+
+/// The API server's `lib.rs` lists the modules from the top layer down. This keeps that list true.
+#[test]
+fn a_module_of_apiserver_imports_only_those_listed_after_it() {
+    let lib = read(&root().join("apiserver/src/lib.rs"));
+    let items = lib.lines().filter_map(|line| line.strip_prefix("//! - `")?.split('`').next());
+    let listed: Vec<&str> = items.collect();
+
+    let mut found = Vec::new();
+    for (from, imported) in top_level_imports("apiserver") {
+        let Some(position) = listed.iter().position(|name| *name == from[0]) else {
+            found.push(format!("{} is not listed", from[0]));
+            continue;
+        };
+        let higher = imported.iter().filter(|to| listed[..position].contains(&to[0].as_str()));
+        found.extend(higher.map(|to| format!("{} imports {}", from[0], to[0])));
+    }
+    assert_none(&found, "keep to the layers in apiserver/src/lib.rs");
+}
+
+/// The other top-level modules that each top-level module of a crate imports. A module counts
+/// together with the files in its folder.
+fn top_level_imports(name: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>> {
     let mut edges: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-    for (from, imported) in imports("control").iter().filter(|(from, _)| !from.is_empty()) {
+    for (from, imported) in imports(name).iter().filter(|(from, _)| !from.is_empty()) {
         let others = imported.iter().filter(|to| to[0] != from[0]).map(|to| to[..1].to_vec());
         edges.entry(from[..1].to_vec()).or_default().extend(others);
     }
-    assert_eq!(cycle(&edges), None);
+    edges
 }
 
 /// The files that each file of a crate imports.

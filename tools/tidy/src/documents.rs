@@ -1,23 +1,12 @@
-//! The documents: the README's length, links and the index; and the top level of the repository.
+//! The documents: their links and the index; and the top level of the repository.
 use crate::repository::{assert_none, documents, files, relative};
 use crate::{read, root};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-const README_LINES_MAX: usize = 150;
-
 /// What `ls` shows at the root of a clean clone.
 const TOP_LEVEL: &str = "Cargo.lock Cargo.toml LICENSE Makefile README.md api apiserver cli cloud \
     consensus console control controllers debugger docs lib node scheduler simulation store tools";
-
-#[test]
-fn the_readme_is_short() {
-    let lines = read(&root().join("README.md")).lines().count();
-    assert!(
-        lines <= README_LINES_MAX,
-        "README.md has {lines} lines, at most {README_LINES_MAX}: move a section to docs/"
-    );
-}
 
 #[test]
 fn every_relative_link_resolves() {

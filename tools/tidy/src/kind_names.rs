@@ -44,30 +44,30 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "lists the resources that the binding of volumes depends on"),
     ("apiserver/src/authentication/token_request.rs", "Node Pod Secret",
         "the objects that a token can be bound to"),
-    ("apiserver/src/authentication/token_secret.rs", "Secret", "needs the signing key, which \
+    ("apiserver/src/write/token_secret.rs", "Secret", "needs the signing key, which \
         strategies do not have"),
-    ("apiserver/src/authorization/attributes.rs", "Namespace",
+    ("apiserver/src/request/attributes.rs", "Namespace",
         "a request for a namespace is authorized within that namespace"),
     ("apiserver/src/authorization/caller.rs", "Namespace",
         "a namespace is authorized within that namespace"),
     ("apiserver/src/authorization/history.rs", "Secret", "the access policy for history hides old \
         Secret values"),
-    ("apiserver/src/authorization/node.rs",
+    ("apiserver/src/authorizers/node.rs",
         "CSINode ClusterRole ConfigMap Lease Node PersistentVolume PersistentVolumeClaim Pod \
          ResourceClaim \
         ResourceSlice Secret ServiceAccount VolumeAttachment",
         "all permissions of a node are one security policy"),
-    ("apiserver/src/authorization/rbac/authorizer.rs",
+    ("apiserver/src/authorizers/rbac.rs",
         "ClusterRole ClusterRoleBinding Role RoleBinding ServiceAccount",
         "RBAC is configured by roles, bindings and their subjects"),
-    ("apiserver/src/authorization/rbac/escalation.rs", "ClusterRole ClusterRoleBinding Role \
+    ("apiserver/src/authorization/escalation.rs", "ClusterRole ClusterRoleBinding Role \
         RoleBinding",
         "needs the user's effective rules, which strategies do not have"),
-    ("apiserver/src/extension/aggregation/namespaces.rs", "APIService Namespace",
+    ("apiserver/src/aggregation/namespaces.rs", "APIService Namespace",
         "follows the changes of these kinds"),
-    ("apiserver/src/extension/aggregation/routes.rs", "APIService",
+    ("apiserver/src/discovery/routes.rs", "APIService",
         "lists the resource that its cache depends on"),
-    ("apiserver/src/filters/priority_and_fairness.rs", "FlowSchema PriorityLevelConfiguration",
+    ("apiserver/src/flow_control.rs", "FlowSchema PriorityLevelConfiguration",
         "lists the resources that its cache depends on"),
     ("apiserver/src/handlers/binding.rs", "Node", "checks the target of a Binding"),
     ("apiserver/src/handlers/dispatch.rs", "Binding ComponentStatus",
@@ -81,7 +81,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("apiserver/src/read/list.rs", "Pod", "uses the store's index of pods by node"),
     ("apiserver/src/request/info.rs", "Namespace Node Pod Service",
         "`namespaces` is part of the URL syntax, and some subresources open a connection"),
-    ("apiserver/src/state/served_kinds.rs", "CustomResourceDefinition",
+    ("apiserver/src/discovery/served_kinds.rs", "CustomResourceDefinition",
         "lists the resource that its cache depends on"),
     ("apiserver/src/extension/endpoints.rs", "EndpointSlice Pod Service",
         "finds the address to connect to"),
@@ -107,7 +107,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("consensus/src/state/sizes/priority.rs", "Event Lease Node", "ranks the writes of any author \
         when space is short"),
     ("consensus/src/state/sizes.rs", "Node", "forgets the budget of a deleted node"),
-    ("apiserver/src/metrics/page.rs", "MutatingWebhookConfiguration ValidatingWebhookConfiguration",
+    ("apiserver/src/handlers/metrics_page.rs",
+        "MutatingWebhookConfiguration ValidatingWebhookConfiguration",
         "drops the series of deleted webhooks"),
     ("control/src/nodes/writes.rs", "Event Node Pod",
         "the first write of a Node ends its join token, and the others need less order"),

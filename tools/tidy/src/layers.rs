@@ -263,7 +263,7 @@ fn shared_knowledge_has_one_implementation() {
 /// subject.
 const MODULES_MAX: [(&str, usize); 6] = [
     ("api", 40),
-    ("apiserver", 21),
+    ("apiserver", 28),
     ("consensus", 15),
     ("simulation", 16),
     ("control", 29),

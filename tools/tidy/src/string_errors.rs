@@ -27,6 +27,7 @@ fn the_api_server_returns_no_string_errors() {
     let mut found: Vec<_> = paths.iter().map(|path| relative(path)).collect();
     // The reason of a denial has no cause: it is a field of a SubjectAccessReview.
     found.retain(|path| !path.starts_with("apiserver/src/authorization"));
+    found.retain(|path| !path.starts_with("apiserver/src/authorizers"));
     assert_none(&found, "return a Status or an error enum");
 }
 

@@ -5,6 +5,7 @@ use crate::repository::{
 use crate::typed_views::GENERATED;
 use crate::{read, root};
 
+/// Comments do not count, so that the limit never argues against an explanation.
 const FILE_LINES_MAX: usize = 800;
 const VAGUE_NAMES: [&str; 6] = ["util", "utils", "common", "helper", "helpers", "misc"];
 
@@ -17,10 +18,10 @@ fn every_file_says_what_it_is_for() {
             "{}: the first line must say what the module does (//!)",
             path.display()
         );
-        let lines = text.lines().count();
+        let lines = text.lines().filter(|line| !line.trim_start().starts_with("//")).count();
         assert!(
             lines <= FILE_LINES_MAX || text.contains(GENERATED),
-            "{}: {lines} lines, at most {FILE_LINES_MAX}",
+            "{}: {lines} lines without comments, at most {FILE_LINES_MAX}",
             path.display()
         );
         let name = path.file_stem().expect("a source has a name").to_string_lossy();

@@ -2,6 +2,7 @@
 //! them, so a loopback address would lead each node to itself. The owner of a node's own address
 //! is not checked.
 use super::labels::is_exempt;
+use super::violation::{ANY_POD_ADDRESS, NodeViolation};
 use crate::cluster_network::ClusterNetwork;
 use crate::kinds::core::node::has_pod_address;
 use crate::typed::core_v1::{Node, Pod};
@@ -9,26 +10,24 @@ use core::net::IpAddr;
 use model::object::reader::ObjectReader;
 use serde_json::Value;
 
-/// The label of a Node whose pods get addresses regardless of pod CIDRs, as from some CNI plug-ins.
-const ANY_POD_ADDRESS: &str = "node-restriction.kubernetes.io/any-pod-address";
-
-/// The reason why `node` may not make this change to its pod, over HTTPS or link: a new address is
-/// in the pod CIDR of another node, so the pod's Services would lead to a foreign pod.
-#[must_use]
+/// Checks the addresses that `node` adds to the status of its pod.
+///
+/// # Errors
+/// If a new address is in the pod CIDR of another node, because the pod's Services would then lead
+/// to a foreign pod.
 pub fn check_pod(
     cluster: &dyn ObjectReader,
     node: &str,
     old: &Value,
     new: &Value,
-) -> Option<String> {
+) -> Result<(), NodeViolation> {
     let known = pod_addresses(old);
-    let mut added = pod_addresses(new).into_iter().filter(|address| !known.contains(address));
-    let (address, owner) =
-        added.find_map(|address| Some((address, foreign_owner(cluster, node, address)?)))?;
-    Some(format!(
-        "node {node:?} may not report the pod address {address}, which is in the podCIDR of node \
-         {owner:?}; the label {ANY_POD_ADDRESS}=true on Node {node} allows it"
-    ))
+    for address in pod_addresses(new).into_iter().filter(|address| !known.contains(address)) {
+        if let Some(owner) = foreign_owner(cluster, node, address) {
+            return Err(NodeViolation::ForeignPodAddress { node: node.into(), address, owner });
+        }
+    }
+    Ok(())
 }
 
 /// The addresses of `podIP` and `podIPs`. Validation allows two in the list.
@@ -58,12 +57,16 @@ fn foreign_owner(cluster: &dyn ObjectReader, node: &str, address: IpAddr) -> Opt
     Some(owner.key.name.to_string())
 }
 
-/// The reason why a node may not report this Node or pod status. `local`: the node runs on the API
-/// server's machine, where a cluster without a network uses loopback.
-#[must_use]
-pub fn check_status(status: &Value, local: bool) -> Option<String> {
-    let bad = reported(status).into_iter().find(|address| !is_routable(address, local))?;
-    Some(format!("{bad:?} is not a valid address for a node or a pod"))
+/// Checks the addresses in the status of a Node or a pod. `local` says that the node runs on the
+/// API server's machine, where a cluster without a network uses loopback.
+///
+/// # Errors
+/// If other nodes could not send traffic to one of the addresses.
+pub fn check_status(status: &Value, local: bool) -> Result<(), NodeViolation> {
+    match reported(status).into_iter().find(|address| !is_routable(address, local)) {
+        Some(address) => Err(NodeViolation::UnroutableAddress { address: address.into() }),
+        None => Ok(()),
+    }
 }
 
 /// All IP addresses in a Node or pod status.
@@ -115,7 +118,7 @@ mod tests {
             (json!({"addresses": [{"type": "InternalIP", "address": "127.0.0.1"}]}), false, false),
             (json!({"addresses": [{"type": "Hostname", "address": "n1"}]}), false, true),
         ] {
-            assert_eq!(check_status(&status, local).is_none(), good, "{status} {local}");
+            assert_eq!(check_status(&status, local).is_ok(), good, "{status} {local}");
         }
     }
 }

@@ -1,31 +1,29 @@
 //! NodeRestriction for Events, which Kubernetes lacks: a node may not write in the name of another
 //! node, or change an Event that it has not reported.
 use super::labels::is_exempt;
+use super::violation::{ANY_EVENT, NodeViolation};
 use crate::typed::core_v1::Event;
 use model::object::reader::ObjectReader;
 use serde_json::Value;
 
-/// The label of a Node that may write any Event.
-const ANY_EVENT: &str = "node-restriction.kubernetes.io/any-event";
-
-/// The reason why `node` may not write the Event `new` in place of `old`, over HTTPS or link.
-#[must_use]
+/// Checks that `node` may write the Event `new` in place of `old`.
+///
+/// # Errors
+/// If the Event is not the node's own, unless a label on its Node allows that.
 pub fn check(
     cluster: &dyn ObjectReader,
     node: &str,
     old: Option<&Value>,
     new: &Value,
-) -> Option<String> {
-    let action = if old.is_some_and(|old| reporter(old) != Some(node)) {
-        "change an Event that it has not reported"
+) -> Result<(), NodeViolation> {
+    let violation = if old.is_some_and(|old| reporter(old) != Some(node)) {
+        NodeViolation::ChangesForeignEvent { node: node.into() }
     } else if reporter(new).is_some_and(|reporter| reporter != node) {
-        "report an Event from another host"
+        NodeViolation::ReportsForeignEvent { node: node.into() }
     } else {
-        return None;
+        return Ok(());
     };
-    (!is_exempt(cluster, node, ANY_EVENT)).then(|| {
-        format!("node {node:?} may not {action}; the label {ANY_EVENT}=true on its Node allows it")
-    })
+    if is_exempt(cluster, node, ANY_EVENT) { Ok(()) } else { Err(violation) }
 }
 
 /// The host that an Event names as its source.

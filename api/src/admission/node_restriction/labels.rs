@@ -1,4 +1,5 @@
 //! The labels that a node may not set on itself, because they can restrict pods to trusted nodes.
+use super::violation::NodeViolation;
 use crate::typed::core_v1::Node;
 use model::object::reader::ObjectReader;
 use serde_json::Value;
@@ -32,14 +33,15 @@ pub(super) fn forbidden(new: &Value, old: &Value) -> String {
     changed.collect::<Vec<_>>().join(", ")
 }
 
-/// The reason why the node may not change its annotations like this. Those of the cloud decide
+/// Checks that the node leaves the annotations of the cloud as they are, because they decide
 /// its zone, and whether its machine is deleted.
-pub(super) fn check_annotations(node: &str, old: &Value, new: &Value) -> Option<String> {
+pub(super) fn check_annotations(node: &str, old: &Value, new: &Value) -> Result<(), NodeViolation> {
     let [old, new] = [old, new].map(|node| Node::new(node).metadata().annotations());
     let mut reserved = old.iter().chain(new.iter()).map(|(name, _)| name);
     let changed = reserved
-        .find(|name| name.starts_with(crate::cloud::PREFIX) && old.get(name) != new.get(name))?;
-    Some(format!("node {node:?} is not allowed to modify the annotation {changed}"))
+        .find(|name| name.starts_with(crate::cloud::PREFIX) && old.get(name) != new.get(name));
+    let Some(annotation) = changed else { return Ok(()) };
+    Err(NodeViolation::ChangesAnnotation { node: node.into(), annotation: annotation.into() })
 }
 
 /// Whether an administrator has set `label` to `true` on the Node. A node cannot set these labels.

@@ -2,7 +2,7 @@
 use super::baseline;
 use super::restricted;
 use super::violation::{PodParts, Violation};
-use crate::status::Cause;
+use crate::status::{Cause, CauseReason};
 use serde_json::Value;
 
 /// How strict a policy is.
@@ -93,7 +93,7 @@ fn minor(text: &str) -> Option<u32> {
 fn invalid(label: &str, value: &str, detail: &str) -> Cause {
     let message = format!("Invalid value: {value:?}: {detail}");
     let field = format!("metadata.labels[{label}]");
-    Cause { reason: "FieldValueInvalid", message, field }
+    Cause { reason: CauseReason::FieldValueInvalid, message, field }
 }
 
 type Check = fn(PodParts<'_>) -> Option<Violation>;

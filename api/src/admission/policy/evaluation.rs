@@ -5,7 +5,7 @@ use super::{AdmissionPolicy, PolicyBinding, params};
 use crate::admission::attributes::Attributes;
 use crate::admission::expression::{self, EvaluationContext, NAMESPACE_OBJECT, RequestVariables};
 use crate::kind::Kind;
-use crate::status::{Cause, Status};
+use crate::status::{Cause, CauseReason, Status};
 use crate::typed::core_v1::Namespace;
 use cel::limits::{CONDITIONS_COST_MAX, OBJECT_COST_MAX};
 use cel::{Bindings, Budget};
@@ -138,6 +138,6 @@ pub(super) fn charge(budget: &mut Budget<'_>, bytes: usize) -> Result<(), String
 /// The 403 of a policy, with `message` as its cause.
 pub(super) fn denial(request: &Attributes, message: String) -> Status {
     let mut status = request.forbidden(&message);
-    status.causes.push(Cause { reason: "", message, field: String::new() });
+    status.causes.push(Cause { reason: CauseReason::Unspecified, message, field: String::new() });
     status
 }

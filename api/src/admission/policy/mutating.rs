@@ -5,7 +5,7 @@ use crate::admission::attributes::Attributes;
 use crate::admission::expression::{EvaluationContext, StoredExpression};
 use crate::schema::structure::{self, Message};
 use crate::server_side_apply::{self, schema_path::SchemaPath};
-use crate::status::Status;
+use crate::status::{Reason, Status};
 use crate::typed::admissionregistration_v1::MutatingAdmissionPolicySpec;
 use crate::typed::{PatchType, ReinvocationPolicy};
 use crate::{kinds, patch, schema};
@@ -43,7 +43,7 @@ pub fn mutate(
 ) -> Result<PolicyChange, Status> {
     let mut mutator = Mutator { matched, request, only, change: PolicyChange::default() };
     match PolicyEvaluation::new(&matched.policy, request, context) {
-        Err(message) => mutator.fail(None, "Forbidden", &message)?,
+        Err(message) => mutator.fail(None, Reason::Forbidden, &message)?,
         Ok(evaluation) => {
             for binding in &matched.bindings {
                 mutator.run_binding(&evaluation, binding)?;
@@ -92,7 +92,7 @@ impl Mutator<'_> {
         binding: &PolicyBinding,
     ) -> Result<(), Status> {
         match evaluation.invocations(binding) {
-            Err(message) => self.fail(Some(binding), "Forbidden", &message),
+            Err(message) => self.fail(Some(binding), Reason::Forbidden, &message),
             Ok((invocations, mut budgets)) => invocations
                 .iter()
                 .try_for_each(|params| self.invoke(evaluation, binding, params, &mut budgets)),
@@ -113,7 +113,7 @@ impl Mutator<'_> {
         let params = match evaluation.begin(self.object(), params, budgets) {
             Ok(Some(params)) if !self.object().is_null() => params,
             Ok(_) => return Ok(()),
-            Err(message) => return self.fail(Some(binding), "Invalid", &message),
+            Err(message) => return self.fail(Some(binding), Reason::Invalid, &message),
         };
 
         for mutation in &evaluation.programs.mutations {
@@ -121,7 +121,7 @@ impl Mutator<'_> {
                 Ok(Some(object)) => self.change.object = Some(object),
                 Ok(None) | Err(MutationFailure::Test) => {}
                 Err(MutationFailure::Failed(message)) => {
-                    self.fail(Some(binding), "Invalid", &message)?;
+                    self.fail(Some(binding), Reason::Invalid, &message)?;
                 }
                 Err(MutationFailure::Undecodable(message)) => {
                     let policy = &self.matched.policy.name;
@@ -142,7 +142,7 @@ impl Mutator<'_> {
     fn fail(
         &self,
         binding: Option<&PolicyBinding>,
-        reason: &'static str,
+        reason: Reason,
         message: &str,
     ) -> Result<(), Status> {
         let policy = &self.matched.policy;

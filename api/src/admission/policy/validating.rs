@@ -4,7 +4,7 @@ use super::{MatchedPolicy, PolicyBinding};
 use crate::admission::attributes::Attributes;
 use crate::admission::expression::{EvaluationContext, StoredExpression};
 use crate::admission::request::AdmissionResponse;
-use crate::status::Status;
+use crate::status::{Reason, Status};
 use cel::{Bindings, Budget};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -192,9 +192,9 @@ impl VerdictBuilder<'_> {
 
         let mut status = evaluation::denial(self.request, message);
         (status.code, status.reason) = match reason {
-            "Forbidden" => (403, "Forbidden"),
-            "RequestEntityTooLarge" => (413, "RequestEntityTooLarge"),
-            _ => (422, "Invalid"),
+            "Forbidden" => (403, Reason::Forbidden),
+            "RequestEntityTooLarge" => (413, Reason::RequestEntityTooLarge),
+            _ => (422, Reason::Invalid),
         };
         self.verdict.denial = Some(status);
     }

@@ -4,6 +4,7 @@ use super::cel_schema;
 use super::check::{ERRORS_MAX, by_key, identity};
 use super::node::SchemaNode;
 use super::node::rule::ValidationRule;
+use crate::status::CauseReason;
 use crate::validation::errors::FieldErrors;
 use cel::limits::OBJECT_COST_MAX;
 use cel::{Bindings, Budget, Effort, Error};
@@ -13,12 +14,12 @@ use std::fmt;
 /// The length of a rule's message.
 const MESSAGE_BYTES_MAX: usize = 5 << 10;
 /// Rules rely on a schema that holds in these respects.
-const BLOCKING_REASONS: [&str; 5] = [
-    "FieldValueNotSupported",
-    "FieldValueRequired",
-    "FieldValueTooLong",
-    "FieldValueTooMany",
-    "FieldValueTypeInvalid",
+const BLOCKING_REASONS: [CauseReason; 5] = [
+    CauseReason::FieldValueNotSupported,
+    CauseReason::FieldValueRequired,
+    CauseReason::FieldValueTooLong,
+    CauseReason::FieldValueTooMany,
+    CauseReason::FieldValueTypeInvalid,
 ];
 
 /// No further rule runs.
@@ -182,10 +183,10 @@ impl Checker<'_> {
             Some("FieldValueRequired") => errors.required(path, &message),
             Some("FieldValueDuplicate") if is_shown => errors.duplicate(path, place.value),
             Some("FieldValueDuplicate") => {
-                errors.add("FieldValueDuplicate", "Duplicate value", path, "")
+                errors.add(CauseReason::FieldValueDuplicate, "Duplicate value", path, "")
             }
             _ if is_shown => errors.invalid(path, place.value, &message),
-            _ => errors.add("FieldValueInvalid", "Invalid value", path, &message),
+            _ => errors.add(CauseReason::FieldValueInvalid, "Invalid value", path, &message),
         }
         Ok(())
     }

@@ -1,9 +1,9 @@
 //! Runs the admission policies that match a request, and the match conditions of webhooks.
 use super::{DynamicAdmission, Mutations};
 use crate::admission::patch;
-use crate::admission::webhook::internal_error;
 use crate::authorization;
 use crate::encryption::OpeningReader;
+use crate::extension::admission::webhook::internal_error;
 use crate::request::admission_record::POLICY_PREFIX;
 use api::admission::attributes::Attributes;
 use api::admission::expression::EvaluationContext;
@@ -30,11 +30,13 @@ impl DynamicAdmission<'_> {
         let mut changed = false;
         for matched in pass.matching_policies(attributes, self.view, &self.kinds)? {
             let name = matched.policy.name.clone();
+            // The second round runs only the invocations that the first one has noted for it.
             let only = mutations.policy_reinvocations.remove(&name);
             if mutations.round > 0 && only.is_none() {
                 continue;
             }
 
+            // Evaluate the policy on the object in the version that its rule names.
             let shown = self.in_version(attributes, matched.kind.clone()).await?;
             let change = self.evaluate(&shown, &mut effort, move |request, context| {
                 mutating::mutate(&matched, request, only.as_ref(), context)
@@ -45,6 +47,8 @@ impl DynamicAdmission<'_> {
             }
             let Some(object) = change.object else { continue };
 
+            // The result passes the same checks as a webhook's. They may undo the change, for
+            // example by pruning an unknown field, so the comparison comes after them.
             let object = patch::accept(self.request, &shown, object).map_err(|reason| {
                 internal_error(&format!("MutatingAdmissionPolicy {name:?} {reason}"))
             })?;
@@ -59,7 +63,8 @@ impl DynamicAdmission<'_> {
         Ok(changed)
     }
 
-    /// All policies run, so that the audit event is complete. The first denial counts.
+    /// Runs the validating policies, and returns the first denial. The others still run, so that
+    /// the audit event is complete.
     pub(super) async fn validate_with_policies(
         &self,
         attributes: &Attributes,
@@ -117,7 +122,9 @@ impl DynamicAdmission<'_> {
         }
     }
 
-    /// Copies the request only if `work` is too costly for this thread.
+    /// Runs `work`, which evaluates CEL. It first tries on this thread, within the effort that is
+    /// left in `inline`. If that runs out, it starts again on a worker thread, so that a costly
+    /// expression does not delay other requests. Only then is the request copied.
     async fn evaluate<T: Send + 'static>(
         &self,
         attributes: &Attributes,

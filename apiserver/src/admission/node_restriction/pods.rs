@@ -1,33 +1,25 @@
 //! NodeRestriction for pods: a node may create only mirror pods that refer to no other object, and
 //! update the status only of its own pods.
-use api::kinds::core::pod::references::{self, MIRROR};
-use api::status::Status;
+use super::denial::Denial;
+use api::kinds::core::pod::references;
 use model::object::reader::ObjectReader;
 use serde_json::Value;
 
-/// The reason why the node may not create the pod.
-///
-/// # Errors
-/// 404 if the Node does not exist.
-pub(super) fn check_create(
+/// Checks that the node may create the pod.
+pub(super) fn check_create<'a>(
     cluster: &dyn ObjectReader,
-    node: &str,
+    node: &'a str,
     pod: &Value,
-) -> Result<Option<String>, Status> {
+) -> Result<(), Denial<'a>> {
     if !references::is_mirror(pod) {
-        let reason = format!(
-            "pod does not have {MIRROR:?} annotation, node {node:?} can only create mirror pods"
-        );
-        return Ok(Some(reason));
+        return Err(Denial::NoMirrorPod { node });
     }
     if pod["spec"]["nodeName"] != node {
-        return Ok(Some(format!(
-            "node {node:?} can only create pods with spec.nodeName set to itself"
-        )));
+        return Err(Denial::CreatesForeignPod { node });
     }
-    if let Some(reason) = check_owner(cluster, node, pod)? {
-        return Ok(Some(reason));
-    }
+    check_owner(cluster, node, pod)?;
+
+    // A node may read the objects that its pods refer to, so it must not choose them.
     let account = pod["spec"]["serviceAccountName"].as_str().unwrap_or_default();
     let refers = [
         ("a service account", !account.is_empty()),
@@ -37,72 +29,72 @@ pub(super) fn check_create(
         ("persistentvolumeclaims", references::volume_claims(pod).next().is_some()),
         ("resourceclaims", !api::unstructured::items(pod, "/spec/resourceClaims").is_empty()),
     ];
-    let what = refers.into_iter().find(|(_, refers)| *refers);
-    Ok(what.map(|(what, _)| format!("node {node:?} can not create pods that reference {what}")))
+    match refers.into_iter().find(|(_, refers)| *refers) {
+        Some((objects, _)) => Err(Denial::PodHasReferences { node, objects }),
+        None => Ok(()),
+    }
 }
 
-fn check_owner(
+/// Checks that the node's current Node is the only owner of a mirror pod, and its controller.
+fn check_owner<'a>(
     cluster: &dyn ObjectReader,
-    node: &str,
+    node: &'a str,
     pod: &Value,
-) -> Result<Option<String>, Status> {
+) -> Result<(), Denial<'a>> {
     let owners =
         pod["metadata"]["ownerReferences"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let unowned =
-        format!("node {node:?} can only create pods with an owner reference set to itself");
     let owner = match owners {
-        [] => return Ok(Some(unowned)),
+        [] => return Err(Denial::NotOwner { node }),
         [owner] => owner,
-        _ => {
-            return Ok(Some(format!(
-                "node {node:?} can only create pods with a single owner reference set to itself"
-            )));
-        }
+        _ => return Err(Denial::SeveralOwners { node }),
     };
-    if owner["apiVersion"] != "v1" || owner["kind"] != "Node" || owner["name"] != node {
-        return Ok(Some(unowned));
+    let is_own_node =
+        owner["apiVersion"] == "v1" && owner["kind"] == "Node" && owner["name"] == node;
+    if !is_own_node {
+        return Err(Denial::NotOwner { node });
     }
     if owner["controller"] != true {
-        return Ok(Some(format!(
-            "node {node:?} can only create pods with a controller owner reference set to itself"
-        )));
+        return Err(Denial::NotController { node });
     }
     if owner["blockOwnerDeletion"] == true {
-        return Ok(Some(format!(
-            "node {node:?} must not set blockOwnerDeletion on an owner reference"
-        )));
+        return Err(Denial::BlocksOwnerDeletion { node });
     }
-    let known =
-        cluster.get("nodes", "", node).ok_or_else(|| Status::not_found("", "nodes", node))?;
-    let uid = owner["uid"].as_str().unwrap_or_default();
-    let known = known.uid.to_string();
-    Ok((uid != known).then(|| format!("node {node} UID mismatch: expected {uid} got {known}")))
+
+    let stored = cluster.get("nodes", "", node).ok_or(Denial::OwnerNotFound { node })?;
+    let stored = stored.uid.to_string();
+    let named = owner["uid"].as_str().unwrap_or_default();
+    if named != stored {
+        return Err(Denial::WrongOwnerUid { node, named: named.into(), stored });
+    }
+    Ok(())
 }
 
-/// The reason why the node may not make this status update.
-pub(super) fn check_status(node: &str, old: &Value, new: &Value) -> Option<String> {
+/// Checks that the node may make this update of a pod's status.
+pub(super) fn check_status<'a>(node: &'a str, old: &Value, new: &Value) -> Result<(), Denial<'a>> {
     if old["spec"]["nodeName"] != node {
-        return Some(format!(
-            "node {node:?} can only update pod status for pods with spec.nodeName set to itself"
-        ));
+        return Err(Denial::UpdatesForeignPod { node });
     }
     let labels = |pod: &Value| pod["metadata"]["labels"].as_object().cloned().unwrap_or_default();
     if labels(old) != labels(new) {
-        return Some(format!("node {node:?} cannot update labels through pod status"));
+        return Err(Denial::ChangesPodLabels { node });
     }
     // Without the annotation, a pod that the node has created itself would give it tokens.
     if references::is_mirror(old) != references::is_mirror(new) {
-        return Some(format!("node {node:?} cannot add or remove the {MIRROR:?} annotation"));
+        return Err(Denial::ChangesMirrorAnnotation { node });
     }
-    let claims = |pod: &Value| -> Vec<(Value, Value)> {
-        let claims = pod["status"]["resourceClaimStatuses"].as_array().into_iter().flatten();
-        claims.map(|claim| (claim["name"].clone(), claim["resourceClaimName"].clone())).collect()
-    };
-    if claims(old) != claims(new) {
-        return Some(format!("node {node:?} cannot update resource claim statues"));
+    if resource_claims(old).ne(resource_claims(new)) {
+        return Err(Denial::ChangesResourceClaims { node });
     }
     // The node may read the claim named here, so it must not choose the name.
-    let changed = old["status"]["extendedResourceClaimStatus"]
-        != new["status"]["extendedResourceClaimStatus"];
-    changed.then(|| format!("node {node:?} cannot update extended resource claim status"))
+    if old["status"]["extendedResourceClaimStatus"] != new["status"]["extendedResourceClaimStatus"]
+    {
+        return Err(Denial::ChangesExtendedResourceClaim { node });
+    }
+    Ok(())
+}
+
+/// Returns each claim in a pod's status: its name in the pod, and the name of its ResourceClaim.
+fn resource_claims(pod: &Value) -> impl Iterator<Item = (&Value, &Value)> {
+    let claims = pod["status"]["resourceClaimStatuses"].as_array().into_iter().flatten();
+    claims.map(|claim| (&claim["name"], &claim["resourceClaimName"]))
 }

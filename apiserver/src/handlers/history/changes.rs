@@ -1,10 +1,9 @@
 //! Serves the kinds that say what changed: Change, Version, Difference, Blame and Timeline.
-use crate::encoding::object;
 use crate::handlers::history::reading::with_past;
 use crate::http::request::Response;
 use crate::read::list;
 use crate::request::options::list_options;
-use crate::request::resource::ResourceRequest;
+use crate::resource::{ResourceRequest, object};
 use api::history::API_VERSION;
 use api::kind::Kind;
 use api::selector::LabelSelector;

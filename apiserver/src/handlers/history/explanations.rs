@@ -1,9 +1,8 @@
 //! Answers an Explanation.
-use crate::encoding::{decode, object};
 use crate::handlers::history::reading::with_past;
 use crate::http::request::Response;
 use crate::request::options::FieldValidation;
-use crate::request::resource::ResourceRequest;
+use crate::resource::{ResourceRequest, decode, object};
 use api::status::Status;
 use debugger::why::answer::Question;
 use serde_json::json;

@@ -2,7 +2,7 @@
 use super::reading::with_past;
 use super::transactions::{draft_for_forecast, read, respond};
 use crate::http::request::Response;
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use api::kinds::apiregistration::api_service::is_builtin_group;
 use api::status::Status;
 use api::typed::AnyObject;

@@ -1,9 +1,9 @@
 //! Runs a function of the debugger for a request.
 use crate::authorization::caller::CallerAccess;
 use crate::authorization::history;
-use crate::filters::holder::Holder;
+use crate::limits::holder::Holder;
 use crate::request::info::RequestInfo;
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use crate::state::ServerState;
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;

@@ -2,15 +2,14 @@
 mod staging;
 
 use super::reading::with_past;
-use crate::encoding::{decode, negotiation, object};
+use crate::encoding::negotiation;
 use crate::http::request::Response;
 use crate::limits::TRANSACTION_ATTEMPTS;
 use crate::request::draft::Draft;
-use crate::request::metadata;
 use crate::request::options::write_options;
-use crate::request::resource::ResourceRequest;
+use crate::resource::{ResourceRequest, decode, metadata, object};
 use api::format::shell::Command;
-use api::status::{Cause, Status};
+use api::status::{Cause, CauseReason, Reason, Status};
 use debugger::undo::messages::{
     Conflict, Remark, RestoreSpec, Topic, TransactionSpec, TransactionStatus,
 };
@@ -157,7 +156,7 @@ async fn run<F: Future<Output = Result<(Plan, Arc<View>), Status>>>(
         if expected_digest.is_some_and(|expected| expected != status.digest) {
             let message = "the objects have changed since they were shown, and nothing was \
                            written; run the command again";
-            return Err(Status::new(409, "Conflict", message));
+            return Err(Status::new(409, Reason::Conflict, message));
         }
         if staging.submit(&note, &mut status).await? {
             let tokens = staging.secrets_without_token();
@@ -218,16 +217,16 @@ fn refusal(conflicts: &[Conflict]) -> Status {
         messages.join(", ")
     );
     let cause = |conflict: &Conflict| Cause {
-        reason: "FieldManagerConflict",
+        reason: CauseReason::FieldManagerConflict,
         message: conflict.message.clone(),
         field: conflict.field.clone().unwrap_or_default(),
     };
-    let mut status = Status::new(409, "Conflict", message);
+    let mut status = Status::new(409, Reason::Conflict, message);
     status.causes = conflicts.iter().map(cause).collect();
     status
 }
 
 fn contended() -> Status {
     let message = "the objects kept changing, and nothing was written; try again in a moment";
-    Status::new(409, "Conflict", message)
+    Status::new(409, Reason::Conflict, message)
 }

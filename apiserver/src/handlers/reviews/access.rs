@@ -1,8 +1,7 @@
 //! Access reviews (authorization.k8s.io/v1), evaluated by the same authorizers as real requests.
 use crate::authorization;
 use crate::authorization::history;
-use crate::request::metadata;
-use crate::request::resource::ResourceRequest;
+use crate::resource::{ResourceRequest, metadata};
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
 use api::unstructured::text;
@@ -83,7 +82,7 @@ fn subject(spec: &Value) -> UserInfo {
 
 /// The equality terms of a field selector, from `rawSelector` or `requirements`.
 fn selector_fields(selector: &Value) -> Vec<(String, String)> {
-    let raw = crate::authorization::attributes::required_fields(selector["rawSelector"].as_str());
+    let raw = crate::request::attributes::required_fields(selector["rawSelector"].as_str());
     let requirements =
         selector["requirements"].as_array().into_iter().flatten().filter_map(|requirement| {
             let values: Vec<Box<str>> = texts(&requirement["values"]).collect();

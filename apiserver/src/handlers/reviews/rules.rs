@@ -1,7 +1,7 @@
 //! SelfSubjectRulesReview: the user's RBAC rules in a namespace. The Node authorizer's permissions
 //! depend on pods and are not listed.
 use crate::authorization::history;
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use api::rbac::rule::Rule;
 use api::status::Status;
 use serde_json::{Value, json};

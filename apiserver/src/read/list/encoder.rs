@@ -1,12 +1,12 @@
 //! Encodes a list item by item, in turns with other lists. A JSON list concatenates the stored
 //! bytes without decoding them. A long list is sent in chunks.
+use crate::encoding::large_response::COMPRESSIBLE;
 use crate::encoding::negotiation::ResponseFormat;
-use crate::encoding::object::{self, IncludeObject, ProtobufEncoder, VersionEncoder};
-use crate::filters::holder::Holder;
-use crate::http::large_response::COMPRESSIBLE;
 use crate::http::request::{Content, JSON, PROTOBUF, Response, YAML};
+use crate::limits::holder::Holder;
 use crate::limits::{CHUNK_BYTES, WHOLE_LIST_BYTES_MAX};
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
+use crate::resource::object::{self, IncludeObject, ProtobufEncoder, VersionEncoder};
 use api::codec::yaml;
 use api::status::Status;
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! Detects when a CustomResourceDefinition is changed or deleted. As in Kubernetes, watches of its
 //! kind then end.
-use crate::request::resource::ResourceRequest;
+use crate::resource::ResourceRequest;
 use api::kinds::apiextensions::custom_resource_definition::outline::{self, DEFINITIONS};
 use consensus::Watch;
 use model::object::{Object, raw};

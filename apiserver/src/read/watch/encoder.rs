@@ -1,12 +1,12 @@
 //! Encodes watch events as JSON lines or length-prefixed protobuf. Watchers with the same format
 //! share the result through `encoded_events`.
+use crate::encoding::encoded_events::EncodedEvents;
 use crate::encoding::negotiation::{MetaVersion, ResponseFormat};
-use crate::encoding::object::{
+use crate::http::request::json_line;
+use crate::resource::ResourceRequest;
+use crate::resource::object::{
     IncludeObject, ProtobufEncoder, VersionEncoder, partial_metadata, row,
 };
-use crate::http::request::json_line;
-use crate::read::watch::encoded_events::EncodedEvents;
-use crate::request::resource::ResourceRequest;
 use api::codec::protobuf::encode::{self, Encoder};
 use api::kind::Kind;
 use api::status::Status;

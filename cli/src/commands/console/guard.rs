@@ -1,5 +1,5 @@
 //! Decides which requests may use the identity that `rutter console` lends, and which headers pass.
-use api::status::Status;
+use api::status::{Reason, Status};
 use hyper::HeaderMap;
 use hyper::header::{self, HeaderValue};
 use percent_encoding::percent_decode_str;
@@ -56,7 +56,11 @@ pub(super) fn check_sender(headers: &HeaderMap) -> Result<(), Status> {
 pub(super) fn check_api_request(path: &str, headers: &HeaderMap) -> Result<(), Status> {
     // Without the header, the request would have more rights than its sender intends.
     if headers.keys().any(|name| name.as_str().starts_with("impersonate-")) {
-        return Err(Status::new(403, "Forbidden", "the console does not impersonate; use kubectl"));
+        return Err(Status::new(
+            403,
+            Reason::Forbidden,
+            "the console does not impersonate; use kubectl",
+        ));
     }
 
     let segments = path.strip_suffix('/').unwrap_or(path).split('/').skip(1);
@@ -64,21 +68,21 @@ pub(super) fn check_api_request(path: &str, headers: &HeaderMap) -> Result<(), S
     let segments: Vec<&str> = decoded.iter().map(|segment| &**segment).collect();
     // A server could read such a path as another one than that which is checked here.
     if segments.iter().any(|segment| matches!(*segment, "" | "." | "..") || segment.contains('/')) {
-        return Err(Status::new(403, "Forbidden", "a segment of the path is not valid"));
+        return Err(Status::new(403, Reason::Forbidden, "a segment of the path is not valid"));
     }
     if matches!(segments[..], ["rutter", ..] | ["asof", _, "rutter", ..])
         && segments != ["rutter", "v1", "status"]
     {
         return Err(Status::new(
             403,
-            "Forbidden",
+            Reason::Forbidden,
             "the console has no such operation; use `rutter`",
         ));
     }
     if is_proxy(&segments) {
         let message = "the console shows no pages of pods, Services or nodes; use `kubectl \
                        port-forward`";
-        return Err(Status::new(403, "Forbidden", message));
+        return Err(Status::new(403, Reason::Forbidden, message));
     }
     Ok(())
 }
@@ -132,5 +136,5 @@ fn is_proxy(segments: &[&str]) -> bool {
 
 fn forbidden(reason: &str) -> Status {
     let message = format!("{reason}; paste the URL that `rutter console` printed into a new tab");
-    Status::new(403, "Forbidden", message)
+    Status::new(403, Reason::Forbidden, message)
 }

@@ -6,7 +6,7 @@ use crate::client::Connection;
 use crate::forwarding::{
     ProxyBody, ProxyResponse, new_secret, next_connection, read_body, refusal, whole,
 };
-use api::status::Status;
+use api::status::{Reason, Status};
 use bytes::Bytes;
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderValue};
@@ -111,7 +111,11 @@ impl ConsoleProxy {
             guard::strip_secret(path, secret).is_some() && rt::now() < *expiry
         });
         if redeemed.is_none() {
-            return Err(Status::new(404, "NotFound", "open the URL that `rutter console` printed"));
+            return Err(Status::new(
+                404,
+                Reason::NotFound,
+                "open the URL that `rutter console` printed",
+            ));
         }
         let location = HeaderValue::from_str(&self.page()).expect("the path is ASCII");
         let mut response = Response::new(whole(Bytes::new()));

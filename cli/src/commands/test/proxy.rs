@@ -8,7 +8,7 @@ use crate::forwarding::{
     ProxyBody, ProxyResponse, new_secret, next_connection, read_body, refusal, whole,
 };
 use crate::stopped::TemporaryFile;
-use api::status::Status;
+use api::status::{Reason, Status};
 use bytes::Bytes;
 use control::single::offline::Member;
 use futures::{FutureExt as _, StreamExt as _};
@@ -108,8 +108,8 @@ impl FaultProxy {
         let (mut head, body) = request.into_parts();
         let target =
             head.uri.to_string().strip_prefix(&self.secret).and_then(|rest| rest.parse().ok());
-        head.uri =
-            target.ok_or_else(|| Status::new(404, "NotFound", "use the server of KUBECONFIG"))?;
+        head.uri = target
+            .ok_or_else(|| Status::new(404, Reason::NotFound, "use the server of KUBECONFIG"))?;
         for name in [header::HOST, header::AUTHORIZATION, header::TRANSFER_ENCODING] {
             head.headers.remove(name);
         }
@@ -174,7 +174,7 @@ impl FaultProxy {
         let response = self.forward(request).await;
         match fault {
             Some(FaultKind::Lost) => {
-                Err(Status::new(504, "Timeout", "the request did not complete in time"))
+                Err(Status::new(504, Reason::Timeout, "the request did not complete in time"))
             }
             Some(FaultKind::Crash | FaultKind::Stale) => {
                 self.crash.notify_one();
@@ -211,7 +211,7 @@ impl FaultProxy {
             && parameter(request, "sendInitialEvents") != Some("true")
             && from.is_some_and(|from| (1..self.state.lock().oldest.0).contains(&from))
         {
-            let status = Status::new(410, "Expired", "too old resource version");
+            let status = Status::new(410, Reason::Expired, "too old resource version");
             let event = format!("{}\n", json!({"type": "ERROR", "object": status.to_value()}));
             let mut response = refusal(status).map(|_| whole(event.into()));
             *response.status_mut() = hyper::StatusCode::OK;

@@ -49,11 +49,11 @@ fn a_node_writes_the_status_of_its_own_pods_only() {
     );
     assert_eq!(written["spec"]["nodeName"], "n1");
     let other = update_status(&view, "n2", &key, &uid, reported.clone()).expect_err("not its pod");
-    assert_eq!(other, "pods/ns/p is not on node n2");
+    assert_eq!(other.to_string(), "pods/ns/p is not on node n2");
     let stale =
         update_status(&view, "n1", &key, "00000000-0000-0000-0000-000000000001", reported.clone())
             .expect_err("the uid differs");
-    assert!(stale.starts_with("pods/ns/p was recreated"));
+    assert!(stale.to_string().starts_with("pods/ns/p was recreated"));
     assert!(update_status(&view, "n1", &key, &uid, json!("x")).is_err());
     for (resource, namespace, name) in
         [("secrets", "ns", "s"), ("nodes", "", "n2"), ("nodes", "ns", "n1")]
@@ -308,7 +308,7 @@ fn registration_enforces_node_restriction() {
         (&empty, node(json!({}), json!({"podCIDR": "10.0.0.0/8"})), "not allowed to set podCIDR"),
         (&empty, node(json!({"labels": {"a": "not a value!"}}), json!({})), "metadata.labels"),
     ] {
-        let message = register(view, "n1", reported).expect_err(expected);
+        let message = register(view, "n1", reported).expect_err(expected).to_string();
         assert!(message.contains(expected), "{message}");
     }
     let taints = json!({"taints": [{"key": "dedicated", "value": "gpu", "effect": "NoSchedule"}]});

@@ -3,7 +3,7 @@
 use super::conditions::{DISRUPTION_TARGET, POD_READY};
 use crate::kinds::conditions::{self, StatusCondition};
 use crate::selector::LabelSelector;
-use crate::status::{Cause, Status};
+use crate::status::{Cause, CauseReason, Reason, Status};
 use crate::typed::core_v1::Pod;
 use crate::typed::policy_v1::PodDisruptionBudget;
 use model::command::{Change, Condition, Write};
@@ -90,11 +90,14 @@ fn status_number(budget: &Value, field: &str) -> i64 {
 fn budget_violation(reason: String, seconds: u32) -> Status {
     let mut status = Status::new(
         429,
-        "TooManyRequests",
+        Reason::TooManyRequests,
         "Cannot evict pod as it would violate the pod's disruption budget.",
     );
-    status.causes =
-        vec![Cause { reason: "DisruptionBudget", message: reason, field: String::new() }];
+    status.causes = vec![Cause {
+        reason: CauseReason::DisruptionBudget,
+        message: reason,
+        field: String::new(),
+    }];
     status.retry_after_seconds = seconds;
     status
 }

@@ -6,7 +6,7 @@ use crate::admission::request::AdmissionRequest;
 use crate::cluster_network::ClusterNetwork;
 use crate::kinds::field_setters::object_mut;
 use crate::kinds::strategy::Allocation;
-use crate::status::{Cause, Status};
+use crate::status::{Cause, CauseReason, Status};
 use crate::unstructured::{items, unset};
 use crate::validation::invalid::invalid;
 use core::net::Ipv4Addr;
@@ -201,7 +201,7 @@ fn check_ip_families(request: &AdmissionRequest<'_>, service: &Value) -> Result<
     let mut causes = Vec::new();
     let mut cause = |field: &str, value: &Value, reason: &str| {
         let message = format!("Invalid value: {value}: {reason}");
-        causes.push(Cause { reason: "FieldValueInvalid", message, field: field.into() });
+        causes.push(Cause { reason: CauseReason::FieldValueInvalid, message, field: field.into() });
     };
     if spec["ipFamilyPolicy"] == "RequireDualStack" {
         let reason = "this cluster is not configured for dual-stack services";
@@ -235,7 +235,11 @@ fn check_node_port_range(
                 "Invalid value: {port}: provided port is not in the valid range. The range of \
                  valid ports is {first}-{last}"
             );
-            causes.push(Cause { reason: "FieldValueInvalid", message, field: field.clone() });
+            causes.push(Cause {
+                reason: CauseReason::FieldValueInvalid,
+                message,
+                field: field.clone(),
+            });
         }
     }
     if causes.is_empty() { Ok(()) } else { Err(invalid(request.kind, request.name, causes)) }
@@ -314,7 +318,8 @@ fn requested_address(
         }
     };
     let message = format!("Invalid value: [{text:?}]: failed to allocate IP {text}: {reason}");
-    let cause = Cause { reason: "FieldValueInvalid", message, field: ADDRESS_FIELD.into() };
+    let cause =
+        Cause { reason: CauseReason::FieldValueInvalid, message, field: ADDRESS_FIELD.into() };
     Err(invalid(request.kind, request.name, vec![cause]))
 }
 
@@ -406,7 +411,7 @@ fn already_allocated(key: &Key, field: String) -> Cause {
         let port = value.split('-').next().unwrap_or_default();
         format!("Invalid value: {port}: provided port is already allocated")
     };
-    Cause { reason: "FieldValueInvalid", message, field }
+    Cause { reason: CauseReason::FieldValueInvalid, message, field }
 }
 
 /// The objects in a list field; none if the field is not a list.

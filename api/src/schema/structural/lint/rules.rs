@@ -4,6 +4,7 @@ use crate::schema::structural::cel_types::{self, REQUEST_BYTES};
 use crate::schema::structural::check::ERRORS_MAX;
 use crate::schema::structural::node::rule::{Expression, ValidationRule};
 use crate::schema::structural::node::{self, AdditionalProperties, SchemaNode, Unique};
+use crate::status::CauseReason;
 use crate::validation::errors::FieldErrors;
 use cel::limits::{COMPILE_COST_MAX, EXPRESSION_COST_MAX, RULE_ESTIMATE_MAX, SCHEMA_ESTIMATE_MAX};
 use cel::{Checked, Declarations, Declared, Effort, Program, Type};
@@ -225,7 +226,7 @@ impl<'l> RuleLinter<'l> {
             json!(rule.field_path),
             json!(rule.optional_old_self),
         );
-        self.errors.add("FieldValueInvalid", &shown, path, detail);
+        self.errors.add(CauseReason::FieldValueInvalid, &shown, path, detail);
     }
 }
 

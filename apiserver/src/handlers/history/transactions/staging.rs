@@ -1,21 +1,20 @@
 //! Passes each object of a transaction through the usual write path, as a request of its own whose
 //! writes go to a draft.
 use crate::audit;
-use crate::authorization::{attributes, authorize};
+use crate::authorization::authorize;
 use crate::encoding::negotiation::ResponseFormat;
-use crate::extension::conversion;
 use crate::handlers::history::reading::with_past;
 use crate::http::request::{JSON, Request, Response};
 use crate::limits::TRANSACTION_BYTES_MAX;
+use crate::request::attributes;
 use crate::request::context::{RequestContext, RequestOrigin};
 use crate::request::draft::Draft;
 use crate::request::info::RequestInfo;
 use crate::request::options::Parameters;
-use crate::request::resolve;
-use crate::request::resource::{ResourceRequest, not_allowed};
+use crate::resource::{ResourceRequest, conversion, not_allowed, resolve};
 use crate::write::{self, submit};
 use api::kind::Kind;
-use api::status::{Cause, Status};
+use api::status::{Cause, CauseReason, Status};
 use api::typed::AnyObject;
 use api::user::UserInfo;
 use debugger::describe::short_name;
@@ -353,15 +352,16 @@ async fn write_part(
         request.http.body = body.to_string().into();
     }
     match verb {
-        "patch" => write::patch(request).await,
-        "delete" => write::delete(request).await,
-        "update" => write::update(request).await,
-        _ => write::create(request).await,
+        "patch" => write::verbs::patch(request).await,
+        "delete" => write::verbs::delete(request).await,
+        "update" => write::verbs::update(request).await,
+        _ => write::verbs::create(request).await,
     }
 }
 
 fn is_apply_conflict(error: &Status) -> bool {
-    error.code == 409 && error.causes.iter().any(|cause| cause.reason == "FieldManagerConflict")
+    error.code == 409
+        && error.causes.iter().any(|cause| cause.reason == CauseReason::FieldManagerConflict)
 }
 
 /// Asks the quotas alone about the object that `request` creates. They quote none of its values.

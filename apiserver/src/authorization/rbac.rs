@@ -1,3 +1,0 @@
-//! Role-based access control (rbac.authorization.k8s.io/v1).
-pub mod authorizer;
-pub(crate) mod escalation;
