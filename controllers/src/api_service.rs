@@ -43,16 +43,21 @@ fn key(name: &str) -> Key {
     Key::new("apigroups", "", name)
 }
 
-/// The names of APIServices and of definitions both end with the group.
+/// Returns the name of the key that covers an APIService or a definition. The names of both end
+/// with their group.
 fn key_name(object: &Object) -> &str {
     let group = api_service::group(object);
     if is_builtin_group(group) { "" } else { group }
 }
 
+/// Updates or deletes the group's existing APIServices, and then creates the missing ones. Only
+/// those with the label value `true` get their spec restored. One with `onstart` keeps its changes.
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let mut wanted = if key.name.is_empty() { builtin() } else { custom(view, &key.name) };
     let mut writes = Vec::new();
-    for object in view.list(APIService::RESOURCE, None).filter(|one| key_name(one) == &*key.name) {
+    for object in
+        view.list(APIService::RESOURCE, None).filter(|service| key_name(service) == &*key.name)
+    {
         let mut value = object.value();
         match (object.facet.label(MANAGED), wanted.remove(&*object.key.name)) {
             (Some("true" | "onstart"), None) => {
@@ -81,31 +86,37 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     Ok(Decision::one(writes, ""))
 }
 
-/// The group of APIServices has none itself, as in Kubernetes.
+/// Returns the wanted APIServices of the built-in groups, by name. The group of APIServices has
+/// none itself, as in Kubernetes.
 fn builtin() -> BTreeMap<String, Value> {
     let kinds =
         api::kinds::builtin().iter().filter(|kind| kind.api_version() != APIService::API_VERSION);
     let versions: BTreeSet<_> = kinds.map(|kind| (&*kind.group, &*kind.version)).collect();
-    let service = |(group, version): (&str, &str)| {
-        let (_, group_priority) = BUILTIN_GROUPS.iter().find(|(known, _)| *known == group)?;
-        let version_priority = match version {
-            "v2" => 30,
-            "v1" => 15,
-            _ => 9,
-        };
-        Some(local(group, version, (*group_priority, version_priority), "onstart"))
-    };
-    versions.into_iter().filter_map(service).collect()
+    versions.into_iter().filter_map(|(group, version)| of_builtin_version(group, version)).collect()
 }
 
+/// Returns the name and the APIService of a built-in version, or `None` for an unlisted group.
+fn of_builtin_version(group: &str, version: &str) -> Option<(String, Value)> {
+    let (_, group_priority) = BUILTIN_GROUPS.iter().find(|(known, _)| *known == group)?;
+    let version_priority = match version {
+        "v2" => 30,
+        "v1" => 15,
+        _ => 9,
+    };
+    Some(local(group, version, (*group_priority, version_priority), "onstart"))
+}
+
+/// Returns an APIService for each version that a definition of the group serves, by name.
 fn custom(view: &View, group: &str) -> BTreeMap<String, Value> {
-    let definitions = view.list(DEFINITIONS, None).filter(|one| outline::group(one) == group);
+    let definitions =
+        view.list(DEFINITIONS, None).filter(|definition| outline::group(definition) == group);
     let versions: BTreeSet<String> =
         definitions.flat_map(|definition| outline::served_versions(definition)).collect();
     versions.iter().map(|version| local(group, version, CUSTOM_PRIORITIES, "true")).collect()
 }
 
-/// Returns the name and the object. `managed` is the value of the label.
+/// Builds an APIService that names no Service, and returns it with its name. `priorities` are those
+/// of the group and of the version, and `managed` is the value of the label `MANAGED`.
 fn local(group: &str, version: &str, priorities: (i64, i64), managed: &str) -> (String, Value) {
     let name = format!("{version}.{group}");
     let mut value = json!({

@@ -39,11 +39,11 @@ use store::view::View;
 
 /// Keeps a VolumeAttachment that a client deletes until its node has unmounted the volume.
 const FINALIZER: &str = "rutter.dev/volume-in-use";
-/// On a VolumeAttachment: the annotation is the unique name of the storage, and the label its hash.
-/// Two PersistentVolumes may name the same storage.
+/// An annotation of a VolumeAttachment with the unique name of the storage, and a label with the
+/// hash of that name. The volume's name would not do: two PersistentVolumes may name one storage.
 const STORAGE: &str = "rutter.dev/storage";
-/// On a volume for one writer: the node and the revision of the last attachment. Each attachment
-/// changes it, so a late command conflicts with a newer one.
+/// The annotation of a volume for one writer with the node and the revision of its last attachment.
+/// Each attachment changes it, so a late command conflicts with a newer one.
 const LAST_ATTACHED: &str = "rutter.dev/last-attached";
 
 /// A key is a PersistentVolume, which may have been deleted.
@@ -53,6 +53,8 @@ pub(crate) const CONTROLLER: Controller =
 /// The pods that need a volume, by node.
 type Consumers<'a> = BTreeMap<&'a str, Vec<&'a Object>>;
 
+/// Keeps the volume's attachments that a pod needs, detaches the others, and then attaches the
+/// volume to the nodes that still wait for it.
 fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let view = context.view;
     let volume = view.get_key(key).cloned().map(Volume::new);
@@ -71,11 +73,14 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
             .as_ref()
             .is_some_and(|storage| *attachment.key.name == storage.attachment_name(node));
         let pods = if is_current { waiting.remove(node) } else { None };
-        match pods.filter(|_| attachment.facet.deleting.is_none()) {
-            Some(pods) => decision.push(report(context, attachment, &pods)?, "attached"),
-            None => decision.push(detach(context, attachment)?, "detach"),
+        match pods {
+            Some(pods) if attachment.facet.deleting.is_none() => {
+                decision.push(report(context, attachment, &pods)?, "attached");
+            }
+            _ => decision.push(detach(context, attachment)?, "detach"),
         }
     }
+
     if let Some((volume, storage)) = wanted
         && !waiting.is_empty()
     {
@@ -88,13 +93,15 @@ fn node_of(attachment: &Object) -> &str {
     attachment.facet.field("spec.nodeName").unwrap_or_default()
 }
 
+/// Returns the storage behind a volume, or `None` if the volume needs no VolumeAttachment.
 fn storage_of<'a>(view: &View, volume: &'a Volume) -> Option<Attachable<'a>> {
     let volume = PersistentVolume::new(&volume.value);
     let driver = view.get(CSIDriver::RESOURCE, "", volume.spec().csi().driver());
-    Attachable::of(volume, CSIDriver::new(&driver.map(|one| one.value()).unwrap_or_default()))
+    Attachable::of(volume, CSIDriver::new(&driver.map(|driver| driver.value()).unwrap_or_default()))
 }
 
-/// A terminating pod needs no attachment: `volumesInUse` keeps the one that it has mounted.
+/// Returns the pods that need the volume, on nodes that are in service. A terminating pod needs no
+/// attachment: `volumesInUse` keeps the one that it has mounted.
 fn consumers<'a>(view: &'a View, volume: &Volume) -> Consumers<'a> {
     let mut consumers = Consumers::new();
     let claim = bound_claim(&volume.value).and_then(|key| view.get_key(&key)).filter(|claim| {
@@ -106,21 +113,27 @@ fn consumers<'a>(view: &'a View, volume: &Volume) -> Consumers<'a> {
     for pod in view.list(Pod::RESOURCE, Some(&claim.namespace)) {
         let Some(node) = pod.facet.field("spec.nodeName") else { continue };
         let phase = PodPhase::parse(pod.facet.field("status.phase").unwrap_or_default());
+        if pod.facet.deleting.is_some() || phase.is_terminal() {
+            continue;
+        }
+
         // Decode only the pods that name the claim, or after which an ephemeral claim is named.
-        let uses_claim = pod.facet.deleting.is_none()
-            && !phase.is_terminal()
-            && (claim.name.starts_with(&*pod.key.name)
-                || pod.mentions(&Pod::FIELD.spec().volumes(), &claim.name))
+        let may_name_claim = claim.name.starts_with(&*pod.key.name)
+            || pod.mentions(&Pod::FIELD.spec().volumes(), &claim.name);
+        let uses_claim = may_name_claim
             && may_use_claims(pod)
             && volume_claims(&pod.value()).any(|used| *used.name == *claim.name);
-        if uses_claim && view.get(Node::RESOURCE, "", node).is_some_and(|at| !out_of_service(at)) {
+        if uses_claim
+            && view.get(Node::RESOURCE, "", node).is_some_and(|node| !out_of_service(node))
+        {
             consumers.entry(node).or_default().push(pod);
         }
     }
     consumers
 }
 
-/// Creates the missing VolumeAttachments. A volume for one writer goes to its oldest pod.
+/// Creates a VolumeAttachment for each node in `waiting`, or tells the node's pods in an Event why
+/// they must wait. A volume for one writer goes only to the node of its oldest pod.
 fn attach(
     context: Context<'_>,
     volume: &Volume,
@@ -136,10 +149,13 @@ fn attach(
     waiting.sort_by_key(|(_, pods)| pods.iter().map(|pod| pod.created).min());
 
     for (node, pods) in waiting {
+        // A node waits if the name of its attachment is taken, or if another node has storage that
+        // only one may write to.
         let same_name = view.get(VolumeAttachment::RESOURCE, "", &storage.attachment_name(node));
         let mut all = view.list(VolumeAttachment::RESOURCE, None);
         let obstacle = match same_name {
-            // The node has another attachment of the storage after `attachRequired` has changed.
+            // An attachment to the same node is no obstacle. The node has one under another name
+            // after `attachRequired` has changed.
             None if exclusive => all
                 .find(|other| other.facet.label(STORAGE) == Some(label) && node_of(other) != node),
             same_name => same_name,
@@ -147,12 +163,16 @@ fn attach(
         if let Some(obstacle) = obstacle {
             let message = multi_attach_error(name, storage, obstacle);
             decision.push(pod_events(context, &pods, Some(&message), name), "attached elsewhere");
+
+            // The deletion of an attachment queues only its own volume. If that is another volume
+            // with the same storage, this one needs a timer.
             if obstacle.facet.field(VOLUME_FIELD) != Some(name) {
                 decision.wake(Millis(context.now.0.saturating_add(ATTACH_RETRY_MILLIS)));
             }
             continue;
         }
 
+        // Without an external attacher nothing would set `attached`, so it starts as true.
         let attachment = json!({
             "apiVersion": VolumeAttachment::API_VERSION, "kind": VolumeAttachment::KIND,
             "metadata": {
@@ -166,6 +186,9 @@ fn attach(
             "status": {"attached": !storage.has_external_attacher()},
         });
         let mut writes = vec![create(VolumeAttachment::RESOURCE, &attachment)?];
+
+        // Attachments to two nodes have different names, so their creates do not conflict. Both
+        // commands also change the volume, and so at most one of them succeeds.
         if exclusive {
             let mut value = volume.value.clone();
             let mark = format!("{node}@{}", view.revision());
@@ -181,6 +204,8 @@ fn attach(
     Ok(())
 }
 
+/// Returns Kubernetes' message about a volume that is attached elsewhere, followed by the
+/// attachment that the pod waits for.
 fn multi_attach_error(volume: &str, storage: &Attachable<'_>, obstacle: &Object) -> String {
     let hint = match storage.attacher {
         RESERVATION => "; if nodes may share the volume, add ReadWriteMany to its accessModes",
@@ -224,6 +249,8 @@ fn report(
         return Ok(Vec::new());
     }
     attached.push(&mut new, json!({"name": unique_name, "devicePath": ""}));
+
+    // The node may mount the volume after this command, so the attachment must still be as read.
     let writes = [unchanged(attachment)].into_iter().chain(replace(node, &new)?);
     Ok(writes.chain(pod_events(context, pods, None, name)).collect())
 }
@@ -240,16 +267,19 @@ fn detach(context: Context<'_>, attachment: &Object) -> Result<Vec<Write>, Objec
         let unique_name = annotations[STORAGE].as_str().unwrap_or_default();
         let mut new = node.value();
         let status = Node::FIELD.status();
-        if status.volumes_in_use().get(&new).contains(unique_name)
-            && !out_of_service(node)
-            && !injected(Bug::VolumeDetachedInUse)
-        {
+        // With the taint `out-of-service`, an operator confirms that the machine is off.
+        let may_be_mounted =
+            status.volumes_in_use().get(&new).contains(unique_name) && !out_of_service(node);
+        if may_be_mounted && !injected(Bug::VolumeDetachedInUse) {
             return Ok(writes);
         }
+
         let others = status.volumes_attached().get(&new).iter();
         let others = others.filter(|listed| listed.name() != unique_name);
         let others: Vec<Value> = others.map(|listed| listed.json().clone()).collect();
         status.volumes_attached().set_items(&mut new, others);
+
+        // The command always depends on the Node, so it fails if the node reports a use first.
         writes.push(replace(node, &new)?.unwrap_or_else(|| unchanged(node)));
     }
     writes.extend(match attachment.facet.deleting {
@@ -259,13 +289,13 @@ fn detach(context: Context<'_>, attachment: &Object) -> Result<Vec<Write>, Objec
     Ok(writes)
 }
 
-/// A write that only makes its command conditional on the object's revision.
+/// Returns a write that only makes its command conditional on the object's revision.
 fn unchanged(object: &Object) -> Write {
     let condition = Condition::Revision(object.revision);
     Write { key: object.key.clone(), condition, change: Change::Put(object.body()) }
 }
 
-/// One Event for each pod: the failure, or else the success of attaching `volume`.
+/// Records one Event for each pod: the failure, or else the success of attaching `volume`.
 fn pod_events(
     Context { view, now, .. }: Context<'_>,
     pods: &[&Object],

@@ -24,14 +24,12 @@ fn key() -> Key {
 }
 
 fn keys(event: &WatchEvent, _view: &View) -> Vec<Key> {
-    let object = &event.object.key;
-    let ours = matches!(&*object.resource, Namespace::RESOURCE | PriorityClass::RESOURCE);
-    if ours && (event.event_type == EventType::Deleted || &*object.resource == Namespace::RESOURCE)
-    {
-        vec![key()]
-    } else {
-        Vec::new()
-    }
+    let is_affected = match &*event.object.key.resource {
+        Namespace::RESOURCE => true,
+        PriorityClass::RESOURCE => event.event_type == EventType::Deleted,
+        _ => false,
+    };
+    if is_affected { vec![key()] } else { Vec::new() }
 }
 
 fn all(_view: &View) -> Vec<Key> {

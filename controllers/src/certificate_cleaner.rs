@@ -3,7 +3,7 @@
 use crate::framework::controller::Controller;
 use crate::framework::writes::remove;
 use crate::limits::{REQUEST_ANSWERED_MILLIS, REQUEST_OPEN_MILLIS, SWEEP_COMMANDS};
-use api::typed::certificates_v1::CertificateSigningRequest;
+use api::typed::certificates_v1::{CertificateSigningRequest, CertificateSigningRequestStatus};
 use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
@@ -53,15 +53,22 @@ fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
 fn expires_at(view: &View, object: &Object) -> Millis {
     let value = object.value();
     let status = CertificateSigningRequest::new(&value).status();
-    let since = |kind: &str| {
-        let found = status.conditions().iter().find(|condition| condition.r#type() == kind)?;
-        let times = [found.last_update_time(), found.last_transition_time()];
-        Some(times.iter().find_map(|time| time.millis()).unwrap_or(object.created))
-    };
+    let since = |kind| condition_time(status, kind, object.created);
     let issued = if status.certificate().is_empty() { None } else { since("Approved") };
     let answered = since("Denied").or_else(|| since("Failed")).or(issued);
     match answered {
         Some(since) => Millis(view.timer_start(since).0.saturating_add(REQUEST_ANSWERED_MILLIS)),
         None => Millis(view.timer_start(object.created).0.saturating_add(REQUEST_OPEN_MILLIS)),
     }
+}
+
+/// Returns when the request got the condition `kind`, or `created` if the condition has no time.
+fn condition_time(
+    status: CertificateSigningRequestStatus<'_>,
+    kind: &str,
+    created: Millis,
+) -> Option<Millis> {
+    let found = status.conditions().iter().find(|condition| condition.r#type() == kind)?;
+    let times = [found.last_update_time(), found.last_transition_time()];
+    Some(times.iter().find_map(|time| time.millis()).unwrap_or(created))
 }

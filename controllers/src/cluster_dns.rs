@@ -98,11 +98,12 @@ fn slice_name(node: &Key) -> String {
 fn all(view: &View) -> Vec<Key> {
     let slices =
         view.list(EndpointSlice::RESOURCE, Some(NAMESPACE)).filter_map(|slice| node_of(slice));
-    let left = slices.filter(|node| view.get_key(node).is_none());
+    let deleted_nodes = slices.filter(|node| view.get_key(node).is_none());
     let nodes = view.list(Node::RESOURCE, None).map(|node| node.key.clone());
-    [service()].into_iter().chain(nodes).chain(left).collect()
+    [service()].into_iter().chain(nodes).chain(deleted_nodes).collect()
 }
 
+/// Reconciles the Service or the slice of one node, or deletes it if the built-in server is off.
 fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Context { view, now, .. } = context;
     if view
@@ -111,6 +112,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     {
         return Ok(Decision::idle());
     }
+
     if Part::Dns.choice(view.get_key(&parts::key())) != Choice::Builtin {
         let own = if *key == service() {
             view.get_key(key).filter(|service| is_own(Service::new(&service.value())))
@@ -121,6 +123,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
         let deletion = own.map_or(Ok(None), |object| begin_deletion(object, "", now))?;
         return Ok(Decision::one(deletion.into_iter().collect(), "the built-in DNS server is off"));
     }
+
     let writes = if *key == service() {
         create_service(context)?
     } else {
@@ -137,23 +140,21 @@ fn is_own(service: Service<'_>) -> bool {
 
 /// Creates the Service and its IPAddress, unless the Service exists or another Service has the
 /// address.
+///
+/// Both are in one command, so no other Service can take the address in between.
 fn create_service(context: Context<'_>) -> Result<Vec<Write>, ObjectError> {
     let view = context.view;
     let ip = cluster_ip(view);
     let claim = view.get(IPAddress::RESOURCE, "", &ip).map(|claim| claim.value());
     let parent =
         json!({"group": "", "resource": Service::RESOURCE, "namespace": NAMESPACE, "name": NAME});
-    let others = claim
+    let is_taken = claim
         .as_ref()
         .is_some_and(|claim| *IPAddress::new(claim).spec().parent_ref().json() != parent);
-    if others || view.get_key(&service()).is_some() {
+    if is_taken || view.get_key(&service()).is_some() {
         return Ok(Vec::new());
     }
-    let port = |name: &str, protocol: &str| {
-        json!({
-            "name": name, "port": 53, "targetPort": 53, "protocol": protocol,
-        })
-    };
+
     let mut value = json!({
         "apiVersion": "v1", "kind": "Service",
         "metadata": {
@@ -164,11 +165,13 @@ fn create_service(context: Context<'_>) -> Result<Vec<Write>, ObjectError> {
             "type": "ClusterIP", "clusterIP": ip,
             "clusterIPs": [ip],
             "internalTrafficPolicy": "Local",
-            "ports": [port("dns", "UDP"), port("dns-tcp", "TCP")],
+            "ports": [service_port("dns", "UDP"), service_port("dns-tcp", "TCP")],
         },
         "status": {"loadBalancer": {}},
     });
-    // Without the answers, so that the framework reports a refusal.
+
+    // This context has no answers of webhooks. A Service that they have refused is thus proposed
+    // again, and the framework reports the refusal in an Event.
     if admit(Context::at(view, context.now), Service::RESOURCE, NAME, &mut value).is_err() {
         return Ok(Vec::new());
     }
@@ -177,12 +180,17 @@ fn create_service(context: Context<'_>) -> Result<Vec<Write>, ObjectError> {
     Ok(claimed.into_iter().chain([create(Service::RESOURCE, &value)?]).collect())
 }
 
+/// Builds a DNS port of the Service.
+fn service_port(name: &str, protocol: &str) -> Value {
+    json!({"name": name, "port": 53, "targetPort": 53, "protocol": protocol})
+}
+
 /// Reconciles the slice of one node. With a slice for each node, adding or removing a node changes
 /// one small object.
 fn endpoint(view: &View, key: &Key) -> Result<Option<Write>, ObjectError> {
     let name = slice_name(key);
     let known = view.get(EndpointSlice::RESOURCE, NAMESPACE, &name);
-    let ours = view
+    let needs_endpoints = view
         .get_key(&service())
         .filter(|service| service.facet.deleting.is_none())
         .is_some_and(|service| {
@@ -192,7 +200,7 @@ fn endpoint(view: &View, key: &Key) -> Result<Option<Write>, ObjectError> {
         });
     let node = view
         .get_key(key)
-        .filter(|node| ours && node.facet.deleting.is_none() && name.len() <= NAME_MAX);
+        .filter(|node| needs_endpoints && node.facet.deleting.is_none() && name.len() <= NAME_MAX);
     Ok(match (node.and_then(|node| server_address(Node::new(&node.value()))), known) {
         (None, known) => known.filter(|known| node_of(known).is_some()).map(|known| remove(known)),
         (Some(address), None) => {

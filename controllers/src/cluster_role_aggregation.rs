@@ -11,7 +11,6 @@ use model::object::Object;
 use model::object::key::Key;
 use model::watch_event::WatchEvent;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
@@ -22,11 +21,13 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn all(view: &View) -> Vec<Key> {
-    // A text search avoids decoding every role. `decide` ignores false matches.
-    let aggregates = |role: &&Arc<Object>| {
-        std::str::from_utf8(&role.bytes).is_ok_and(|text| text.contains("\"aggregationRule\""))
-    };
-    view.list(CLUSTER_ROLES, None).filter(aggregates).map(|role| role.key.clone()).collect()
+    let roles = view.list(CLUSTER_ROLES, None).filter(|role| may_aggregate(role));
+    roles.map(|role| role.key.clone()).collect()
+}
+
+/// Searches the role's text, which avoids decoding every role. `decide` ignores false matches.
+fn may_aggregate(role: &Object) -> bool {
+    std::str::from_utf8(&role.bytes).is_ok_and(|text| text.contains("\"aggregationRule\""))
 }
 
 fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {

@@ -1,5 +1,10 @@
 //! The CronJob controller: creates a Job whenever the schedule is due in its time zone, and deletes
 //! finished Jobs beyond the history limits.
+//!
+//! A decision looks for the latest scheduled time after `status.lastScheduleTime`, so several
+//! missed times give one Job. The Job is named after the minute for which it was scheduled, and the
+//! command that creates it also advances `lastScheduleTime`. So a retry or a new leader does not
+//! start the same run again.
 
 use crate::framework::controller::Controller;
 use crate::framework::events;
@@ -82,6 +87,8 @@ struct CronJobSync<'a> {
 }
 
 impl CronJobSync<'_> {
+    /// Reports the Jobs that have ended, prunes the history, starts the Job that is due, and writes
+    /// the status. The status comes last, because starting a Job can replace active ones.
     fn decide(mut self) -> Result<Decision, ObjectError> {
         let jobs: Vec<(Arc<Object>, Value)> = controlled(self.view, Job::RESOURCE, self.object)
             .into_iter()
@@ -95,6 +102,7 @@ impl CronJobSync<'_> {
             self.cron_job.status().active().iter().map(|job| job.uid()).collect();
         let mut active = self.without_unexpected(active, &listed);
         self.report_ended_jobs(&done, &listed);
+
         let spec = self.cron_job.spec();
         let others = self.writes.len();
         self.prune_history(
@@ -105,8 +113,10 @@ impl CronJobSync<'_> {
             spec.failed_jobs_history_limit().unwrap_or(1),
             done.iter().filter(|(_, job)| is_true(job, "Failed")),
         )?;
-        // In a command of their own, so that a refused deletion stops no new Job.
+
+        // The deletions get a command of their own, so that a refused deletion stops no new Job.
         let pruning = self.writes.split_off(others);
+
         if spec.suspend() != Some(true) {
             self.schedule(&mut active)?;
         }
@@ -159,17 +169,13 @@ impl CronJobSync<'_> {
     /// Updates `status.active` and `status.lastSuccessfulTime`.
     fn update_status(&mut self, done: &[(Arc<Object>, Value)], active: &[(Arc<Object>, Value)]) {
         let old = self.cron_job.status();
-        let refer = |(job, _): &(Arc<Object>, Value)| {
-            json!({
-                "apiVersion": "batch/v1", "kind": "Job", "name": &*job.key.name,
-                "namespace": &*job.key.namespace, "uid": job.uid.to_string(),
-            })
-        };
         let status = CronJob::FIELD.status();
         if CronJob::new(&self.next).status().present().is_none() {
             status.set(&mut self.next, json!({}));
         }
-        status.active().set_items(&mut self.next, active.iter().map(refer).collect());
+        let references = active.iter().map(|(job, _)| job_reference(job)).collect();
+        status.active().set_items(&mut self.next, references);
+
         let completed =
             done.iter().filter_map(|(_, job)| Job::new(job).status().completion_time().millis());
         // A time that a wrong clock wrote would hide all later ones.
@@ -207,6 +213,7 @@ impl CronJobSync<'_> {
     /// Creates the Job that is due, if any, and sets a timer for the next one. Replaced Jobs leave
     /// `active`.
     fn schedule(&mut self, active: &mut Vec<(Arc<Object>, Value)>) -> Result<(), ObjectError> {
+        // An invalid zone or schedule gets one Event and no timer, because waiting cannot mend it.
         let spec = self.cron_job.spec();
         let zone = spec.time_zone();
         let Some(zone) = schedule::zone(if zone.is_empty() { "UTC" } else { zone }) else {
@@ -229,16 +236,23 @@ impl CronJobSync<'_> {
                 return Ok(());
             }
         };
+
+        // Only the latest time since the last run counts, and only if it is within
+        // `startingDeadlineSeconds`. If an hourly CronJob has missed 9:00 and 10:00, it runs once.
         let since =
             self.cron_job.status().last_schedule_time().millis().unwrap_or(self.object.created);
         let since = self.view.timer_start(since);
-        let late = spec.starting_deadline_seconds().and_then(|late| u64::try_from(late).ok());
-        let late = late.map_or(0, |late| self.now.0.saturating_sub(late.saturating_mul(1_000)));
+        let deadline_seconds =
+            spec.starting_deadline_seconds().and_then(|seconds| u64::try_from(seconds).ok());
+        let too_old = deadline_seconds
+            .map_or(0, |seconds| self.now.0.saturating_sub(seconds.saturating_mul(1_000)));
         self.wake_at = schedule.next(since, self.now);
-        let Some(due) = schedule.last(since, self.now).filter(|due| due.0 > late) else {
+        let Some(due) = schedule.last(since, self.now).filter(|due| due.0 > too_old) else {
             return Ok(());
         };
+
         match spec.concurrency_policy() {
+            // The run stays due, and is tried again when the end of the active Job queues the key.
             ConcurrencyPolicy::Forbid if !active.is_empty() => {
                 let message = "Not starting job because prior execution is running and concurrency \
                     policy is Forbid";
@@ -256,6 +270,8 @@ impl CronJobSync<'_> {
         Ok(())
     }
 
+    /// Creates the Job for the time `due`, unless it exists, and records that time as scheduled. A
+    /// run that admission has refused stays due.
     fn create_job(&mut self, due: Millis, local_time: &str) -> Result<(), ObjectError> {
         let namespace = &*self.object.key.namespace;
         if namespaces::is_terminating(self.view, namespace) {
@@ -316,4 +332,12 @@ impl CronJobSync<'_> {
         let report = KubernetesEvent { component: "cronjob-controller", warning, reason, message };
         self.writes.extend(events::write_once(self.view, self.cron_job.json(), report, self.now));
     }
+}
+
+/// Builds the entry of `status.active` for a Job.
+fn job_reference(job: &Object) -> Value {
+    json!({
+        "apiVersion": "batch/v1", "kind": "Job", "name": &*job.key.name,
+        "namespace": &*job.key.namespace, "uid": job.uid.to_string(),
+    })
 }

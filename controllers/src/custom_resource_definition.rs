@@ -27,15 +27,19 @@ fn is_finalizing(definition: &&Arc<Object>) -> bool {
     definition.facet.deleting.is_some() && definition.facet.finalizers
 }
 
+/// Returns the deleted definition whose objects have changed, and the definitions that may get a
+/// name for which they wait.
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     // The resource of a custom object is the name of its definition.
     let name = if &*key.resource == RESOURCE { &key.name } else { &key.resource };
     let matters = &*key.resource == RESOURCE
         || matches!(event.event_type, EventType::Added | EventType::Deleted);
-    let definition = view.get(RESOURCE, "", name).filter(|_| matters).filter(is_finalizing);
-    let mut keys: Vec<Key> =
-        definition.map(|definition| definition.key.clone()).into_iter().collect();
+    let mut keys = Vec::new();
+    if matters && let Some(definition) = view.get(RESOURCE, "", name).filter(is_finalizing) {
+        keys.push(definition.key.clone());
+    }
+
     if &*key.resource == RESOURCE {
         let frees_names = event.before.as_ref().is_some_and(|before| {
             outline::accepted_names(before) != outline::accepted_names(&event.object)
@@ -57,11 +61,13 @@ fn waits_for_names(definition: &&Arc<Object>) -> bool {
 
 fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None)
-        .filter(|one| is_finalizing(one) || waits_for_names(one))
+        .filter(|definition| is_finalizing(definition) || waits_for_names(definition))
         .map(|definition| definition.key.clone())
         .collect()
 }
 
+/// Deletes the objects of a deleted definition in batches, and removes its finalizer when none is
+/// left. Any other definition may only need its names accepted.
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(definition) = view.get_key(key) else { return Ok(Decision::idle()) };
     if !is_finalizing(&definition) {

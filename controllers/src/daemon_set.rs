@@ -1,5 +1,11 @@
 //! The DaemonSet controller: keeps one pod on each eligible node. It pins each pod to its node by
 //! node affinity; the scheduler binds it.
+//!
+//! Each decision covers all nodes. `nodes` groups the set's pods by node, and `pods_per_node` plans
+//! the pods that are missing or surplus. Only if it finds none does `rolling_update` plan to
+//! replace old pods, so an update never starts from counts that the same command changes.
+//!
+//! Without `maxSurge`, a node gets a new pod only when its old pod has finished or is removed.
 mod backoff;
 mod labels;
 mod nodes;
@@ -48,14 +54,19 @@ use strategy::UpdateStrategy;
 /// Keys are DaemonSets, and orphaned pods that one may adopt.
 pub(crate) const CONTROLLER: Controller = Controller { name: "daemon_set", keys, all, decide };
 
+/// Returns the DaemonSets that the event affects, or the orphaned pod that one may adopt. A
+/// decision passes over all nodes, so the frequent events that cannot change it are left out.
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
+
+    // The old state counts too, because a set must learn that an object no longer belongs to it.
     let states = [Some(object), event.before.as_ref()].into_iter().flatten();
     let controllers =
         states.filter_map(|state| controller_key(state, DaemonSet::KIND, DaemonSet::RESOURCE));
     let mut keys: Vec<Key> = match &*object.key.resource {
         DaemonSet::RESOURCE => vec![object.key.clone()],
         Pod::RESOURCE if is_minor_update(event) => Vec::new(),
+        // A pod counts for the node to which it is pinned, so binding it there changes nothing.
         Pod::RESOURCE
             if binds::keeps_controller(event, view, DaemonSet::RESOURCE)
                 && !is_misplaced(object) =>
@@ -68,6 +79,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             controllers.chain(orphan).collect()
         }
         ControllerRevision::RESOURCE => controllers.chain(adopters(view, object)).collect(),
+        // Most updates of a Node change only its status, which does not decide about daemons.
         Node::RESOURCE
             if view.list(DaemonSet::RESOURCE, None).next().is_none()
                 || !nodes::affects_daemons(event) =>
@@ -87,6 +99,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             keys
         }
     };
+
     keys.sort();
     keys.dedup();
     keys
@@ -94,10 +107,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 
 /// Returns the DaemonSets that may adopt an orphaned revision.
 fn adopters<'a>(view: &'a View, revision: &'a Object) -> impl Iterator<Item = Key> + 'a {
-    let sets = view
-        .list(DaemonSet::RESOURCE, Some(&revision.key.namespace))
-        .filter(|_| adoptable(revision));
-    sets.filter(|set| selectors::selects(set, revision)).map(|set| set.key.clone())
+    let sets = view.list(DaemonSet::RESOURCE, Some(&revision.key.namespace));
+    sets.filter(|set| adoptable(revision) && selectors::selects(set, revision))
+        .map(|set| set.key.clone())
 }
 
 /// Whether the pod is an orphan with labels, in a namespace that has a DaemonSet.
@@ -134,12 +146,12 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     if &*key.resource == Pod::RESOURCE {
         return adopt_one(view, object);
     }
+
     let value = object.value();
     // If the selector did not match the template, the controller would create pods without end.
-    let own = |selector: &LabelSelector| {
-        selector.matches_map(DaemonSet::new(&value).spec().template().metadata().labels().json())
-    };
-    let Some(selector) = labels::selector(DaemonSet::new(&value)).filter(own) else {
+    let template_labels = DaemonSet::new(&value).spec().template().metadata().labels().json();
+    let selector = labels::selector(DaemonSet::new(&value));
+    let Some(selector) = selector.filter(|selector| selector.matches_map(template_labels)) else {
         return Ok(Decision::idle());
     };
     DaemonSetSync {
@@ -160,13 +172,16 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
 
 /// Gives an orphaned pod to the oldest DaemonSet that selects it.
 fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, ObjectError> {
+    if !adoptable(pod) {
+        return Ok(Decision::idle());
+    }
     let sets = view
         .list(DaemonSet::RESOURCE, Some(&pod.key.namespace))
         .filter(|set| set.facet.deleting.is_none());
     let oldest = sets
         .filter(|set| selectors::selects(set, pod))
         .min_by_key(|set| (set.created, set.key.clone()));
-    let Some(set) = oldest.filter(|_| adoptable(pod)) else { return Ok(Decision::idle()) };
+    let Some(set) = oldest else { return Ok(Decision::idle()) };
     let write = replace(pod, &with_owner(pod, owner(set)))?;
     Ok(Decision::one(write.into_iter().collect(), format!("adopted by {}", set.key.name)))
 }
@@ -216,7 +231,10 @@ impl DaemonSetSync<'_> {
         self.bytes >= COMMAND_BYTES || self.writes.len() >= 2 * BURST_DAEMONS
     }
 
+    /// Returns one command with the changes of the set's pods, its revisions and its status.
     fn decide(mut self) -> Result<Decision, ObjectError> {
+        // First settle which pods belong to the set and which have its current template, because
+        // the plan depends on both.
         let pods = self.claim_pods()?;
         let mut history = History::read(self.view, self.object, &self.selector, &REVISION_OWNER);
         history.choose(self.view, self.object, &mut self.value);
@@ -224,17 +242,25 @@ impl DaemonSetSync<'_> {
         if self.is_full() {
             return Ok(Decision::one(self.writes, "adopt, release or relabel a batch of pods"));
         }
+
+        // Give each node the right number of pods.
         let strategy = UpdateStrategy::read(self.set(), history.update_hash(), self.view, self.now);
         let template = template::build(self.set(), &strategy.hash);
         let template = PodTemplateSpec::new(&template);
         let nodes = nodes::group_pods(self.view, template.spec(), &pods);
         let mut plan = pods_per_node::plan(&nodes, &strategy);
         let wake = plan.wake;
-        if plan.is_empty() && self.written.is_empty() && strategy.rolls() {
+
+        // An update waits for a decision with nothing else to do. `pods` does not show this
+        // command's writes, so a pod that was just relabeled would still look old.
+        let is_settled = plan.is_empty() && self.written.is_empty();
+        if is_settled && strategy.rolls() {
             plan = rolling_update::plan(&nodes, &strategy);
         }
         self.delete(&plan)?;
         self.create_pods(&plan, template);
+
+        // Write the history, which keeps the revisions that pods use, and the status.
         let live = pods
             .iter()
             .filter_map(|pod| history.named(labels::hash(&pod.object)))
@@ -247,6 +273,9 @@ impl DaemonSetSync<'_> {
         let mut value = self.value.clone();
         status::put(&mut value, &nodes, &strategy);
         self.put(replace(self.object, &value)?);
+        assert_eq!(self.writes.len(), self.written.len(), "a command writes each key once");
+
+        // No event shows that `minReadySeconds` or a backoff has passed, so these need a timer.
         let available = pods
             .iter()
             .filter_map(|pod| pod.available_at(self.view, strategy.min_ready_seconds))
@@ -293,6 +322,7 @@ impl DaemonSetSync<'_> {
         Ok(())
     }
 
+    /// Deletes as many of the planned pods as one command allows, and records Events about them.
     fn delete(&mut self, plan: &PodChanges) -> Result<(), ObjectError> {
         let mut names = Vec::new();
         for pod in plan.delete.iter().take(BURST_DAEMONS) {
@@ -329,6 +359,10 @@ impl DaemonSetSync<'_> {
     }
 
     /// Creates as many of the planned pods as the quotas and the size of a command allow.
+    ///
+    /// Each pod is built separately, because it is pinned to its own node. The first rejection ends
+    /// the batch, since the other pods come from the same template. It becomes an Event and a later
+    /// retry instead of an error, so that the deletions and the status are still written.
     fn create_pods(&mut self, plan: &PodChanges, template: PodTemplateSpec<'_>) {
         let context = self.context;
         let namespace = &*self.object.key.namespace;
@@ -336,30 +370,17 @@ impl DaemonSetSync<'_> {
         let mut names: Vec<String> = Vec::new();
         let mut number = 0;
         let mut count = plan.create.len().min(pods_max(context, BURST_DAEMONS));
+
         for (node, failures) in &plan.create {
             if names.len() >= count || self.bytes >= COMMAND_BYTES {
                 break;
             }
+
+            // The pod carries the count of failures on its node, because the controller keeps no
+            // state of its own.
             let mut template = template::pin_to_node(template, node);
             failure_backoff::record(&mut template, *failures);
-            let mut name = generate_name(
-                context,
-                Pod::RESOURCE,
-                namespace,
-                &prefix,
-                self.object.uid,
-                &mut number,
-            );
-            while names.contains(&name) {
-                name = generate_name(
-                    context,
-                    Pod::RESOURCE,
-                    namespace,
-                    &prefix,
-                    self.object.uid,
-                    &mut number,
-                );
-            }
+            let name = self.unused_name(&prefix, &names, &mut number);
             let pod = match from_template(
                 context,
                 PodTemplateSpec::new(&template),
@@ -375,8 +396,10 @@ impl DaemonSetSync<'_> {
                     break;
                 }
             };
+
+            // All pods use the same resources, so one quota check is enough. It needs an admitted
+            // pod, because a LimitRange can add requests.
             if names.is_empty() {
-                // All pods use the same resources, so one quota check is enough.
                 let error;
                 (count, error) = allowed_count(context, Pod::RESOURCE, &pod, count);
                 if let Some(error) = error {
@@ -389,6 +412,7 @@ impl DaemonSetSync<'_> {
                     break;
                 }
             }
+
             match create(Pod::RESOURCE, &pod) {
                 Ok(write) => self.put(Some(write)),
                 Err(error) => {
@@ -398,9 +422,23 @@ impl DaemonSetSync<'_> {
             };
             names.push(Pod::new(&pod).metadata().name().to_owned());
         }
+
         self.record_pod_events("SuccessfulCreate", "Created pod", &names);
         if !names.is_empty() {
             self.notes.push(format!("create {} of {}", names.len(), plan.create.len()));
+        }
+    }
+
+    /// Generates a pod name that is neither in the view nor among `taken`, the names of this
+    /// command. `number` counts the attempts.
+    fn unused_name(&self, prefix: &str, taken: &[String], number: &mut u64) -> String {
+        let namespace = &*self.object.key.namespace;
+        let uid = self.object.uid;
+        loop {
+            let name = generate_name(self.context, Pod::RESOURCE, namespace, prefix, uid, number);
+            if !taken.contains(&name) {
+                return name;
+            }
         }
     }
 

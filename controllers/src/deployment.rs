@@ -1,5 +1,14 @@
 //! The Deployment controller: scales and rolls out a Deployment through ReplicaSets, one for each
 //! template. It writes no pods.
+//!
+//! The *new* ReplicaSet is the one with the Deployment's current template, whatever its age, so a
+//! rollback makes an old set new again. A decision takes one step: it creates the new set, moves
+//! replicas to it, or spreads a change of `spec.replicas` over the sets. The ReplicaSet controller
+//! then changes the pods, and the statuses that it writes queue the next step.
+//!
+//! A rolling update adds no replicas beyond `maxSurge`, and removes no available ones beyond
+//! `maxUnavailable`. `rollout` computes these numbers, and all sets are scaled in one command. With
+//! the strategy `Recreate`, the rollout gives the new set replicas only when no old pod runs.
 mod history;
 mod rollout;
 mod status;
@@ -50,12 +59,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         Pod::RESOURCE if event.event_type == EventType::Deleted => {
             let set = controller_key(object, ReplicaSet::KIND, ReplicaSet::RESOURCE)
                 .and_then(|key| view.get_key(&key).cloned());
-            let strategy = Deployment::FIELD.spec().strategy().r#type();
-            let recreates = |deployment: &Arc<Object>| {
-                deployment.mentions(&strategy, UpdateStrategyType::Recreate.as_str())
-            };
             set.and_then(|set| controller_key(&set, Deployment::KIND, Deployment::RESOURCE))
-                .filter(|key| view.get_key(key).is_some_and(recreates))
+                .filter(|key| view.get_key(key).is_some_and(|deployment| recreates(deployment)))
                 .into_iter()
                 .collect()
         }
@@ -63,6 +68,12 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     };
     keys.dedup();
     keys
+}
+
+/// Whether a stored Deployment has the strategy `Recreate`.
+fn recreates(deployment: &Object) -> bool {
+    let strategy = Deployment::FIELD.spec().strategy().r#type();
+    deployment.mentions(&strategy, UpdateStrategyType::Recreate.as_str())
 }
 
 /// The Deployments that would adopt this ReplicaSet.
@@ -112,7 +123,8 @@ struct DeploymentSync<'a> {
     value: Value,
     limits: RolloutLimits,
     now: Millis,
-    /// Its ReplicaSets, the oldest first.
+    /// The Deployment's ReplicaSets, the oldest first. An argument `new` is an index into this
+    /// list.
     sets: Vec<OwnedSet>,
     writes: Vec<Write>,
     /// The deletions of old ReplicaSets. If one is refused, the rollout still ends.
@@ -176,12 +188,16 @@ impl DeploymentSync<'_> {
         Ok(())
     }
 
+    /// Either scales the sets or advances the rollout, and then writes the result.
     fn decide(mut self) -> Result<Decision, ObjectError> {
         let template = history::without_hash(self.deployment().spec().template());
         let new = self
             .sets
             .iter()
             .position(|set| history::without_hash(set.replica_set().spec().template()) == template);
+
+        // Each set records the Deployment's size at its last scaling. A difference shows that
+        // `spec.replicas` has changed, and the rollout continues only after that is applied.
         let paused = self.deployment().spec().paused();
         let rescaled = self.sets.iter().any(|set| {
             set.numbers.wanted > 0
@@ -198,6 +214,7 @@ impl DeploymentSync<'_> {
         } else {
             created = self.roll(new)?;
         }
+
         if let Some(new) = new
             && !paused
         {
@@ -213,6 +230,7 @@ impl DeploymentSync<'_> {
     /// any.
     fn roll(&mut self, new: Option<usize>) -> Result<Option<String>, ObjectError> {
         if self.limits.recreate {
+            // All old sets go to zero, and the new set waits until their pods have stopped.
             let mut waiting = false;
             for (at, set) in self.sets.iter_mut().enumerate() {
                 if Some(at) != new {
@@ -229,6 +247,7 @@ impl DeploymentSync<'_> {
                 None => self.create_replica_set()?,
             });
         }
+
         let Some(new) = new else { return self.create_replica_set() };
         let mut newest = self.sets[new].numbers.clone();
         let others = (0..self.sets.len()).filter(|at| *at != new).collect::<Vec<_>>();
@@ -242,12 +261,16 @@ impl DeploymentSync<'_> {
         Ok(None)
     }
 
-    /// Creates a ReplicaSet for the current template and returns its name.
+    /// Creates a ReplicaSet for the current template and returns its name. Returns `None` if the
+    /// namespace is terminating, or if admission has refused the set.
     fn create_replica_set(&mut self) -> Result<Option<String>, ObjectError> {
         let namespace = &*self.object.key.namespace;
         if namespaces::is_terminating(self.view, namespace) {
             return Ok(None);
         }
+
+        // The name comes from the template's hash. No set of this Deployment has the template, so a
+        // set with that name is a collision, and a higher count gives another name.
         let mut collisions = self.deployment().status().collision_count().unwrap_or(0);
         let (name, hash) = loop {
             let hash = history::hash(self.deployment().spec().template(), collisions);
@@ -257,6 +280,9 @@ impl DeploymentSync<'_> {
             }
             collisions += 1;
         };
+
+        // If a webhook has refused this set, proposing it again would hold back the whole command.
+        // Without it, the status can show the refusal.
         if let Some(error) = refusal(self.context, ReplicaSet::RESOURCE, namespace, &name) {
             let message = format!("Failed to create new replica set {name:?}: {error}");
             let event = KubernetesEvent {
@@ -272,12 +298,16 @@ impl DeploymentSync<'_> {
         if collisions > 0 {
             Deployment::FIELD.status().collision_count().set(&mut self.value, collisions);
         }
+
+        // The set starts with as many replicas as the strategy allows beside the old sets.
         let owner = controller_reference(Deployment::API_VERSION, Deployment::KIND, self.object);
         let mut new = history::replica_set(self.deployment(), &name, &hash, owner);
         let others: Vec<SetSize> = self.sets.iter().map(|set| set.numbers.clone()).collect();
         let replicas = rollout::initial_replicas(self.limits, &others);
         ReplicaSet::FIELD.spec().replicas().set(&mut new, replicas);
         history::record_size(&mut new, self.limits.desired, self.limits.max_pods());
+
+        // The highest revision marks the set as the newest for `kubectl rollout`.
         let revision = self
             .sets
             .iter()
@@ -287,6 +317,7 @@ impl DeploymentSync<'_> {
             .saturating_add(1);
         history::set_revision(&mut new, revision);
         history::set_revision_of_deployment(&mut self.value, revision);
+
         self.writes.push(create(ReplicaSet::RESOURCE, &new)?);
         self.record_scaling(&name, 0, replicas);
         self.note = format!("new {name} of {replicas}");
@@ -327,6 +358,7 @@ impl DeploymentSync<'_> {
         if complete(self.limits, counts) && created.is_none() {
             self.prune_history(new)?;
         }
+
         let newest = match (created, new) {
             (Some(name), _) => NewReplicaSet::Created(name),
             (None, Some(new)) => NewReplicaSet::Found(self.sets[new].object.key.name.to_string()),
@@ -356,6 +388,8 @@ impl DeploymentSync<'_> {
         }
     }
 
+    /// Writes the set at the index `at` with its planned replicas. `resize` says that this decision
+    /// scales the Deployment instead of advancing its rollout.
     fn write_set(&mut self, at: usize, newest: bool, resize: bool) -> Result<(), ObjectError> {
         let set = &mut self.sets[at];
         let was = set.replica_set().spec().replicas().unwrap_or(1);
@@ -364,7 +398,11 @@ impl DeploymentSync<'_> {
             ReplicaSet::FIELD.spec().replicas().set(&mut set.value, wanted);
             bump_generation(&mut set.value);
         }
-        if wanted != was || newest || (resize && wanted > 0) {
+
+        // After a resize, each active set records the new size even if its own share is the same.
+        // Otherwise the next decision would see another resize.
+        let records_size = wanted != was || newest || (resize && wanted > 0);
+        if records_size {
             history::record_size(&mut set.value, self.limits.desired, self.limits.max_pods());
         }
         let name = set.object.key.name.to_string();

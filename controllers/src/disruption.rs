@@ -1,5 +1,10 @@
 //! The disruption controller: computes how many pods each PodDisruptionBudget allows to be evicted.
 //! The API server's eviction handler consumes this budget.
+//!
+//! The allowed disruptions are the healthy pods minus those that the budget requires. With
+//! `minAvailable: 2` and three ready pods, one may be evicted. A pod whose eviction was granted
+//! does not count as healthy, so the same allowance is not granted twice. If the expected number of
+//! pods cannot be computed, the budget allows no disruption.
 mod scale;
 
 use crate::framework::binds;
@@ -45,6 +50,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             let after = selecting(view, &[object]);
             let relabeled =
                 event.before.as_ref().filter(|pod| pod.facet.labels != object.facet.labels);
+
+            // A bind does not change a pod's health, but can add labels. So it affects only the
+            // budgets that begin or cease to select the pod.
             match (relabeled.map(|pod| selecting(view, &[pod])), binds::is_bind(event)) {
                 (Some(before), true) => before.symmetric_difference(&after).cloned().collect(),
                 (Some(before), false) => before.union(&after).cloned().collect(),
@@ -58,7 +66,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             // The pods of a Deployment belong to its ReplicaSets.
             let owned = view.list_by_owner(object.uid);
             let all = owned.flat_map(|owned| view.list_by_owner(owned.uid).chain([owned]));
-            let pods: Vec<_> = all.filter(|one| &*one.key.resource == Pod::RESOURCE).collect();
+            let pods: Vec<_> = all.filter(|owned| &*owned.key.resource == Pod::RESOURCE).collect();
             selecting(view, &pods).into_iter().collect()
         }
         _ => Vec::new(),
@@ -69,12 +77,14 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 fn selecting(view: &View, pods: &[&Arc<Object>]) -> BTreeSet<Key> {
     let mut keys = BTreeSet::new();
     // Most pods of one owner have the same labels.
-    for alike in pods.chunk_by(|one, next| one.facet.labels == next.facet.labels) {
+    for alike in pods.chunk_by(|pod, next| pod.facet.labels == next.facet.labels) {
         let pod = alike[0];
         for budget in view.list_selecting(PodDisruptionBudget::RESOURCE, pod) {
             let json = SELECTOR.of(budget);
             let json = json.as_bytes();
             let labels = raw::get(json, &meta_v1::LabelSelector::FIELD.match_labels());
+
+            // `has_labels` rules most budgets out before their selector is parsed.
             if has_labels(pod, labels.unwrap_or_default())
                 && selector(&model::json::value(json).unwrap_or_default()).matches(&pod.facet)
             {
@@ -85,6 +95,7 @@ fn selecting(view: &View, pods: &[&Arc<Object>]) -> BTreeSet<Key> {
     keys
 }
 
+/// Whether the event may change the replicas of a workload: it is new, deleted, or has a new spec.
 fn resized(event: &WatchEvent) -> bool {
     event.event_type == EventType::Deleted
         || event
@@ -97,9 +108,17 @@ fn all(view: &View) -> Vec<Key> {
     view.list(PodDisruptionBudget::RESOURCE, None).map(|budget| budget.key.clone()).collect()
 }
 
-/// No selector selects nothing, an empty one all pods of the namespace.
+/// Parses a budget's selector. A missing selector selects nothing, and an empty one selects all
+/// pods of the namespace.
 fn selector(selector: &Value) -> LabelSelector {
     LabelSelector::of(selector).unwrap_or_else(|_| LabelSelector::of_map(&Value::Null))
+}
+
+/// Converts a number, or a percentage of the `expected` pods, into a number of pods. It rounds up.
+fn resolve(bound: IntOrString<'_>, expected: i64) -> Result<i64, String> {
+    bound
+        .scaled(expected, Rounding::Up)
+        .ok_or_else(|| format!("invalid value for IntOrString: {}", bound.json()))
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
@@ -119,7 +138,7 @@ struct BudgetSync<'a> {
     view: &'a View,
     object: &'a Arc<Object>,
     budget: PodDisruptionBudget<'a>,
-    /// All pods that it selects.
+    /// All pods that the budget selects.
     pods: Vec<PodSummary>,
     now: Millis,
     writes: Vec<Write>,
@@ -159,11 +178,6 @@ impl BudgetSync<'_> {
     /// Returns `expectedPods` and `desiredHealthy`.
     fn expected(&self) -> Result<(i64, i64), String> {
         let spec = self.budget.spec();
-        let resolve = |bound: IntOrString<'_>, expected| {
-            bound
-                .scaled(expected, Rounding::Up)
-                .ok_or_else(|| format!("invalid value for IntOrString: {}", bound.json()))
-        };
         if spec.max_unavailable().is_set() {
             let expected = scale::expected(self.view, &self.pods)?;
             return Ok((expected, (expected - resolve(spec.max_unavailable(), expected)?).max(0)));
@@ -213,15 +227,16 @@ impl BudgetSync<'_> {
         left
     }
 
+    /// Counts the pods that are ready, and are neither terminating nor about to be evicted.
     fn healthy(&self, disrupted: &Map<String, Value>) -> i64 {
-        let counts = |pod: &&PodSummary| {
-            pod.ready.is_some()
-                && pod.object.facet.deleting.is_none()
-                && !disrupted.contains_key(&*pod.object.key.name)
-        };
-        i64::try_from(self.pods.iter().filter(counts).count()).unwrap_or(i64::MAX)
+        let ready = self.pods.iter().filter(|pod| pod.ready.is_some());
+        let staying = ready.filter(|pod| {
+            pod.object.facet.deleting.is_none() && !disrupted.contains_key(&*pod.object.key.name)
+        });
+        i64::try_from(staying.count()).unwrap_or(i64::MAX)
     }
 
+    /// Writes the counts into the status, with the condition that follows from them.
     fn count(&self, value: &mut Value, disrupted: &DisruptedPods, counts: [i64; 4]) {
         let [healthy, desired, expected, allowed] = counts;
         let status = PodDisruptionBudget::FIELD.status();

@@ -1,5 +1,10 @@
 //! The EndpointSlice controller: lists the pods and ports of each Service that has a selector. It
 //! ignores slices of other managers.
+//!
+//! The pods are grouped by their port numbers, and each group fills its own slices. Nodes receive
+//! each slice that changes, so an endpoint stays in its slice, and a slice is added only when the
+//! others of its group are full. Endpoints are built and compared as bytes of canonical JSON, so a
+//! change of one pod decodes no other pod.
 use crate::framework::controller::Controller;
 use crate::framework::fields;
 use crate::framework::objects::ObjectError;
@@ -53,6 +58,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             if is_minor_update(event) && states().all(|pod| has_same_address(pod, object)) {
                 return Vec::new();
             }
+
+            // A pod with new labels must also leave the Services that selected its old labels.
             let relabeled = states().find(|pod| pod.facet.labels != object.facet.labels);
             let mut keys = BTreeSet::new();
             for pod in [object].into_iter().chain(relabeled) {
@@ -68,15 +75,18 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     }
 }
 
-fn has_same_address(one: &Object, other: &Object) -> bool {
-    one.facet.field("status.podIP") == other.facet.field("status.podIP")
-        && PodNames::of(one) == PodNames::of(other)
+/// Whether two states of a pod have the same IP address, host name and named ports.
+fn has_same_address(pod: &Object, other: &Object) -> bool {
+    pod.facet.field("status.podIP") == other.facet.field("status.podIP")
+        && PodNames::of(pod) == PodNames::of(other)
 }
 
 fn all(view: &View) -> Vec<Key> {
     view.list(Service::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
+/// Makes the slices of a Service list the pods that it selects. Each group of pods takes the stored
+/// slices with its ports, and the slices that no group takes are deleted.
 fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let view = context.view;
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
@@ -90,6 +100,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(selector) = of_labels(service.spec().selector()) else {
         return Ok(Decision::idle());
     };
+
     let pods = selected(view, Pod::RESOURCE, &key.namespace, &selector);
     // A named target port can differ between pods. Each set of port numbers has its own slices.
     let targets = TargetPorts::of(service);
@@ -105,6 +116,8 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
         sync.reconcile(&[], &[])?;
     }
     for (numbers, endpoints) in groups {
+        // The next decision continues. No spare slice is deleted yet, because it may belong to a
+        // group that has not had its turn.
         if sync.writes.is_full() {
             return Ok(Decision::one(sync.writes.list, ""));
         }
@@ -113,6 +126,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
         ports.sort_by_cached_key(Value::to_string);
         sync.reconcile(&ports, &endpoints)?;
     }
+
     let mut writes = sync.writes.list;
     writes.extend(sync.spare.into_values().flatten().map(remove));
     Ok(Decision::one(writes, ""))
@@ -144,11 +158,15 @@ impl<'a> SliceSync<'a> {
     /// Puts endpoints with the same ports into slices of at most `SLICE_ENDPOINTS`, changing as few
     /// slices as it can: an endpoint stays where it is. It stops when the command is full.
     fn reconcile(&mut self, ports: &[Value], pods: &[PodEndpoint<'_>]) -> Result<(), ObjectError> {
-        // The JSON of each endpoint, by the JSON of its pod's uid.
+        // These are the endpoints that have no slice yet. The key is the pod's uid as JSON, so that
+        // the bytes of a stored endpoint can be looked up without decoding.
         let mut left: BTreeMap<Vec<u8>, Cow<'_, [u8]>> = pods
             .iter()
             .map(|pod| (format!("\"{}\"", pod.pod.uid).into_bytes(), self.endpoint(pod).into()))
             .collect();
+
+        // Each stored slice keeps the pods that it lists, in their current state, and loses those
+        // that are no longer endpoints.
         let own = self.spare.remove(Value::from(ports).to_string().as_bytes()).unwrap_or_default();
         let mut kept: Vec<(OldSlice<'_>, Vec<_>)> = Vec::new();
         for object in own {
@@ -161,6 +179,8 @@ impl<'a> SliceSync<'a> {
             });
             kept.push((OldSlice { object, endpoints }, contents.collect()));
         }
+
+        // New endpoints first fill the free places of these slices.
         let mut new = left.into_values();
         for (_, contents) in &mut kept {
             let capacity = SLICE_ENDPOINTS.saturating_sub(contents.len());
@@ -171,19 +191,24 @@ impl<'a> SliceSync<'a> {
             new.len() == 0 || kept.iter().all(|(_, all)| all.len() >= SLICE_ENDPOINTS),
             "a slice is added only when the others are full"
         );
+
+        // Write the stored slices. One that has not changed gives no write.
         let all_empty = kept.iter().all(|(_, contents)| contents.is_empty());
         for (at, (old, contents)) in kept.iter().enumerate() {
             if self.writes.is_full() {
                 return Ok(());
             }
-            // Delete empty slices, but keep one if all are empty.
-            if contents.is_empty() && !(all_empty && at == 0) {
+            // Delete empty slices, but keep one if all are empty: it shows readers that the Service
+            // was reconciled.
+            let is_placeholder = all_empty && at == 0;
+            if contents.is_empty() && !is_placeholder {
                 self.writes.put(Some(remove(old.object)));
             } else {
                 self.writes.put(self.write(&old.object.key.name, ports, contents, Some(old))?);
             }
         }
 
+        // The remaining endpoints get new slices. A Service without any slice gets an empty one.
         let mut has_slice = !kept.is_empty();
         while (new.len() > 0 || !has_slice) && !self.writes.is_full() {
             let contents: Vec<_> = new.by_ref().take(SLICE_ENDPOINTS).collect();
@@ -202,6 +227,9 @@ impl<'a> SliceSync<'a> {
     }
 
     /// Returns the write of a slice, or `None` if it equals `old`, which has the same ports.
+    ///
+    /// The slice is built anew from the Service. Its endpoints are already JSON, and are inserted
+    /// as bytes at the end, because decoding them would take most of the decision.
     fn write(
         &self,
         name: &str,
@@ -211,6 +239,8 @@ impl<'a> SliceSync<'a> {
     ) -> Result<Option<Write>, ObjectError> {
         let object = self.object;
         let service = self.service;
+
+        // A slice has the Service's labels. The controller's own come last, so that they win.
         let mut labels =
             service.metadata().labels().json().as_object().cloned().unwrap_or_default();
         labels.insert(SERVICE_LABEL.into(), (*object.key.name).into());
@@ -220,6 +250,8 @@ impl<'a> SliceSync<'a> {
         }
 
         let endpoints = json_array(endpoints, |json, out| out.extend_from_slice(json));
+
+        // This write does not pass the API server, so the controller counts the generation itself.
         let generation = old.map_or(1, |old| {
             old.object.facet.generation.max(1) + u64::from(old.endpoints != endpoints)
         });
@@ -233,6 +265,7 @@ impl<'a> SliceSync<'a> {
             },
             "ports": ports,
         });
+
         let old = old.map(|old| old.object);
         if let Some(old) = old {
             // Webhooks and other controllers may have added these.
@@ -244,7 +277,8 @@ impl<'a> SliceSync<'a> {
         put_with_field(EndpointSlice::RESOURCE, old, &slice, ("endpoints", &endpoints))
     }
 
-    /// The clients that should prefer an endpoint, by `trafficDistribution` (KEP-4444, KEP-3015).
+    /// Returns the hints that say which clients should prefer an endpoint, according to
+    /// `trafficDistribution` (KEP-4444, KEP-3015).
     fn hints(&self, node: &str, zone: Option<&str>) -> Option<Value> {
         let node = match self.service.spec().traffic_distribution() {
             "PreferSameNode" => Some(node).filter(|name| !name.is_empty()),
@@ -256,7 +290,7 @@ impl<'a> SliceSync<'a> {
         node.or(zone).map(|_| lists.collect())
     }
 
-    /// Returns the canonical JSON of a pod's endpoint.
+    /// Returns the canonical JSON of a pod's endpoint. The fields must stay in alphabetical order.
     fn endpoint(&self, pod: &PodEndpoint<'_>) -> Vec<u8> {
         let publish = self.service.spec().publish_not_ready_addresses();
         let serving = pod.ready.is_true();

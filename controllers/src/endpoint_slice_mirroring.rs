@@ -26,6 +26,7 @@ use store::view::View;
 const MANAGER_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
 const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";
+/// The annotation of an Endpoints object that is the lock of a leader election.
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 /// Annotations that are not copied to the slices.
 const NOT_COPIED: [&str; 2] = [
@@ -54,17 +55,23 @@ fn all(view: &View) -> Vec<Key> {
     view.list(Endpoints::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
+/// Gives an Endpoints object one slice for each combination of address family and ports, because a
+/// slice has only one of each. Its other slices are deleted.
 fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let view = context.view;
     // The garbage collector deletes the slices of deleted Endpoints.
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Ok(Decision::idle());
     };
-    // Most Endpoints belong to a Service with a selector, and need no decoding.
+
+    // Most Endpoints belong to a Service with a selector, and need no decoding. They read as empty,
+    // so a Service that gets a selector loses its mirrored slices below.
     let service = view.get(Service::RESOURCE, &key.namespace, &key.name);
     let is_manual = service.is_some_and(|service| !has_selector(service));
     let value = if is_manual { object.value() } else { Value::Null };
     let source = Endpoints::new(&value);
+
+    // Index the stored slices like the groups, so that a group updates its slice in place.
     let mut spare: BTreeMap<_, VecDeque<&Object>> = BTreeMap::new();
     for slice in controlled(view, EndpointSlice::RESOURCE, object) {
         if slice.facet.label(MANAGER_LABEL) == Some(MANAGER) && slice.facet.deleting.is_none() {
@@ -72,10 +79,13 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
             spare.entry((family, ports_json(slice).to_vec())).or_default().push_back(slice);
         }
     }
+
     let mut writes = Writes::default();
     let mut count = 0;
     let wanted = if is_mirrored(object, source) { groups(source) } else { BTreeMap::new() };
     for (group, (ports, endpoints)) in wanted {
+        // The next decision continues. No spare slice is deleted yet, because it may belong to a
+        // group that has not had its turn.
         if writes.is_full() {
             return Ok(Decision::one(writes.list, ""));
         }
@@ -85,6 +95,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
         };
         match spare.get_mut(&group).and_then(VecDeque::pop_front) {
             Some(known) => {
+                // This write does not pass the API server, which would count the generation.
                 let old = known.value();
                 let old = EndpointSlice::new(&old);
                 let changed = old.endpoints().as_slice() != endpoints;
@@ -105,6 +116,8 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
             }
         }
     }
+
+    // No group has taken the remaining slices.
     let mut writes = writes.list;
     writes.extend(spare.into_values().flatten().map(remove));
     Ok(Decision::one(writes, ""))
@@ -115,9 +128,11 @@ fn is_mirrored(object: &Object, source: Endpoints<'_>) -> bool {
         && source.metadata().annotations().get(LEADER).is_none()
 }
 
+/// The ports and the endpoints of each wanted slice, by its address family and the JSON of its
+/// ports.
 type Groups = BTreeMap<(AddressType, Vec<u8>), (Vec<Value>, Vec<Value>)>;
 
-/// The addresses by family and ports.
+/// Groups the addresses by family and ports.
 fn groups(source: Endpoints<'_>) -> Groups {
     let mut groups = Groups::new();
     for subset in source.subsets() {
@@ -159,6 +174,7 @@ fn endpoint(address: EndpointAddress<'_>, ip: IpAddr, ready: bool) -> Value {
     endpoint
 }
 
+/// Builds a slice with the labels and annotations of `source`, which is the JSON of `object`.
 fn slice(
     object: &Object,
     source: Endpoints<'_>,

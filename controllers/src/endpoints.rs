@@ -25,8 +25,9 @@ use store::view::View;
 const MANAGER_LABEL: &str = "endpoints.kubernetes.io/managed-by";
 const MANAGER: &str = "endpoint-controller";
 const HEADLESS: &str = "service.kubernetes.io/headless";
-/// The time of the pod or Service change that caused the last update.
+/// The annotation with the time of the pod or Service change that caused the last update.
 const TRIGGERED: &str = "endpoints.kubernetes.io/last-change-trigger-time";
+/// The annotation of an Endpoints object from which addresses were left out.
 const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 /// Marks Endpoints that are used for leader election and need no Service.
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
@@ -61,6 +62,8 @@ fn all(view: &View) -> Vec<Key> {
     services.chain(left.filter(|key| view.get_key(key).is_none())).collect()
 }
 
+/// Reconciles the Endpoints with the Service's name. They have no owner reference, so this
+/// controller also deletes them after their Service.
 fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let known = view.get(Endpoints::RESOURCE, &key.namespace, &key.name);
     let Some(object) = view.get_key(key) else {
@@ -72,6 +75,7 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Obje
             "the Service was deleted",
         ));
     };
+
     let value = object.value();
     let service = Service::new(&value);
     if object.facet.deleting.is_some() || service.spec().r#type() == ServiceType::ExternalName {
@@ -84,6 +88,7 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Obje
     if known.is_none() && namespace.is_some_and(|namespace| namespace.facet.deleting.is_some()) {
         return Ok(Decision::idle());
     }
+
     let pods = selected(view, Pod::RESOURCE, &key.namespace, &selector);
     Ok(Decision::one(
         reconcile(view, known.map(AsRef::as_ref), service, &pods)?.into_iter().collect(),
@@ -91,14 +96,19 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Obje
     ))
 }
 
+/// Returns the write that makes the Endpoints list `pods`, or `None` if `known`, the stored object,
+/// already does. The subsets are compared and written as bytes, because decoding them would take
+/// most of the decision.
 fn reconcile(
     view: &View,
     known: Option<&Object>,
     service: Service<'_>,
     pods: &[&Arc<Object>],
 ) -> Result<Option<Write>, ObjectError> {
-    let (subsets, over) = subsets(view, service, pods);
+    let (subsets, is_truncated) = subsets(view, service, pods);
     let labels = labels(service);
+
+    // The stored metadata is the starting point, so the annotations of other writers stay.
     let metadata = match known {
         Some(known) => Endpoints::FIELD.metadata().decode(known),
         None => {
@@ -109,23 +119,24 @@ fn reconcile(
     let mut value = json!({"apiVersion": "v1", "kind": "Endpoints"});
     Endpoints::FIELD.metadata().set(&mut value, metadata);
 
+    // The comparison comes before the trigger time is computed. That time depends on its stored
+    // value, so comparing whole objects would find a change after each update.
     let old = known.map(|_| Endpoints::new(&value));
-    let has_subsets = |known: &Object| {
-        let json = raw::get(&known.bytes, &Endpoints::FIELD.subsets());
-        json.filter(|json| *json != b"null").unwrap_or(b"[]") == subsets
-    };
-    if let Some(old) = old
-        && known.is_some_and(has_subsets)
-        && old.metadata().labels().json().as_object() == Some(&labels)
-        && old.metadata().annotations().get(OVER_CAPACITY).is_some() == over
-    {
+    let is_current = known.zip(old).is_some_and(|(known, old)| {
+        subsets_json(known) == subsets
+            && old.metadata().labels().json().as_object() == Some(&labels)
+            && old.metadata().annotations().get(OVER_CAPACITY).is_some() == is_truncated
+    });
+    if is_current {
         return Ok(None);
     }
 
     let triggered = triggered(old, service, pods);
     Endpoints::FIELD.metadata().labels().set(&mut value, labels);
     set_annotation(&mut value, TRIGGERED, triggered.as_deref());
-    set_annotation(&mut value, OVER_CAPACITY, over.then_some("truncated"));
+    set_annotation(&mut value, OVER_CAPACITY, is_truncated.then_some("truncated"));
+
+    // An object without subsets omits the field.
     match known {
         _ if subsets != b"[]" => {
             put_with_field(Endpoints::RESOURCE, known, &value, ("subsets", &subsets))
@@ -133,6 +144,12 @@ fn reconcile(
         Some(known) => replace(known, &value),
         None => create(Endpoints::RESOURCE, &value).map(Some),
     }
+}
+
+/// Returns the JSON of the stored subsets. A missing or null field reads as an empty list.
+fn subsets_json(endpoints: &Object) -> &[u8] {
+    let json = raw::get(&endpoints.bytes, &Endpoints::FIELD.subsets());
+    json.filter(|json| *json != b"null").unwrap_or(b"[]")
 }
 
 /// Sets or removes an annotation. An empty map is removed too.
@@ -177,13 +194,17 @@ fn triggered(
 /// Groups the pods' addresses by their common ports, and returns the canonical JSON. It keeps at
 /// most `ENDPOINTS_ADDRESSES` addresses, ready ones first, and also returns whether it left any
 /// out.
+///
+/// Suppose that a Service targets the port 53 and the named port `http`, which is 80 in the pod A
+/// and 8080 in the pod B. That gives three subsets: A and B with 53, A with 80, and B with 8080.
 fn subsets(view: &View, service: Service<'_>, pods: &[&Arc<Object>]) -> (Vec<u8>, bool) {
+    // The pods are sorted, so that equal contents give equal bytes.
     let publish = service.spec().publish_not_ready_addresses();
     let listed = pods.iter().filter_map(|pod| PodEndpoint::of(view, pod));
     let mut listed: Vec<_> = listed.filter(|pod| publish || !pod.is_terminating()).collect();
     listed.sort_by_key(|pod| (pod.ip, pod.pod.uid));
 
-    // Ports with the same pods share a subset. A pod is its position in `listed`.
+    // Find the pods that have each named port. A pod is represented by its position in `listed`.
     let targets = TargetPorts::of(service);
     let mut by_target: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (at, pod) in listed.iter().enumerate() {
@@ -191,16 +212,21 @@ fn subsets(view: &View, service: Service<'_>, pods: &[&Arc<Object>]) -> (Vec<u8>
             by_target.entry(target).or_default().push(at);
         }
     }
+
+    // Ports with the same pods share a subset.
     let mut groups: BTreeMap<Vec<usize>, Vec<_>> = BTreeMap::new();
     for (target, members) in by_target {
         groups.entry(members).or_default().push(target);
     }
+
+    // All pods have the numbered ports. A headless Service lists its pods even without any port.
     let needs_no_port = service.spec().ports().is_empty() && service.spec().cluster_ip() == "None";
     if needs_no_port || targets.numbered().next().is_some() {
         groups.entry((0..listed.len()).collect()).or_default();
     }
 
-    // Each subset is the JSON of its fields, with a comma before each.
+    // Encode the addresses. The ready ones of all subsets come first, so that the limit drops
+    // unready ones before them. Each subset is the JSON of its fields, with a comma before each.
     let mut subsets = vec![Vec::new(); groups.len()];
     let mut capacity = ENDPOINTS_ADDRESSES;
     let name = service.metadata().name();
@@ -216,8 +242,10 @@ fn subsets(view: &View, service: Service<'_>, pods: &[&Arc<Object>]) -> (Vec<u8>
             }
         }
     }
-    let over = groups.keys().map(Vec::len).sum::<usize>() > ENDPOINTS_ADDRESSES;
+    let is_truncated = groups.keys().map(Vec::len).sum::<usize>() > ENDPOINTS_ADDRESSES;
 
+    // Add the ports to each subset that has addresses. An object with more ports than the limit
+    // cannot be stored anyway, so the limit only bounds the work.
     let mut capacity = ENDPOINTS_PORTS;
     let used = subsets.into_iter().zip(groups).filter(|(fields, _)| !fields.is_empty());
     let json = json_array(used, |(fields, (members, named)), out| {
@@ -232,7 +260,7 @@ fn subsets(view: &View, service: Service<'_>, pods: &[&Arc<Object>]) -> (Vec<u8>
         }
         out.push(b'}');
     });
-    (json, over)
+    (json, is_truncated)
 }
 
 /// Sorts ports by name. Unlike in a slice, an empty name is omitted.
@@ -247,6 +275,7 @@ fn sorted_ports(ports: impl Iterator<Item = Value>) -> Vec<Value> {
     ports
 }
 
+/// Appends the canonical JSON of a pod's address.
 fn push_address(service: &str, pod: &PodEndpoint<'_>, out: &mut Vec<u8>) {
     out.push(b'{');
     pod.push_hostname(service, out);

@@ -46,6 +46,8 @@ fn all(view: &View) -> Vec<Key> {
         .collect()
 }
 
+/// Creates the pod's missing claims. A claim that fails gets an Event and a retry, and does not
+/// hold back the others.
 fn decide(context: Context<'_>, key: &Key) -> Decision {
     let Context { view, now, .. } = context;
     let active = view
@@ -77,6 +79,10 @@ fn decide(context: Context<'_>, key: &Key) -> Decision {
     decision
 }
 
+/// Returns the write that creates the claim `name`, or `None` if the pod already has it.
+///
+/// # Errors
+/// A claim of this name does not belong to the pod, or the new claim is refused.
 fn ensure_claim(
     context: Context<'_>,
     pod: &Object,

@@ -23,7 +23,7 @@ pub(crate) const CONTROLLER: Controller = Controller {
     decide: |context, key| Ok(decide(context, key)),
 };
 
-/// Each sweep schedules the next. Only a surplus of Events starts one earlier.
+/// Queues a sweep only if a new Event causes a surplus, because each sweep schedules the next.
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let is_new =
         event.event_type == EventType::Added && &*event.object.key.resource == Event::RESOURCE;
@@ -38,6 +38,8 @@ fn all(_view: &View) -> Vec<Key> {
     vec![Key::new(Event::RESOURCE, "", "")]
 }
 
+/// Deletes one batch of expired Events, and schedules the next sweep. If that batch would leave too
+/// many Events, it deletes the surplus instead, whatever its age.
 fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
     let mut decision = Decision::default();
     let mut next = Millis(now.0.saturating_add(EVENT_KEPT_MILLIS));
@@ -70,8 +72,11 @@ fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
     decision
 }
 
-/// The oldest Events of the namespaces that have the most, so that at most `kept` remain. A
+/// Returns the oldest Events of the namespaces that have the most, so that at most `kept` remain. A
 /// namespace that floods the cluster therefore loses only its own.
+///
+/// Each namespace may keep an equal share of what the smaller ones have left. If 100 are kept of
+/// 10, 60 and 500 Events, the namespaces keep 10, 45 and 45.
 fn surplus(view: &View, kept: usize) -> impl Iterator<Item = &Arc<Object>> {
     let count = |namespace| (view.count(Event::RESOURCE, Some(namespace)), namespace);
     let mut counts: Vec<_> = view.namespaces(Event::RESOURCE).map(count).collect();

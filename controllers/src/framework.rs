@@ -1,4 +1,7 @@
 //! Code that several controllers share.
+//!
+//! Begin with `controller`, which defines a controller and the steps that complete each decision.
+//! `writes` builds single writes, and `admission` and `quota` check them.
 pub mod admission;
 mod allocations;
 pub(crate) mod binds;

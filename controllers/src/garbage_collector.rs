@@ -3,6 +3,11 @@
 //!
 //! It never deletes an object with an owner of an unknown or aggregated kind, or a cluster-scoped
 //! object with a namespaced owner.
+//!
+//! It keeps no graph of its own, because the view indexes objects by their owners. Each object is a
+//! key, and is decided in one of two roles. A dependent is deleted when it has no live owner. An
+//! owner that is being deleted loses its finalizer `orphan` when its dependents are released, and
+//! `foregroundDeletion` when none of them blocks it any more.
 use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::objects::{ObjectError, or_warning};
@@ -34,21 +39,26 @@ const FOREGROUND: &str = "foregroundDeletion";
 /// Keys are objects of any kind that have owners, or that are being deleted and have finalizers.
 pub(crate) const CONTROLLER: Controller = Controller { name: "garbage", keys, all, decide };
 
+/// Returns the changed object, its dependents and its owners, as far as the event concerns them.
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let before = event.before.as_deref();
     let mut keys = Vec::new();
     let deleted = event.event_type == EventType::Deleted;
-    let finalizing = |object: &Object| object.facet.deleting.is_some() && object.facet.finalizers;
     let owners_changed = before.is_none_or(|before| before.facet.owners != object.facet.owners);
-    if !deleted && ((owners_changed && !object.facet.owners.is_empty()) || finalizing(object)) {
+
+    let has_new_owners = owners_changed && !object.facet.owners.is_empty();
+    if !deleted && (has_new_owners || is_finalizing(object)) {
         keys.push(object.key.clone());
     }
-    // A second deletion can change the policy.
-    let policy = |object: &Object| finalizing(object).then(|| has_finalizer(object, FOREGROUND));
-    if deleted || (finalizing(object) && before.and_then(policy) != policy(object)) {
+
+    // The dependents follow when their owner is removed, or when its deletion begins. A second
+    // deletion can change the policy.
+    let policy = |object: &Object| is_finalizing(object).then(|| has_finalizer(object, FOREGROUND));
+    if deleted || (is_finalizing(object) && before.and_then(policy) != policy(object)) {
         keys.extend(view.list_by_owner(object.uid).map(|dependent| dependent.key.clone()));
     }
+
     // An owner in foreground deletion may be waiting for this dependent.
     if let Some(before) =
         before.filter(|before| !before.facet.owners.is_empty() && (deleted || owners_changed))
@@ -60,20 +70,35 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
                 .filter_map(|reference| owner_lookup::key(view, &before.key.namespace, reference)),
         );
     }
+
     keys.retain(|key| {
         view.get_key(key)
-            .is_some_and(|object| !object.facet.owners.is_empty() || finalizing(object))
+            .is_some_and(|object| !object.facet.owners.is_empty() || is_finalizing(object))
     });
     keys
 }
 
+/// Whether the object is being deleted and waits for a finalizer.
+fn is_finalizing(object: &Object) -> bool {
+    object.facet.deleting.is_some() && object.facet.finalizers
+}
+
+/// Whether the object is being deleted and waits for its dependents.
+fn is_in_foreground_deletion(object: &Object) -> bool {
+    object.facet.deleting.is_some() && has_finalizer(object, FOREGROUND)
+}
+
 fn all(view: &View) -> Vec<Key> {
-    let concerned = |object: &&Arc<Object>| {
-        let is_live = |owner| owner_lookup::is_live_builtin(view, &object.key.namespace, owner);
-        !object.facet.owners.iter().all(is_live)
-            || (object.facet.deleting.is_some() && object.facet.finalizers)
-    };
-    view.all().filter(concerned).map(|object| object.key.clone()).collect()
+    let concerned =
+        view.all().filter(|object| may_lack_owner(view, object) || is_finalizing(object));
+    concerned.map(|object| object.key.clone()).collect()
+}
+
+/// Whether an owner is missing, is being deleted, or is of a custom kind. It reads only facets,
+/// because a new leader asks this about every object.
+fn may_lack_owner(view: &View, object: &Object) -> bool {
+    let is_live = |owner| owner_lookup::is_live_builtin(view, &object.key.namespace, owner);
+    !object.facet.owners.iter().all(is_live)
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
@@ -92,14 +117,11 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
 fn finalize_owner(view: &View, object: &Arc<Object>, now: Millis) -> Decision {
     if has_finalizer(object, ORPHAN) {
         let uid = object.uid.to_string();
-        let released = |dependent: &Arc<Object>| {
-            or_warning(
-                view,
-                now,
-                replace(dependent, &without_owners(dependent, |owner| owner == uid)),
-            )
-        };
-        let mut writes = view.list_by_owner(object.uid).filter_map(released).peekable();
+        let releases = view
+            .list_by_owner(object.uid)
+            .map(|dependent| replace(dependent, &without_owners(dependent, |owner| owner == uid)));
+        let mut writes = releases.filter_map(|write| or_warning(view, now, write)).peekable();
+        // The finalizer goes last. A dependent that still named a removed owner would be deleted.
         if writes.peek().is_none() {
             return Decision::one(
                 drop_finalizer(object, ORPHAN).into_iter().collect(),
@@ -112,10 +134,8 @@ fn finalize_owner(view: &View, object: &Arc<Object>, now: Millis) -> Decision {
         }
         return decision;
     }
-    let blocks = |dependent: &Arc<Object>| {
-        dependent.facet.owners.iter().any(|owner| owner.uid == object.uid.0 && owner.block)
-    };
-    if has_finalizer(object, FOREGROUND) && !view.list_by_owner(object.uid).any(blocks) {
+
+    if has_finalizer(object, FOREGROUND) && !is_blocked(view, object) {
         return Decision::one(
             drop_finalizer(object, FOREGROUND).into_iter().collect(),
             "no dependents left",
@@ -124,12 +144,21 @@ fn finalize_owner(view: &View, object: &Arc<Object>, now: Millis) -> Decision {
     Decision::idle()
 }
 
+/// Whether a dependent refers to `object` with `blockOwnerDeletion`.
+fn is_blocked(view: &View, object: &Object) -> bool {
+    view.list_by_owner(object.uid).any(|dependent| {
+        dependent.facet.owners.iter().any(|owner| owner.uid == object.uid.0 && owner.block)
+    })
+}
+
 /// Deletes a dependent that has no live owner. Otherwise removes its references to deleted owners.
 fn collect_dependent(
     view: &View,
     object: &Arc<Object>,
     now: Millis,
 ) -> Result<Decision, ObjectError> {
+    // Sort the owners into live ones, deleted ones, and those that wait for their dependents in a
+    // foreground deletion. If any owner cannot be looked up, it may exist, so the object stays.
     let references = AnyObject::FIELD.metadata().owner_references().decode(object);
     let mut live = 0;
     let mut deleted = BTreeSet::new();
@@ -147,21 +176,21 @@ fn collect_dependent(
                 ));
             }
             OwnerLookup::NotFound => {
+                // A recording of another cluster may lack the owner's whole resource.
                 let owner = owner_lookup::key(view, &object.key.namespace, reference);
                 if owner.is_some_and(|owner| view.is_unrecorded(&owner.resource)) {
                     return Ok(Decision::idle());
                 }
-                if deleted.insert(uid)
-                    && deleted.len() <= OWNER_SEARCHES_MAX
-                    && events.is_none()
-                    && owner_lookup::anywhere(view, reference)
-                {
+
+                // An owner in another namespace counts as deleted, and one Event explains that. The
+                // search passes over many namespaces, so it is made for only a few owners.
+                let is_new = deleted.insert(uid);
+                let may_search = is_new && deleted.len() <= OWNER_SEARCHES_MAX && events.is_none();
+                if may_search && owner_lookup::anywhere(view, reference) {
                     events = invalid_namespace(view, &object.value(), reference, now);
                 }
             }
-            OwnerLookup::Found(owner)
-                if owner.facet.deleting.is_some() && has_finalizer(owner, FOREGROUND) =>
-            {
+            OwnerLookup::Found(owner) if is_in_foreground_deletion(owner) => {
                 waiting.insert(uid);
             }
             OwnerLookup::Found(owner)
@@ -172,6 +201,8 @@ fn collect_dependent(
             OwnerLookup::Found(_) => live += 1,
         }
     }
+
+    // One live owner keeps the object. The other references go, so that no owner waits for it.
     if live > 0 {
         if deleted.is_empty() && waiting.is_empty() {
             return Ok(Decision::idle());
@@ -182,6 +213,8 @@ fn collect_dependent(
             "some owners were deleted",
         ));
     }
+
+    // An ordinary deletion is enough, unless an owner must also wait for the object's dependents.
     let mut dependents = view.list_by_owner(object.uid).peekable();
     if waiting.is_empty() || dependents.peek().is_none() {
         let deletion = begin_deletion(object, "", now)?;
@@ -190,12 +223,11 @@ fn collect_dependent(
             "all owners were deleted",
         ));
     }
+
     // Delete this object in the foreground too. If one of its dependents is already in foreground
     // deletion, the owner references may form a cycle. To break it, this object stops blocking its
     // owners.
-    let cycle = dependents.any(|dependent| {
-        dependent.facet.deleting.is_some() && has_finalizer(dependent, FOREGROUND)
-    });
+    let cycle = dependents.any(|dependent| is_in_foreground_deletion(dependent));
     let write = begin_deletion(object, FOREGROUND, now)?;
     let write = match write {
         Some(write) if cycle => unblocked(object, &write)?,

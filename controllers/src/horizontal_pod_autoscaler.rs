@@ -29,49 +29,62 @@ use store::view::View;
 pub(crate) const CONTROLLER: Controller =
     Controller { name: "horizontal_pod_autoscaler", keys, all, decide };
 
+/// Returns the autoscalers that the event affects. Changes of pods queue none: the leader turns
+/// their usage into a measurement, which changes the autoscaler itself.
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let key = &event.object.key;
+
+    // Any kind can be a target, so this check saves work for every event.
     if view.count(RESOURCE, None) == 0 {
         return Vec::new();
     }
+
     let spec_changed = event.event_type == EventType::Deleted
         || event
             .before
             .as_ref()
             .is_none_or(|before| before.facet.generation != object.facet.generation);
-    let naming = |name: &str| {
-        target::autoscalers_naming(view, &key.namespace, name).map(|found| found.key.clone())
-    };
     match &*key.resource {
-        // Autoscalers with the same target block each other.
+        // Autoscalers with the same target block each other, so those of the old and of the new
+        // target are affected.
         RESOURCE if spec_changed => {
             let versions = event.before.iter().chain([object]);
             versions
                 .flat_map(|version| {
-                    naming(
-                        HorizontalPodAutoscaler::new(&version.value())
-                            .spec()
-                            .scale_target_ref()
-                            .name(),
-                    )
+                    let value = version.value();
+                    let target = HorizontalPodAutoscaler::new(&value).spec().scale_target_ref();
+                    keys_naming(view, &key.namespace, target.name())
                 })
                 .collect()
         }
         RESOURCE => vec![key.clone()],
+        // A definition or an APIService can change whether a target's kind has a scale.
         DEFINITIONS => {
             let version = HorizontalPodAutoscaler::FIELD.spec().scale_target_ref().api_version();
             let autoscalers = view.list(RESOURCE, None);
-            let of_group = autoscalers.filter(|one| one.mentions(&version, outline::group(object)));
+            let of_group =
+                autoscalers.filter(|found| found.mentions(&version, outline::group(object)));
             of_group.map(|autoscaler| autoscaler.key.clone()).collect()
         }
         APIService::RESOURCE => all(view),
+        // This ConfigMap switches the controller on and off.
         _ if api::parts::is_key(key) => all(view),
+        // The object may be a target, and another writer may have changed its replicas.
         resource if spec_changed && target::may_have_scale(view, resource) => {
-            naming(&key.name).collect()
+            keys_naming(view, &key.namespace, &key.name).collect()
         }
         _ => Vec::new(),
     }
+}
+
+/// Returns the keys of the autoscalers whose target may be called `name`.
+fn keys_naming<'a>(
+    view: &'a View,
+    namespace: &str,
+    name: &str,
+) -> impl Iterator<Item = Key> + use<'a> {
+    target::autoscalers_naming(view, namespace, name).map(|found| found.key.clone())
 }
 
 fn all(view: &View) -> Vec<Key> {

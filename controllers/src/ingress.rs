@@ -2,6 +2,13 @@
 //! the proxy.
 //!
 //! The proxy, its permissions and the table exist only while such an Ingress exists.
+//!
+//! Each decision builds the whole table anew. `rules` translates each Ingress by itself, `hosts`
+//! decides which namespace may use each host, and `table` merges the rules that are permitted.
+//!
+//! A *guard* is an annotation that restricts access, for example by a password or an address range.
+//! The requests that a guard was meant for must not reach a backend without it. So a route whose
+//! guard Rutter cannot apply stays in the table without a backend, and answers 503.
 mod backends;
 mod hosts;
 mod permissions;
@@ -31,7 +38,6 @@ use model::watch_event::WatchEvent;
 use rules::ServedIngress;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
@@ -63,34 +69,46 @@ fn all(_view: &View) -> Vec<Key> {
     vec![Key::new(IngressClass::RESOURCE, "", CLASS)]
 }
 
+/// Reconciles the class, the routing table, the proxy, and the status and Events of each Ingress.
+/// These are separate commands, so a conflict on one Ingress does not hold back the table.
 fn decide(context: Context<'_>, _key: &Key) -> Decision {
     let Context { view, now, .. } = context;
     if !is_active(view, PROXY_NAMESPACE) {
         return Decision::idle();
     }
+
+    // The class decides which Ingresses are served, so it is written first. That write queues the
+    // next decision.
     let chosen = proxy::chosen(view);
     let enabled = chosen.is_some();
     if let Some(write) = or_warning(view, now, reconcile_class(context, enabled)) {
         return Decision::one(vec![write], "");
     }
+
+    // Build the table, and the claims that record which namespace owns each host.
     let mut ingresses = if enabled { served_ingresses(view) } else { Vec::new() };
     let stored = stored_table(view);
     let (mut table, claims) = table::build(view, &stored, &mut ingresses);
     // The claims stay while the part is off, so that the hosts have the same owners afterwards.
     let mut decision = if enabled { claims } else { Decision::idle() };
     if stored.version < TABLE_VERSION && !decision.commands.is_empty() {
-        // Only the stored table says what was served before an upgrade, until the claims do.
+        // After an upgrade, only the stored table says what was served before. It must stay until
+        // the claims have recorded that.
         return decision;
     }
 
+    // An Ingress that has left the table loses the proxy's addresses.
     let needed = !table.ingresses.is_empty();
     let addresses = proxy::addresses(view);
     let cleared = clear_addresses(view, stored, &mut table, &addresses);
     if !needed && !cleared.is_empty() {
-        // The table and the Service must stay until this has succeeded.
+        // The table names these Ingresses and the Service has their addresses, so both must stay
+        // until this command has succeeded.
         return Decision::one(cleared, "the Ingress is no longer served");
     }
     decision.push(cleared, "the Ingress is no longer served");
+
+    // Write the permissions, the table and the proxy, or delete them if no Ingress needs them.
     for writes in permissions::for_secrets(view, &table) {
         decision.push(writes, "the proxy may read only the Secrets that Ingresses name");
     }
@@ -104,18 +122,22 @@ fn decide(context: Context<'_>, _key: &Key) -> Decision {
         (ConfigMap::RESOURCE, PROXY_NAMESPACE, PROXY_NAME),
         needed.then_some(config_map),
     ));
-    let proxy = match chosen.filter(|_| needed) {
-        Some((program, image)) => proxy::run(context, program, &image),
-        None => Ok(proxy::stop(context)),
+    let proxy = match chosen {
+        Some((program, image)) if needed => proxy::run(context, program, &image),
+        _ => Ok(proxy::stop(context)),
     };
     match proxy {
         Ok(proxy) => writes.extend(proxy),
+        // Only a needed proxy can fail, so there is an Ingress. The oldest gets the Event.
         Err(error) => ingresses[0]
             .warn("ProxyNotCreated", format!("Cannot create the ingress proxy: {error}")),
     }
     // This is one command, because a pod that outlived its ServiceAccount would keep an invalid
     // token.
     decision.push(writes, "");
+
+    // Report last, when all warnings are known. Users look for the proxy's problems on their
+    // Ingress.
     for (reason, message) in proxy::problems(view) {
         for ingress in &mut ingresses {
             ingress.warn(reason, message.clone());
@@ -135,6 +157,7 @@ fn decide(context: Context<'_>, _key: &Key) -> Decision {
     decision
 }
 
+/// Returns the writes of the Events for those warnings of an Ingress that have none yet.
 fn new_events(Context { view, now, .. }: Context<'_>, ingress: &ServedIngress<'_>) -> Vec<Write> {
     let events = ingress.warnings.iter().map(|(reason, message)| KubernetesEvent {
         component: "ingress-controller",
@@ -146,6 +169,7 @@ fn new_events(Context { view, now, .. }: Context<'_>, ingress: &ServedIngress<'_
     new.filter_map(|event| events::write(view, &ingress.value, event, now)).collect()
 }
 
+/// Whether the namespace exists and is not being deleted.
 fn is_active(view: &View, namespace: &str) -> bool {
     view.get(Namespace::RESOURCE, "", namespace)
         .is_some_and(|namespace| namespace.facet.deleting.is_none())
@@ -190,12 +214,12 @@ fn reconcile_class(
 
 /// Returns the Ingresses of this controller's classes, oldest first. Those beyond the share of
 /// their namespace are not decoded.
-fn served_ingresses<'a>(view: &'a View) -> Vec<ServedIngress<'a>> {
+fn served_ingresses(view: &View) -> Vec<ServedIngress<'_>> {
     let classes = ServedClasses::of(view);
-    let live = view
-        .list(Ingress::RESOURCE, None)
-        .filter(|one| one.facet.deleting.is_none() && is_active(view, &one.key.namespace));
-    let mut served: Vec<_> = live.filter(|one| classes.serves_stored(one)).collect();
+    let live = view.list(Ingress::RESOURCE, None).filter(|ingress| {
+        ingress.facet.deleting.is_none() && is_active(view, &ingress.key.namespace)
+    });
+    let mut served: Vec<_> = live.filter(|ingress| classes.serves_stored(ingress)).collect();
     served.sort_by_key(|ingress| ingress.created);
 
     let mut by_namespace: BTreeMap<_, Vec<&Object>> = BTreeMap::new();
@@ -203,11 +227,11 @@ fn served_ingresses<'a>(view: &'a View) -> Vec<ServedIngress<'a>> {
         by_namespace.entry(&object.key.namespace).or_default().push(object);
     }
     let unread: BTreeSet<Uid> = by_namespace.into_values().flat_map(beyond_share).collect();
-    let read = |object: &'a Arc<Object>| match unread.contains(&object.uid) {
+    let ingresses = served.into_iter().map(|object| match unread.contains(&object.uid) {
         true => ServedIngress::unread(object),
         false => ServedIngress::new(object),
-    };
-    served.into_iter().map(read).collect()
+    });
+    ingresses.collect()
 }
 
 /// Returns the Ingresses of one namespace that exceed its share, which are the newest. Guarded ones
@@ -256,7 +280,10 @@ fn clear_addresses(
 ) -> Vec<Write> {
     let mut writes = Vec::new();
     for (name, uid) in stored.ingresses {
-        let removed = name.split_once('/').filter(|_| !table.ingresses.contains_key(&name));
+        if table.ingresses.contains_key(&name) {
+            continue;
+        }
+        let removed = name.split_once('/');
         let Some(ingress) =
             removed.and_then(|(namespace, name)| view.get(Ingress::RESOURCE, namespace, name))
         else {
@@ -273,6 +300,7 @@ fn clear_addresses(
     batch(&mut writes.into_iter())
 }
 
+/// Returns the write that puts `addresses` into the status, or `None` if the status has them.
 fn set_addresses(
     ingress: &Object,
     value: &Value,

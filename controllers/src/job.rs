@@ -3,6 +3,10 @@
 //! One atomic command removes a pod's tracking finalizer and updates the Job's counts, so each pod
 //! is counted exactly once. Kubernetes needs two steps and `status.uncountedTerminatedPods`, which
 //! is always empty here. Pods without the finalizer are never counted.
+//!
+//! `decide` lists the steps of a decision, `reconcile` counts the pods, `running` creates and
+//! deletes them, and `finish` ends the Job. Once a Job's result is decided it never changes, and
+//! the Job gets no more pods.
 mod backoff;
 mod backoff_limit_per_index;
 mod decide;
@@ -82,6 +86,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(Job::RESOURCE, None).chain(pods).map(|object| object.key.clone()).collect()
 }
 
+/// Reconciles a Job. For a pod, it removes a finalizer that no Job would remove, or finds an owner.
 fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let view = context.view;
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };

@@ -2,6 +2,18 @@
 //!
 //! A controller is a pure function from a `Context` and a key to writes. It uses no clock, random
 //! numbers or I/O, and keeps no state between decisions. `framework/` has the shared code.
+//!
+//! Each controller's file has the three functions of a [`Controller`]: `keys` says which keys a
+//! change affects, `all` lists the keys with which a new leader starts, and `decide` returns the
+//! writes for one key. `node_lease.rs` is a small example, and `replica_set.rs` a typical one.
+//!
+//! Three habits recur in all files:
+//! - `keys` runs for every change in the cluster, so it avoids decoding objects. It reads their
+//!   facets, or searches their JSON with `Object::mentions`.
+//! - A decision stops when its command is full. Its writes queue the key again, and the next
+//!   decision continues.
+//! - A timer starts at a time that is stored in an object, so it survives a change of leader.
+//!   `View::timer_start` corrects a start that lies in the future because the time was set back.
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod admission_policy_status;
 mod api_service;
@@ -48,7 +60,10 @@ pub use node_lifecycle::shows_lost_node;
 
 use framework::controller::Controller;
 
-/// All controllers, in the order in which a new leader asks them.
+/// Returns all controllers, in the order in which a new leader asks them for their keys.
+///
+/// A new controller runs once it is in this list. The list can be a constant, because a controller
+/// is only a name and three functions, without any state.
 #[must_use]
 pub fn all() -> &'static [Controller] {
     &[

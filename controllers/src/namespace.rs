@@ -3,6 +3,9 @@
 //!
 //! The leader's API server deletes the objects of aggregated API servers, and reports that in the
 //! condition `AGGREGATED_CONTENT`.
+//!
+//! Each removed object queues the namespace again. The namespace loses its finalizer only when the
+//! view has no object in it, and the aggregated API servers have none either.
 use crate::framework::controller::Controller;
 use crate::framework::objects::{ObjectError, or_warning};
 use crate::framework::writes::{batch, begin_deletion, remove, replace};
@@ -27,7 +30,8 @@ use store::view::View;
 
 const FINALIZER: &str = "kubernetes";
 const CONTENT_FAILURE: &str = "NamespaceDeletionContentFailure";
-/// These conditions report failed calls to aggregated API servers, and refused deletions.
+/// The conditions that report failed calls to aggregated API servers and refused deletions, each
+/// with the reason and the message that it has while nothing has failed.
 const NO_FAILURES: [(&str, &str, &str); 3] = [
     (
         "NamespaceDeletionDiscoveryFailure",
@@ -83,12 +87,15 @@ fn all(view: &View) -> Vec<Key> {
     terminating(view).chain(deleted.map(|name| Key::new(Namespace::RESOURCE, "", name))).collect()
 }
 
+/// Deletes the next batches of a terminating namespace's content and reports what remains, or
+/// finishes the namespace if it is empty.
 fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Context { view, now, .. } = context;
     let Some(object) = view.get_key(key) else { return Ok(delete_leftovers(view, &key.name, now)) };
     if object.facet.deleting.is_none() {
         return Ok(Decision::idle());
     }
+
     let name = &*object.key.name;
     let mut left: Vec<(&str, usize)> =
         view.resources().map(|resource| (resource, view.count(resource, Some(name)))).collect();
@@ -100,6 +107,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     if left.is_empty() && !aggregated {
         return finish(object);
     }
+
     let mut decision = Decision::default();
     // Delete pods first, because the objects that they use must outlive them.
     let pods = view.count(Pod::RESOURCE, Some(name)) > 0;
@@ -151,6 +159,8 @@ fn set_failures(Context { now, answers, .. }: Context<'_>, namespace: &mut Value
     }
 }
 
+/// Whether an aggregated API server may still have objects in the namespace. A missing condition
+/// means that the API server has not reported on them yet.
 fn awaits_aggregated_servers(view: &View, namespace: &Value) -> bool {
     view.list(APIService::RESOURCE, None).any(|service| api_service::may_have_content(service))
         && (conditions::find(namespace, AGGREGATED_CONTENT).is_none()
@@ -162,9 +172,7 @@ fn awaits_aggregated_servers(view: &View, namespace: &Value) -> bool {
 fn delete_leftovers(view: &View, name: &str, now: Millis) -> Decision {
     let content = view.resources().flat_map(|resource| view.list(resource, Some(name)));
     let content = content.filter(|object| object.facet.deleting.is_none());
-    let due = |object: &Arc<Object>| {
-        Millis(view.timer_start(object.created).0.saturating_add(MISSING_NAMESPACE_MILLIS))
-    };
+    let due = |object: &Object| leftover_due(view, object);
     let (late, young): (Vec<_>, Vec<_>) = content.partition(|object| due(object) <= now);
     let mut decision = Decision::default();
     for object in young {
@@ -177,6 +185,11 @@ fn delete_leftovers(view: &View, name: &str, now: Millis) -> Decision {
         decision.push(batch(&mut writes), format!("the namespace {name} does not exist"));
     }
     decision
+}
+
+/// Returns when an object in a missing namespace is old enough to be deleted.
+fn leftover_due(view: &View, object: &Object) -> Millis {
+    Millis(view.timer_start(object.created).0.saturating_add(MISSING_NAMESPACE_MILLIS))
 }
 
 /// Removes the finalizer of an empty namespace, or the namespace itself if no other finalizer
@@ -192,7 +205,8 @@ fn finish(object: &Arc<Object>) -> Result<Decision, ObjectError> {
     Ok(Decision::one(replace(object, &value)?.into_iter().collect(), "the namespace is empty"))
 }
 
-/// Sets the conditions that list the remaining resources and finalizers.
+/// Sets the phase `Terminating`, and the two conditions that tell a user why the namespace still
+/// exists. `left` has the resources with objects in it.
 fn set_conditions(
     view: &View,
     namespace: &mut Value,
@@ -201,6 +215,9 @@ fn set_conditions(
     now: Millis,
 ) {
     Namespace::FIELD.status().phase().set(namespace, "Terminating");
+
+    // The first condition names these resources. It has no counts, so it does not change with each
+    // deleted object.
     let kinds: Vec<String> =
         left.iter().map(|(resource, _)| format!("{resource} has resource instances")).collect();
     let message = format!("Some resources are remaining: {}", kinds.join(", "));
@@ -210,6 +227,9 @@ fn set_conditions(
     };
     let remaining = StatusCondition { kind: "NamespaceContentRemaining", status, reason, message };
     put(namespace, remaining, now, false);
+
+    // The second names the finalizers of their objects. The facet says which objects have any, so
+    // only those are decoded. The list is cut, so that the namespace can still be stored.
     let content = left.iter().flat_map(|(resource, _)| view.list(resource, Some(name)));
     let mut names = BTreeSet::new();
     for object in content.filter(|object| object.facet.finalizers) {

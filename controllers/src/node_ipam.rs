@@ -29,10 +29,12 @@ const EXHAUSTED: (&str, &str) = ("kube-system", "pod-cidrs-exhausted");
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "node_ipam", keys, all, decide };
 
+/// Returns the key that makes all allocations.
 fn allocator() -> Key {
     Key::new(Node::RESOURCE, "", "")
 }
 
+/// Returns the ConfigMap that exists while no CIDR is free.
 fn exhausted(view: &View) -> Option<&Object> {
     view.get(ConfigMap::RESOURCE, EXHAUSTED.0, EXHAUSTED.1).map(AsRef::as_ref)
 }
@@ -87,7 +89,9 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     Ok(Decision::one(event.into_iter().collect(), "no pod CIDR is free"))
 }
 
+/// Gives a free CIDR to as many waiting nodes as possible, and records whether any is left.
 fn allocate(view: &View, now: Millis) -> Result<Decision, ObjectError> {
+    // The nodes themselves are the record of allocations, so a deleted node frees its CIDR.
     let mut taken = Vec::new();
     let mut waiting = Vec::new();
     for node in view.list(Node::RESOURCE, None) {
@@ -97,6 +101,7 @@ fn allocate(view: &View, now: Millis) -> Result<Decision, ObjectError> {
             waiting.push(node);
         }
     }
+
     let taken = BTreeSet::from_iter(taken);
     let mut free = ClusterNetwork::read(view)
         .node_cidrs()
@@ -104,14 +109,18 @@ fn allocate(view: &View, now: Millis) -> Result<Decision, ObjectError> {
         .filter(|range| injected(Bug::PodCidrAssignedTwice) || !taken.contains(range.as_bytes()));
     let allocated: Vec<String> = free.by_ref().take(waiting.len()).collect();
     let mut decision = Decision::default();
-    // Scarce CIDRs go to the last names. Clients delete nodes in the order of names, and would pass
-    // a CIDR through all of them.
+
+    // Scarce CIDRs go to the nodes with the last names. Clients delete nodes in the order of their
+    // names, so a freed CIDR would otherwise go to the node that is deleted next, again and again.
+    // Each node has its own command, so that a conflict on one does not delay the others.
     for (object, range) in waiting[waiting.len() - allocated.len()..].iter().zip(allocated) {
         let mut value = object.value();
         Node::FIELD.spec().pod_cidrs().set(&mut value, json!([range]));
         Node::FIELD.spec().pod_cidr().set(&mut value, range.as_str());
         decision.push(or_warning(view, now, replace(object, &value)).into_iter().collect(), range);
     }
+
+    // While the ConfigMap exists, `keys` does not start this pass over all nodes for a new node.
     match (free.next(), exhausted(view)) {
         (Some(_), Some(config_map)) => {
             decision.push(vec![remove(config_map)], "a pod CIDR is free")
@@ -129,10 +138,12 @@ fn allocate(view: &View, now: Millis) -> Result<Decision, ObjectError> {
     Ok(decision)
 }
 
+/// Whether the node needs a pod CIDR.
 fn waits(node: &Object) -> bool {
     node.facet.deleting.is_none() && pod_cidrs(node).next().is_none()
 }
 
+/// Returns the message that no CIDR is free, with the remedy.
 fn not_available(view: &View) -> String {
     let network = ClusterNetwork::read(view);
     let (first, last) = network.pod_addresses().into_inner();
@@ -143,6 +154,7 @@ fn not_available(view: &View) -> String {
     )
 }
 
+/// Whether a node's CIDR begins in the cluster's pod range. A user can set one outside of it.
 fn is_in_pool(view: &View, range: &[u8]) -> bool {
     let range = str::from_utf8(range).ok().and_then(|range| range.parse::<Ipv4Net>().ok());
     range.is_some_and(|range| ClusterNetwork::read(view).pod_addresses().contains(&range.addr()))

@@ -3,6 +3,11 @@
 //!
 //! It does not detect node failures; `control` does that and writes the conditions. Each node is a
 //! key. One more key decides when lost nodes get their `NoExecute` taints: see `zones`.
+//!
+//! A node is *lost* while it is not ready. It gets a `NoSchedule` taint at once, and its pods
+//! become unready, so that Services stop using them. The `NoExecute` taint follows later, and each
+//! pod is deleted when its toleration of that taint has run out. While all nodes are lost, these
+//! taints evict no pod.
 mod lost;
 mod zones;
 
@@ -72,7 +77,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         Pod::RESOURCE if event.event_type != EventType::Deleted => {
             // Only a newly bound pod has not been checked yet.
             let before = event.before.as_ref().and_then(|pod| pod.facet.field("spec.nodeName"));
-            // A pod that is evicted at once is still ready.
+
+            // A pod that is evicted at once is still ready, and needs another decision.
             let begins_deletion = object.facet.deleting.is_some()
                 && event.before.as_ref().is_some_and(|pod| pod.facet.deleting.is_none());
             let name = object
@@ -102,18 +108,24 @@ fn all(view: &View) -> Vec<Key> {
     [zones::key()].into_iter().chain(nodes).collect()
 }
 
+/// Updates the taints of a node, and then evicts its pods or adjusts their readiness. The node and
+/// each pod have a command of their own, so a conflict on one does not hold back the others.
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     if *key == zones::key() {
         return zones::decide(view, now);
     }
     let Some(object) = view.get_key(key) else { return Decision::idle() };
+
+    // The taints come first, so that the pods are judged by the new ones.
     let before = object.value();
     let mut node = before.clone();
     let readiness = NodeReadiness::of(object);
     update_taints(&mut node, readiness, now);
     let mut decision = Decision::default();
     let mut writes: Vec<_> = or_warning(view, now, replace(object, &node)).into_iter().collect();
-    // A new Node has such a taint from its creation, and has never been ready.
+
+    // The Event marks the moment at which a node is lost. A new Node gets none: it has such a taint
+    // from its creation, and has never been ready.
     if has_lost_taint(Node::new(&node)) && !has_lost_taint(Node::new(&before)) {
         let message = format!("Node {} status is now: NodeNotReady", object.key.name);
         let report = KubernetesEvent {
@@ -125,19 +137,24 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         writes.extend(events::write(view, &node, report, now));
     }
     decision.push(writes, "taints");
+
     let taints = Node::new(&node).spec().taints();
     let execute: Vec<Taint<'_>> =
         taints.iter().filter(|taint| taint.effect() == NoExecute).collect();
+    // This check may read all nodes, so it runs at most once, and only if a pod is due.
     let may_evict = LazyCell::new(|| may_evict(view, &execute));
     for pod in view.list_by_field(Pod::RESOURCE, "spec.nodeName", &object.key.name) {
         let phase = PodPhase::parse(pod.facet.field("status.phase").unwrap_or_default());
         if phase.is_terminal() {
             continue;
         }
+
+        // On a healthy node, only a pod that is still marked from an outage needs to be decoded.
         let is_healthy_node = readiness.is_ready() && execute.is_empty();
         if is_healthy_node && !pod.mentions(&Pod::FIELD.status().conditions(), NODE_NOT_READY) {
             continue;
         }
+
         let value = pod.value();
         if pod.facet.deleting.is_some() {
             // A Service without other endpoints uses terminating pods that are still ready.
@@ -147,6 +164,8 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         match eviction_time(view, Pod::new(&value), &execute) {
             Some(due) if due <= now && *may_evict => evict(view, pod, &value, now, &mut decision),
             due => {
+                // The pod stays for now. If it is overdue, evictions are paused because all nodes
+                // are lost. The return of another node does not queue this key, so a timer does.
                 if let Some(due) = due {
                     let paused = Millis(now.0.saturating_add(PAUSED_EVICTION_MILLIS));
                     decision.wake(if due <= now { paused } else { due });
@@ -158,7 +177,8 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     decision
 }
 
-fn is(taint: &Value, key: &str, effect: TaintEffect) -> bool {
+/// Whether the taint has this key and this effect.
+fn has_key_and_effect(taint: &Value, key: &str, effect: TaintEffect) -> bool {
     let taint = Taint::new(taint);
     taint.key() == key && taint.effect() == effect
 }
@@ -180,12 +200,14 @@ fn is_managed(taint: Taint<'_>) -> bool {
 /// Updates the taints that derive from conditions, and keeps all others.
 fn update_taints(node: &mut Value, readiness: NodeReadiness, now: Millis) {
     let mut taints = Node::new(node).spec().taints().as_slice().to_vec();
+
+    // List the taints that the node's conditions and `spec.unschedulable` call for.
     let mut wanted: Vec<(&str, TaintEffect)> = Vec::new();
     if let Some(key) = readiness.taint_key {
         wanted.push((key, NoSchedule));
         // Only `zones` adds the eviction taint. Here it follows the condition and keeps its time,
         // or a node that alternates between not ready and unreachable would keep its pods for ever.
-        let has_key = taints.iter().any(|taint| is(taint, key, NoExecute));
+        let has_key = taints.iter().any(|taint| has_key_and_effect(taint, key, NoExecute));
         if let Some(taint) = taints.iter_mut().find(|taint| is_eviction_taint(Taint::new(taint))) {
             wanted.push((key, NoExecute));
             if !has_key {
@@ -200,17 +222,20 @@ fn update_taints(node: &mut Value, readiness: NodeReadiness, now: Millis) {
         wanted.push((CORDONED, NoSchedule));
     }
 
+    // Edit the stored list instead of replacing it. Taints that stay keep their position and their
+    // time, so a node that has not changed is not written.
     taints.retain(|taint| {
         injected(Bug::TaintsNotRemoved)
             || !is_managed(Taint::new(taint))
-            || wanted.iter().any(|(key, effect)| is(taint, key, *effect))
+            || wanted.iter().any(|(key, effect)| has_key_and_effect(taint, key, *effect))
     });
     for (key, effect) in wanted {
-        if !taints.iter().any(|taint| is(taint, key, effect)) {
+        if !taints.iter().any(|taint| has_key_and_effect(taint, key, effect)) {
             taints.push(json!({"key": key, "effect": effect.as_str()}));
         }
     }
-    // `tolerationSeconds` counts from `timeAdded`.
+
+    // `tolerationSeconds` counts from `timeAdded`, so a user's `NoExecute` taint needs one too.
     for value in &mut taints {
         let taint = Taint::new(value);
         if taint.effect() == NoExecute && taint.time_added().as_str().is_none_or(str::is_empty) {
@@ -223,12 +248,14 @@ fn update_taints(node: &mut Value, readiness: NodeReadiness, now: Millis) {
 /// Returns when the `NoExecute` taints evict the pod, or `None` if it tolerates them without a time
 /// limit.
 fn eviction_time(view: &View, pod: Pod<'_>, taints: &[Taint<'_>]) -> Option<Millis> {
-    let due = |taint: &Taint<'_>| {
-        let since = toleration_start(view, pod, *taint);
-        let seconds = u64::try_from(toleration_seconds(pod, *taint)?).unwrap_or(0);
-        Some(Millis(since.0.saturating_add(seconds.saturating_mul(1_000))))
-    };
-    taints.iter().filter_map(due).min()
+    taints.iter().filter_map(|taint| toleration_end(view, pod, *taint)).min()
+}
+
+/// Returns when the pod's toleration of the taint ends, or `None` if it has no limit.
+fn toleration_end(view: &View, pod: Pod<'_>, taint: Taint<'_>) -> Option<Millis> {
+    let since = toleration_start(view, pod, taint);
+    let seconds = u64::try_from(toleration_seconds(pod, taint)?).unwrap_or(0);
+    Some(Millis(since.0.saturating_add(seconds.saturating_mul(1_000))))
 }
 
 /// Returns the time from which the pod's toleration of the taint counts.
@@ -247,19 +274,23 @@ fn toleration_start(view: &View, pod: Pod<'_>, taint: Taint<'_>) -> Millis {
 
 /// Returns how long the pod tolerates a `NoExecute` taint, or `None` if there is no limit.
 fn toleration_seconds(pod: Pod<'_>, taint: Taint<'_>) -> Option<i64> {
-    let tolerates = |toleration: &Toleration<'_>| {
-        let exists = toleration.operator() == "Exists";
-        (toleration.key() == taint.key() || toleration.key().is_empty() && exists)
-            && matches!(toleration.effect(), TaintEffect::Unset | NoExecute)
-            && (exists || toleration.value() == taint.value())
-    };
     // As in Kubernetes, only the first toleration that matches counts.
-    match pod.spec().tolerations().iter().find(tolerates) {
+    match pod.spec().tolerations().iter().find(|toleration| tolerates(*toleration, taint)) {
         Some(toleration) => toleration.toleration_seconds(),
         // Use the default that the admission plug-in `DefaultTolerationSeconds` adds.
         None if is_lost(taint) => Some(EVICTION_SECONDS),
         None => Some(0),
     }
+}
+
+/// Whether a toleration matches a `NoExecute` taint. The operator `Exists` matches any value, and
+/// without a key also any key.
+fn tolerates(toleration: Toleration<'_>, taint: Taint<'_>) -> bool {
+    let exists = toleration.operator() == "Exists";
+    let matches_key = toleration.key() == taint.key() || (toleration.key().is_empty() && exists);
+    matches_key
+        && matches!(toleration.effect(), TaintEffect::Unset | NoExecute)
+        && (exists || toleration.value() == taint.value())
 }
 
 /// Pauses evictions from lost nodes while all nodes are lost. `zones` then removes their taints,
@@ -268,6 +299,8 @@ fn may_evict(view: &View, taints: &[Taint<'_>]) -> bool {
     !taints.iter().copied().all(is_lost) || !zones::are_all_lost(view)
 }
 
+/// Deletes the pod. The same write marks it as disrupted, so that a Job's failure policy can tell
+/// the eviction from a failure of the pod.
 fn evict(view: &View, pod: &Arc<Object>, value: &Value, now: Millis, decision: &mut Decision) {
     let message = format!("Marking for deletion Pod {}/{}", pod.key.namespace, pod.key.name);
     let report = KubernetesEvent {
@@ -292,6 +325,8 @@ fn evict(view: &View, pod: &Arc<Object>, value: &Value, now: Millis, decision: &
 
 /// Marks a pod as not ready while its node is not ready. Afterwards restores `Ready` from
 /// `ContainersReady`.
+///
+/// A lost node may be unable to report on its pods, and Services would go on sending them traffic.
 fn mark_ready(
     view: &View,
     pod: &Arc<Object>,
@@ -301,6 +336,8 @@ fn mark_ready(
     decision: &mut Decision,
 ) {
     let mut event = None;
+
+    // The reason identifies this controller's mark, so it never undoes what the node has reported.
     let marked = find(&value, POD_READY)
         .is_some_and(|ready| PodCondition::new(ready).reason() == NODE_NOT_READY);
     if !node_ready && is_true(&value, POD_READY) {
@@ -320,6 +357,7 @@ fn mark_ready(
         };
         event = events::write(view, &value, report, now);
     } else if node_ready && marked {
+        // The mark has left `ContainersReady` as the node last reported it.
         let status = if is_true(&value, CONTAINERS_READY) { "True" } else { "False" };
         put(
             &mut value,
@@ -330,6 +368,7 @@ fn mark_ready(
     } else {
         return;
     }
+
     decision.push(
         or_warning(view, now, replace(pod, &value)).into_iter().chain(event).collect(),
         "the node's readiness changed",

@@ -4,6 +4,9 @@
 //! The scheduler binds the claims that wait for their first pod (`api::volume_binding`). With
 //! `storage: off`, this controller only reclaims the volumes that the built-in provisioner has
 //! created.
+//!
+//! A claim's decision binds the claim and its volume in one command, so two claims cannot both win
+//! a volume. A volume's decision handles the time before and after its claim.
 mod claim;
 mod report;
 mod volume;
@@ -40,13 +43,14 @@ const CLASS: &str = "local-path";
 pub(crate) const CONTROLLER: Controller =
     Controller { name: "persistent_volume", keys, all, decide };
 
+/// Returns the claims and volumes that the event affects. Claims can wait for a pod, a volume, a
+/// class or a node, so each of these queues the unbound claims that it may help.
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let own = || event.object.key.clone();
-    let changed = |path| {
-        event.before.as_ref().and_then(|old| old.facet.field(path)) != object.facet.field(path)
-    };
+    let changed = |path| changes_field(event, path);
     match &*object.key.resource {
+        // A pod that has got its node without Rutter's scheduler may still have unbound claims.
         Pod::RESOURCE
             if view.count(CLAIMS, None) > 0
                 && changed("spec.nodeName")
@@ -57,12 +61,14 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
                 .filter_map(|claim| view.get(CLAIMS, &object.key.namespace, &claim.name));
             claims.filter(|claim| !is_bound(claim)).map(|claim| claim.key.clone()).collect()
         }
+        // A volume that names this claim may now be released.
         CLAIMS if event.event_type == EventType::Deleted || changed("spec.volumeName") => {
             let claim = Some((&*object.key.namespace, &*object.key.name));
             let volumes = view.list(VOLUMES, None).filter(|volume| claim_of(volume) == claim);
             volumes.map(|volume| volume.key.clone()).chain([own()]).collect()
         }
         CLAIMS => vec![own()],
+        // A volume affects the claim that it names or named, and a free one may suit any claim.
         VOLUMES => {
             let named = event.before.iter().chain([object]).filter_map(|volume| claim_of(volume));
             let waiting =
@@ -74,18 +80,27 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
                 .collect()
         }
         CLASSES => unbound_claims(view).chain([Key::new(CLASSES, "", CLASS)]).collect(),
+        // Local volumes are provisioned and reclaimed on a node, which must exist.
         Node::RESOURCE if event.event_type != EventType::Modified => {
             released_volumes(view).chain(unbound_claims(view)).collect()
         }
+        // While local-path-provisioner is not installed, the built-in provisioner serves its
+        // classes.
         Deployment::RESOURCE
             if event.event_type != EventType::Modified
                 && &*object.key.name == RANCHER_DEPLOYMENT =>
         {
             unbound_claims(view).collect()
         }
+        // This ConfigMap switches the controller on and off.
         _ if api::parts::is_key(&object.key) => all(view),
         _ => Vec::new(),
     }
+}
+
+/// Whether the event changes the facet's field `path`.
+fn changes_field(event: &WatchEvent, path: &str) -> bool {
+    event.before.as_ref().and_then(|old| old.facet.field(path)) != event.object.facet.field(path)
 }
 
 fn is_bound(claim: &Object) -> bool {
@@ -101,6 +116,7 @@ fn unbound_claims(view: &View) -> impl Iterator<Item = Key> {
     view.list(CLAIMS, None).filter(|claim| !is_bound(claim)).map(|claim| claim.key.clone())
 }
 
+/// Returns the volumes that name a claim which is missing or is not bound to them.
 fn released_volumes(view: &View) -> impl Iterator<Item = Key> {
     view.list(VOLUMES, None).filter_map(|volume| {
         let (namespace, name) = claim_of(volume)?;

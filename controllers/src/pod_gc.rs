@@ -91,6 +91,8 @@ fn all(view: &View) -> Vec<Key> {
     stranded.chain([limit_key()]).collect()
 }
 
+/// Removes a pod that no agent will terminate. A pod with finalizers is instead marked as deleted
+/// and finished, and goes with its last finalizer.
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     if key.name.is_empty() {
         return Ok(delete_oldest_finished(view, now));
@@ -98,6 +100,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     let Some(pod) = view.get_key(key).filter(|pod| stranded(view, pod)) else {
         return Ok(Decision::idle());
     };
+
     // A node may register after the first pods were bound to it.
     let due = Millis(view.timer_start(pod.created).0.saturating_add(MISSING_NODE_MILLIS));
     if !node(pod).is_empty() && pod.facet.deleting.is_none() && due > now {
@@ -106,6 +109,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     if !pod.facet.finalizers {
         return Ok(Decision::one(vec![remove(pod)], "no node will terminate the pod"));
     }
+
     // The owners of the finalizers need to see a terminal phase.
     let mut value = pod.value();
     if pod.facet.deleting.is_none() {

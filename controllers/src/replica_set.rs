@@ -1,5 +1,12 @@
 //! The ReplicaSet and ReplicationController controllers: create, adopt, release and delete pods to
 //! match `spec.replicas`.
+//!
+//! A decision counts the set's active pods in the view, and creates or deletes the difference. The
+//! view always includes the previous decision's writes, so no pod is created twice. Finished and
+//! terminating pods are not active, and are replaced while they still exist.
+//!
+//! The status is written in the same command, and never counts a pod that the command deletes. A
+//! Deployment relies on that to keep `maxUnavailable`.
 use crate::framework::admission::questions::{pods_max, reviews_pods};
 use crate::framework::controller::Controller;
 use crate::framework::namespaces;
@@ -151,15 +158,19 @@ impl SetKind {
         let sets = view
             .list(self.resource, Some(&pod.key.namespace))
             .filter(|set| set.facet.deleting.is_none());
-        let selects = |set: &&Arc<Object>| {
-            (self.selector)(set).is_some_and(|selector| selector.matches(&pod.facet))
-        };
-        let Some(set) = sets.filter(selects).min_by_key(|set| (set.created, set.key.clone()))
+        let Some(set) = sets
+            .filter(|set| self.selects(set, pod))
+            .min_by_key(|set| (set.created, set.key.clone()))
         else {
             return Ok(Decision::idle());
         };
         let write = replace(pod, &with_owner(pod, self.owner(set)))?;
         Ok(Decision::one(write.into_iter().collect(), format!("adopted by {}", set.key.name)))
+    }
+
+    /// Whether the set's selector matches the pod.
+    fn selects(&self, set: &Object, pod: &Object) -> bool {
+        (self.selector)(set).is_some_and(|selector| selector.matches(&pod.facet))
     }
 
     /// Returns the owner reference for the set's pods.
@@ -183,12 +194,17 @@ struct ReplicaSetSync<'a> {
 }
 
 impl ReplicaSetSync<'_> {
-    /// A ReplicationController has the same fields, apart from its selector.
+    /// Returns the set as a ReplicaSet. A ReplicationController has the same fields, apart from its
+    /// selector.
     fn set(&self) -> ReplicaSet<'_> {
         ReplicaSet::new(&self.value)
     }
 
+    /// Settles which pods belong to the set, creates or deletes pods to reach `spec.replicas`, and
+    /// writes the status.
     fn decide(mut self) -> Result<Decision, ObjectError> {
+        // Release the pods whose labels no longer match. If that fills the command, the list of
+        // pods may be incomplete, so scaling is left to the next decision.
         let mut pods = Vec::new();
         for pod in controlled(self.view, Pod::RESOURCE, self.object) {
             if self.selector.matches(&pod.facet) {
@@ -201,6 +217,8 @@ impl ReplicaSetSync<'_> {
                 return Ok(Decision::one(self.writes.list, "release a batch of pods"));
             }
         }
+
+        // A new set adopts before it counts, so that it creates no pods in place of orphans.
         let deleting = self.object.facet.deleting.is_some();
         if !deleting && self.set().status().observed_generation().is_none() {
             self.adopt(&mut pods)?;
@@ -209,9 +227,9 @@ impl ReplicaSetSync<'_> {
                 return Ok(Decision::one(self.writes.list, "adopt a batch of pods"));
             }
         }
-        let counts = |pod: &PodSummary| {
-            pod.active() && !(injected(Bug::UnboundPodsNotCounted) && pod.node.is_empty())
-        };
+
+        // Replacements wait for the longest backoff among the failed pods. Otherwise pods that fail
+        // at once would be created without pause.
         let failed = pods.iter().filter(|pod| pod.phase == PodPhase::Failed);
         let last = failed
             .map(|pod| {
@@ -221,17 +239,18 @@ impl ReplicaSetSync<'_> {
             .max();
         // Pods that fail together count as one failure.
         let failures = last.map_or(0, |(_, before)| before.saturating_add(1));
-        let due = last.map(|(due, _)| due).filter(|due| *due > self.now);
-        let has_ended =
-            |pod: &PodSummary| matches!(pod.phase, PodPhase::Failed | PodPhase::Succeeded);
-        let mut terminating = pods.iter().filter(|pod| !pod.active() && !has_ended(pod)).count();
-        let mut active: Vec<PodSummary> = pods.into_iter().filter(counts).collect();
+        let backoff_end = last.map(|(due, _)| due).filter(|due| *due > self.now);
+
+        // Scale. A set that is being deleted leaves its pods to the garbage collector.
+        let mut terminating = pods.iter().filter(|pod| !pod.active() && !pod.finished()).count();
+        let mut active: Vec<PodSummary> = pods.into_iter().filter(is_replica).collect();
         let wanted = usize::try_from(self.set().spec().replicas().unwrap_or(1)).unwrap_or(0);
         let mut note = String::new();
         let mut retry_at = None;
-        if !deleting && active.len() < wanted && due.is_some() {
-            retry_at = due;
-        } else if !deleting && active.len() < wanted {
+        let lacks_pods = !deleting && active.len() < wanted;
+        if lacks_pods && backoff_end.is_some() {
+            retry_at = backoff_end;
+        } else if lacks_pods {
             let count = (wanted - active.len()).min(pods_max(self.context, BURST_PODS));
             note = format!("create {} of {wanted}", self.create_pods(count, failures));
         } else if !deleting && active.len() > wanted {
@@ -243,6 +262,7 @@ impl ReplicaSetSync<'_> {
             active.retain(|pod| !deleted.contains(&*pod.object.key.name));
             terminating += deleted.len();
         }
+
         let wake_at = self.update_status(&active, terminating)?.into_iter().chain(retry_at).min();
         Ok(Decision { wake_at, ..Decision::one(self.writes.list, note) })
     }
@@ -264,17 +284,23 @@ impl ReplicaSetSync<'_> {
 
     /// Creates up to `count` pods, annotated with the number of consecutive `failures`. Returns the
     /// number created.
+    ///
+    /// A rejection by admission or a quota ends the batch. It is kept in `rejection` instead of
+    /// being returned as an error, so that the status can report it.
     fn create_pods(&mut self, count: usize, failures: u32) -> usize {
         let namespace = &*self.object.key.namespace;
         if namespaces::is_terminating(self.view, namespace) {
             return 0;
         }
+
         let prefix = format!("{}-", self.object.key.name);
         let mut template = self.set().spec().template().json().clone();
         failure_backoff::record(&mut template, failures);
         let template = PodTemplateSpec::new(&template);
         let context = self.context;
         let owner = self.sets.owner(self.object);
+
+        // `generate_name` avoids the names in the view, but can repeat one within this command.
         let mut number = 0;
         let uid = self.object.uid;
         let generated = std::iter::repeat_with(|| {
@@ -284,7 +310,8 @@ impl ReplicaSetSync<'_> {
         let unique = generated.filter(|name| seen.insert(name.clone()));
 
         // The pods differ only in generated names, so admission, the quota check and encoding run
-        // once, unless each pod becomes a question.
+        // once, on a prototype. If webhooks or policies review the pods, each has its own answer,
+        // and so each is built separately.
         let mut prototype = None::<Prototype>;
         let mut count = count;
         let mut names = Vec::new();
@@ -303,15 +330,25 @@ impl ReplicaSetSync<'_> {
                     owner.clone(),
                 )
                 .and_then(|pod| {
+                    // If the quotas allow only some of the pods, those are still created.
                     let error;
                     (count, error) = allowed_count(context, Pod::RESOURCE, &pod, count);
                     self.rejection =
                         error.map(|error| format!("pods {prefix:?} is forbidden: {error}"));
                     Prototype::new(template, Pod::new(&pod)).map_err(|error| error.to_string())
                 });
-                prototype = built.map_err(|error| self.rejection = Some(error)).ok();
+                match built {
+                    Ok(built) => prototype = Some(built),
+                    Err(error) => {
+                        self.rejection = Some(error);
+                        break;
+                    }
+                }
             }
-            let Some(prototype) = prototype.as_ref().filter(|_| count > 0) else { break };
+            if count == 0 {
+                break;
+            }
+            let Some(prototype) = &prototype else { break };
             self.writes.put(prototype.replica(&name));
             names.push(name);
         }
@@ -421,6 +458,11 @@ impl ReplicaSetSync<'_> {
     }
 }
 
+/// Whether the pod counts towards `spec.replicas`.
+fn is_replica(pod: &PodSummary) -> bool {
+    pod.active() && !(injected(Bug::UnboundPodsNotCounted) && pod.node.is_empty())
+}
+
 /// Sorts pods for scaling down: unbound, pending and unready pods first, then by deletion cost and
 /// by the number of replicas on the same node (Kubernetes' `ActivePodsWithRanks`).
 fn deletion_order(active: &[PodSummary], now: Millis) -> Vec<&PodSummary> {
@@ -428,26 +470,32 @@ fn deletion_order(active: &[PodSummary], now: Millis) -> Vec<&PodSummary> {
     for pod in active {
         *on_node.entry(&pod.node).or_insert(0) += 1;
     }
-    let rank = |pod: &PodSummary| {
-        let phase = match pod.phase {
-            PodPhase::Pending => 0,
-            PodPhase::Unknown => 1,
-            _ => 2,
-        };
-        let colocated = on_node.get(&*pod.node).copied().unwrap_or(0);
-        let ready_for = pod.ready.map_or(0, |since| now.0.saturating_sub(since.0) / 1_000);
-        let age = now.0.saturating_sub(pod.object.created.0) / 1_000;
-        let progress = (!pod.node.is_empty(), phase, pod.ready.is_some(), pod.deletion_cost());
-        (
-            progress,
-            std::cmp::Reverse(colocated),
-            ready_for,
-            -pod.restarts(),
-            age,
-            pod.object.key.clone(),
-        )
-    };
+
     let mut order: Vec<&PodSummary> = active.iter().collect();
-    order.sort_by_cached_key(|pod| rank(pod));
+    order.sort_by_cached_key(|pod| {
+        let colocated = on_node.get(&*pod.node).copied().unwrap_or(0);
+        deletion_rank(pod, colocated, now)
+    });
     order
+}
+
+/// Ranks a pod whose node has `colocated` replicas. The lowest rank is deleted first, and the pod's
+/// key breaks ties.
+fn deletion_rank(pod: &PodSummary, colocated: usize, now: Millis) -> impl Ord + use<> {
+    let phase = match pod.phase {
+        PodPhase::Pending => 0,
+        PodPhase::Unknown => 1,
+        _ => 2,
+    };
+    let ready_for = pod.ready.map_or(0, |since| now.0.saturating_sub(since.0) / 1_000);
+    let age = now.0.saturating_sub(pod.object.created.0) / 1_000;
+    let progress = (!pod.node.is_empty(), phase, pod.ready.is_some(), pod.deletion_cost());
+    (
+        progress,
+        std::cmp::Reverse(colocated),
+        ready_for,
+        -pod.restarts(),
+        age,
+        pod.object.key.clone(),
+    )
 }

@@ -11,10 +11,8 @@ use api::kinds::apiregistration::api_service;
 use api::quota::{Quota, RESOURCE, is_exempt, may_change_usage, set_status};
 use api::typed::apiregistration_v1::APIService;
 use model::decision::Decision;
-use model::object::Object;
 use model::object::key::Key;
 use model::watch_event::{EventType, WatchEvent};
-use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
@@ -27,20 +25,23 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             if event.event_type == EventType::Added { counting(view, key) } else { Vec::new() };
         return others.into_iter().chain([key.clone()]).collect();
     }
+
+    // An aggregated API server that comes or goes changes which objects are counted here.
     if &*key.resource == APIService::RESOURCE
         && [event.before.as_ref(), Some(&event.object)]
             .into_iter()
             .flatten()
-            .any(|one| api_service::has_service(one))
+            .any(|service| api_service::has_service(service))
     {
         return all(view);
     }
-    let keeps_usage = |before: &Arc<Object>| !may_change_usage(before, &event.object);
-    if view.count(RESOURCE, Some(&key.namespace)) == 0
-        || is_exempt(&key.resource)
-        || (event.event_type == EventType::Modified
-            && event.before.as_ref().is_some_and(keeps_usage))
-    {
+
+    if view.count(RESOURCE, Some(&key.namespace)) == 0 || is_exempt(&key.resource) {
+        return Vec::new();
+    }
+    let keeps_usage = event.event_type == EventType::Modified
+        && event.before.as_ref().is_some_and(|before| !may_change_usage(before, &event.object));
+    if keeps_usage {
         return Vec::new();
     }
     counting(view, key)
@@ -65,6 +66,8 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Obje
     let list = |resource: &str| view.list(resource, Some(&key.namespace)).cloned().collect();
     let quota = Quota::read(&value);
     let mut used = quota.compute_usage(&list);
+
+    // The view lacks the objects of aggregated API servers, so their counts stay as recorded.
     for name in quota.hard.keys().filter(|name| is_aggregated(view, name)) {
         match quota.recorded.get(name) {
             Some(count) => used.insert(name.clone(), *count),

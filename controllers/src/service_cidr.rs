@@ -31,15 +31,17 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "service_cidr", key
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
-    let deleting = || {
-        let cidrs = view.list(ServiceCIDR::RESOURCE, None);
-        cidrs.filter(|cidr| cidr.facet.deleting.is_some()).map(|cidr| cidr.key.clone())
-    };
     match &*key.resource {
-        ServiceCIDR::RESOURCE => deleting().chain([key.clone()]).collect(),
-        IPAddress::RESOURCE if event.event_type != EventType::Added => deleting().collect(),
+        ServiceCIDR::RESOURCE => deleting(view).chain([key.clone()]).collect(),
+        IPAddress::RESOURCE if event.event_type != EventType::Added => deleting(view).collect(),
         _ => Vec::new(),
     }
+}
+
+/// Returns the ServiceCIDRs that are being deleted.
+fn deleting(view: &View) -> impl Iterator<Item = Key> {
+    let cidrs = view.list(ServiceCIDR::RESOURCE, None);
+    cidrs.filter(|cidr| cidr.facet.deleting.is_some()).map(|cidr| cidr.key.clone())
 }
 
 fn all(view: &View) -> Vec<Key> {
@@ -87,6 +89,7 @@ fn is_needed(view: &View, cidr: ServiceCIDR<'_>) -> bool {
         .any(|address| !others.iter().any(|other| is_usable(*other, address)))
 }
 
+/// Removes the finalizer of an unused ServiceCIDR once `SERVICE_CIDR_GRACE_MILLIS` have passed.
 fn release(object: &Object, deleted_at: Millis, now: Millis) -> Decision {
     let due = Millis(deleted_at.0.saturating_add(SERVICE_CIDR_GRACE_MILLIS));
     if now < due {

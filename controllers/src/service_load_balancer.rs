@@ -37,7 +37,7 @@ use store::view::View;
 pub const CONDITION: &str = "rutter.dev/LoadBalancerReady";
 /// The reason of the condition and of the Event if a port is refused.
 const REFUSED: &str = "PortUnavailable";
-/// The same if another writer keeps removing the addresses.
+/// The reason of the condition and of the Event if another writer keeps removing the addresses.
 const CLEARED: &str = "StatusCleared";
 
 /// A key is a Service, which may be deleted.
@@ -48,15 +48,18 @@ fn is_load_balancer(service: &Object) -> bool {
     service.facet.field("spec.type") == Some(ServiceType::LoadBalancer.as_str())
 }
 
+/// Returns the Services whose addresses or ports the event may change.
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let key = &event.object.key;
     let before = event.before.as_deref();
     let deleted = event.event_type == EventType::Deleted;
     match &*key.resource {
+        // A Service that has changed to another type must release its ports.
         Service::RESOURCE if is_load_balancer(object) || before.is_some_and(is_load_balancer) => {
             vec![key.clone()]
         }
+        // Under `externalTrafficPolicy: Local`, the addresses follow the endpoints.
         EndpointSlice::RESOURCE => {
             let name = object.facet.label(addresses::SERVICE_LABEL).unwrap_or_default();
             let service = view
@@ -64,6 +67,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
                 .filter(|service| is_load_balancer(service));
             service.map(|service| service.key.clone()).into_iter().collect()
         }
+        // Nodes change often, but matter only if their usable address comes, goes or changes.
         Node::RESOURCE => {
             let services = load_balancers(view);
             let unchanged =
@@ -72,25 +76,26 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         }
         // A pending Service waits for a claim's deletion, and its condition names the claim's
         // holder.
-        PORTS => {
-            let refused = |key: &Key| {
-                view.get_key(key)
-                    .is_some_and(|service| service.mentions(&Service::FIELD.status(), REFUSED))
-            };
-            load_balancers(view).into_iter().filter(refused).collect()
-        }
+        PORTS => load_balancers(view).into_iter().filter(|key| has_refusal(view, key)).collect(),
+        // This object lists the ports of the members, which no Service may get.
         Endpoints::RESOURCE if (&*key.namespace, &*key.name) == ("default", "kubernetes") => {
             load_balancers(view)
         }
-        // Its labels decide whether the ports of ingress are available.
+        // A namespace's labels decide whether its Services may get the ports of ingress.
         Namespace::RESOURCE => view
             .list(Service::RESOURCE, Some(&key.name))
             .filter(|service| is_load_balancer(service))
             .map(|service| service.key.clone())
             .collect(),
+        // The settings can switch this load balancer off, or hand its Services to a cloud.
         _ if cloud::is_setting(key) => load_balancers(view),
         _ => Vec::new(),
     }
+}
+
+/// Whether the status of the Service at `key` reports a refused port.
+fn has_refusal(view: &View, key: &Key) -> bool {
+    view.get_key(key).is_some_and(|service| service.mentions(&Service::FIELD.status(), REFUSED))
 }
 
 fn load_balancers(view: &View) -> Vec<Key> {
@@ -103,6 +108,7 @@ fn all(view: &View) -> Vec<Key> {
     load_balancers(view).into_iter().chain(ports::holders(view)).collect()
 }
 
+/// Serves a Service, or removes the status and the claims of one that is no longer served.
 fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let view = context.view;
     let release = || ports::claims(view, key).map(remove);
@@ -113,21 +119,21 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     if let Some(guard) = unapplied_guard(view, object, Service::new(&service)) {
         return close(context, object, service, guard);
     }
-    Ok(match reason_to_ignore(view, object, Service::new(&service)) {
-        None => match back_off(context, object, &mut service)? {
-            Some(pause) => pause,
-            None => serve(context, object, service)?,
-        },
-        Some(_)
-            if conditions::find(&service, CONDITION).is_none() && release().next().is_none() =>
-        {
-            Decision::idle()
+
+    if let Some(reason) = reason_to_ignore(view, object, Service::new(&service)) {
+        let was_served =
+            conditions::find(&service, CONDITION).is_some() || release().next().is_some();
+        if !was_served {
+            return Ok(Decision::idle());
         }
-        Some(reason) => Decision::one(
-            clear_status(object, service)?.into_iter().chain(release()).collect(),
-            reason,
-        ),
-    })
+        let writes = clear_status(object, service)?.into_iter().chain(release());
+        return Ok(Decision::one(writes.collect(), reason));
+    }
+
+    match back_off(context, object, &mut service)? {
+        Some(pause) => Ok(pause),
+        None => serve(context, object, service),
+    }
 }
 
 /// Returns the annotation that keeps Rutter from giving the Service a load balancer, whether its
@@ -164,6 +170,7 @@ fn close(
     Ok(Decision::one(writes, message))
 }
 
+/// Returns why this controller does not serve the Service, or `None` if it does.
 fn reason_to_ignore(view: &View, object: &Object, service: Service<'_>) -> Option<&'static str> {
     if !is_load_balancer(object) || object.facet.deleting.is_some() {
         Some("the Service no longer needs a load balancer")
@@ -179,6 +186,8 @@ fn reason_to_ignore(view: &View, object: &Object, service: Service<'_>) -> Optio
     }
 }
 
+/// Whether another controller has written an address. This controller's entries have a fixed form,
+/// and always come with its condition.
 fn has_foreign_entries(service: Service<'_>) -> bool {
     let mut entries = service.status().load_balancer().ingress().iter();
     entries
@@ -189,8 +198,11 @@ fn is_own_entry(entry: LoadBalancerIngress<'_>) -> bool {
     entry.ip_mode() == "Proxy" && entry.ports().json().is_array()
 }
 
-/// Pauses if another writer has removed addresses that were just written. The pause is as long as
-/// the Service is old, so it grows.
+/// Pauses if another writer has removed addresses that were just written, so that the two do not
+/// overwrite each other at full speed. Returns `None` if the Service may be served now.
+///
+/// The condition holds the state of the pause. Within limits, the pause is as long as the Service
+/// is old, so it grows without a counter.
 fn back_off(
     Context { view, now, .. }: Context<'_>,
     object: &Object,
@@ -200,13 +212,17 @@ fn back_off(
         return Ok(None);
     };
     let since = view.timer_start(condition.last_transition_time().millis().unwrap_or_default());
+
+    // An earlier decision has begun a pause.
     if condition.reason() == CLEARED {
         let end = since + since.since(object.created).clamp(BALANCER_PAUSE_MIN, BALANCER_PAUSE_MAX);
         return Ok((now < end).then(|| Decision { wake_at: Some(end), ..Decision::idle() }));
     }
-    if !condition.status().is_true()
-        || !Service::new(service).status().load_balancer().ingress().is_empty()
-    {
+
+    // This controller writes a true condition only together with addresses.
+    let was_cleared = condition.status().is_true()
+        && Service::new(service).status().load_balancer().ingress().is_empty();
+    if !was_cleared {
         return Ok(None);
     }
 
@@ -218,10 +234,13 @@ fn back_off(
         now,
         false,
     );
-    // A single removal is repaired at once, and only renews the time of the condition.
+
+    // If the addresses had lasted for a while, they are restored at once. `serve` then makes the
+    // condition true again, with a new time, from which a second removal is measured.
     if now.since(since) > BALANCER_PAUSE_MIN {
         return Ok(None);
     }
+
     let event = KubernetesEvent {
         component: "service-controller",
         warning: true,
@@ -233,17 +252,21 @@ fn back_off(
     Ok(Some(Decision::one(writes.collect(), message)))
 }
 
+/// Claims the Service's ports, and writes its addresses and its condition. All this is one command,
+/// so the status never lists a port as open that another Service has claimed first.
 fn serve(
     Context { view, now, .. }: Context<'_>,
     object: &Object,
     mut service: Value,
 ) -> Result<Decision, ObjectError> {
+    // The ports come first, because a Service that gets no port stays pending, without addresses.
     let assignment = ports::assign(view, &object.key, Service::new(&service))?;
     let addresses = if assignment.status.is_empty() {
         Vec::new()
     } else {
         addresses::of_service(view, Service::new(&service))
     };
+
     let (status, reason, message) = if !assignment.refusals.is_empty() {
         ("False", REFUSED, assignment.refusals.join("; "))
     } else if addresses.is_empty() {
@@ -259,10 +282,13 @@ fn serve(
             "the ports are claimed on the addresses of nodes".to_owned(),
         )
     };
+
+    // The stored condition is read before it is replaced, so that each refusal gets only one Event.
     let repeated = conditions::find(&service, CONDITION)
         .is_some_and(|condition| Condition::new(condition).message() == message);
-    // With `ipMode: VIP`, every node would intercept the traffic to whatever address another node
-    // reports.
+
+    // The mode is `Proxy`, so a node forwards only its own address. With `VIP`, every node would
+    // intercept the traffic to whatever address another node reports.
     let entry = |address| json!({"ip": address, "ipMode": "Proxy", "ports": assignment.status});
     let entries = addresses.iter().map(entry).collect();
     Service::FIELD.status().load_balancer().ingress().set_items(&mut service, entries);
@@ -272,6 +298,7 @@ fn serve(
         now,
         false,
     );
+
     let mut writes: Vec<Write> =
         replace(object, &service)?.into_iter().chain(assignment.writes).collect();
     if !assignment.refusals.is_empty() && !repeated {

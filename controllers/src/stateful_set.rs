@@ -2,6 +2,11 @@
 //!
 //! A name is reused only after the previous pod is removed from the API. The controller never
 //! force-deletes a pod that may still be running.
+//!
+//! A decision has three steps: it creates missing pods from the lowest ordinal up, deletes surplus
+//! pods from the highest down, and deletes one outdated pod, which a later decision creates again.
+//! With `OrderedReady`, the first pod that a step has to wait for ends all three. So `web-2` is
+//! created only while `web-0` and `web-1` are available.
 mod claims;
 mod failed;
 mod identity;
@@ -107,10 +112,8 @@ fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, ObjectError> {
     let set = set_by_pod_name(view, pod)
         .and_then(|key| view.get_key(&key))
         .filter(|set| set.facet.deleting.is_none());
-    let Some(set) = set.filter(|_| adoptable(pod)) else {
-        return Ok(Decision::idle());
-    };
-    if !selectors::selects(set, pod) {
+    let Some(set) = set else { return Ok(Decision::idle()) };
+    if !adoptable(pod) || !selectors::selects(set, pod) {
         return Ok(Decision::idle());
     }
     let write = replace(pod, &with_owner(pod, identity::owner_reference(set)))?;
@@ -125,15 +128,16 @@ struct StatefulSetSync<'a> {
     value: Value,
     selector: LabelSelector,
     now: Millis,
-    /// The first ordinal. The next field is `spec.replicas`.
+    /// The first ordinal.
     start: u64,
+    /// The value of `spec.replicas`.
     wanted: u64,
-    /// `podManagementPolicy: OrderedReady`.
+    /// Whether the set has `podManagementPolicy: OrderedReady`, and so changes one pod at a time.
     ordered: bool,
     /// Seconds that a pod must have been ready to count as available.
     min_ready_seconds: i64,
     claims: ClaimTemplates,
-    /// Its pods by ordinal.
+    /// The set's pods by ordinal, as the view has them.
     pods: BTreeMap<u64, PodSummary>,
     writes: Vec<Write>,
     /// The keys of `writes`. A command may write each key only once.
@@ -143,7 +147,7 @@ struct StatefulSetSync<'a> {
     notes: Vec<String>,
     /// When to retry a rejected or failed pod.
     retry_at: Option<Millis>,
-    /// Further pods and claims would fail like an earlier one, so this decision tries no more.
+    /// Whether further pods and claims would fail too, so that this decision tries no more.
     cannot_create: bool,
 }
 
@@ -200,19 +204,19 @@ impl<'a> StatefulSetSync<'a> {
         self.bytes >= COMMAND_BYTES || self.writes.len() >= 2 * pods_max(self.context, BURST_PODS)
     }
 
+    /// Returns one command with the changes of the set's pods, claims, revisions and status.
     fn decide(mut self) -> Result<Decision, ObjectError> {
         self.claim_pods()?;
         if self.is_full() {
             return Ok(Decision::one(self.writes, "adopt or release a batch of pods"));
         }
+
         let mut history = History::read(self.view, self.object, &self.selector, &REVISION_OWNER);
         if self.object.facet.deleting.is_none() {
             history.choose(self.view, self.object, &mut self.value);
-            // A step runs only if the previous step is not waiting for a pod.
-            if self.create_missing(&history)? && self.scale_down()? {
-                self.roll(&history)?;
-            }
+            self.manage_pods(&history)?;
         }
+
         let live =
             self.pods.values().map(|pod| identity::revision(&pod.object).to_owned()).collect();
         let writes = history.writes(&live, self.set().spec().revision_history_limit(), self.now)?;
@@ -220,8 +224,21 @@ impl<'a> StatefulSetSync<'a> {
             self.put(Some(write));
         }
         self.update_status(&history)?;
+        assert_eq!(self.writes.len(), self.written.len(), "a command writes each key once");
+
         let wake_at = self.next_available().into_iter().chain(self.retry_at).min();
         Ok(Decision { wake_at, ..Decision::one(self.writes, self.notes.join(", ")) })
+    }
+
+    /// Runs the three steps. Each runs only if the previous one is not waiting for a pod.
+    fn manage_pods(&mut self, history: &History) -> Result<(), ObjectError> {
+        if !self.create_missing(history)? {
+            return Ok(());
+        }
+        if !self.scale_down()? {
+            return Ok(());
+        }
+        self.roll(history)
     }
 
     /// Collects the set's pods and releases those that no longer match. A new set also adopts
@@ -229,20 +246,22 @@ impl<'a> StatefulSetSync<'a> {
     fn claim_pods(&mut self) -> Result<(), ObjectError> {
         let uid = self.object.uid.to_string();
         for pod in controlled(self.view, Pod::RESOURCE, self.object) {
-            match self.ordinal(pod).filter(|_| self.selector.matches(&pod.facet)) {
-                Some(ordinal) => {
+            match self.ordinal(pod) {
+                Some(ordinal) if self.selector.matches(&pod.facet) => {
                     self.pods.insert(ordinal, PodSummary::read(pod));
                 }
-                None if pod.facet.deleting.is_none() => {
+                _ if pod.facet.deleting.is_none() => {
                     let released = replace(pod, &without_owners(pod, |owner| owner == uid))?;
                     self.put(released);
                 }
-                None => {}
+                _ => {}
             }
             if self.is_full() {
                 return Ok(());
             }
         }
+
+        // Only a new set searches for orphans. Later ones are adopted under their own keys.
         if self.object.facet.deleting.is_some()
             || self.set().status().observed_generation().is_some()
         {
@@ -282,12 +301,17 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     /// Creates missing pods and replaces finished ones. Returns true if the next step may run.
+    ///
+    /// It visits the ordinals from the lowest up. An ordered set stops at the first pod that is not
+    /// healthy, because each pod must wait for all before it. A parallel set stops only when the
+    /// command is full.
     fn create_missing(&mut self, history: &History) -> Result<bool, ObjectError> {
         let mut ordinals = self.wanted_ordinals();
         while let Some(ordinal) = ordinals.next() {
             let Some(pod) = self.pods.get(&ordinal).cloned() else {
                 if self.cannot_create {
-                    // There can be two billion missing pods before the next existing one.
+                    // Jump to the next existing pod, which may need a repair. There can be two
+                    // billion missing pods before it.
                     let next = self.pods.range(ordinal..).next();
                     ordinals.start = next.map_or(ordinals.end, |(next, _)| *next);
                 } else {
@@ -298,6 +322,9 @@ impl<'a> StatefulSetSync<'a> {
                 }
                 continue;
             };
+
+            // A finished pod is only deleted here, a failed one after its backoff. The replacement
+            // has the same name, so it is created when the old pod has been removed.
             if pod.finished() && pod.object.facet.deleting.is_none() {
                 if !self.may_replace(ordinal, &pod) {
                     if self.ordered {
@@ -317,6 +344,8 @@ impl<'a> StatefulSetSync<'a> {
                 }
                 continue;
             }
+
+            // A terminating pod may still run, so it keeps its name until its node removes it.
             if pod.object.facet.deleting.is_some() {
                 if injected(Bug::PodRecreatedEarly) {
                     self.put(Some(remove(&pod.object)));
@@ -423,19 +452,20 @@ impl<'a> StatefulSetSync<'a> {
         }
         // Wait until the previous pod's claims are deleted.
         let names = self.claims.names(self.object, ordinal);
-        if names
-            .iter()
-            .filter_map(|claim| self.claim(claim))
-            .any(|claim| claims::is_stale(claim, &name))
-        {
+        let mut existing = names.iter().filter_map(|claim| self.claim(claim));
+        if existing.any(|claim| claims::is_stale(claim, &name)) {
             return;
         }
 
+        // The pod is admitted first, so that a rejected pod gets no claims.
         let write = match self.pod_write(ordinal, history) {
             Ok(write) => write,
             Err(error) => return self.retry_later(&name, &error),
         };
-        if self.create_claims(ordinal, &name) && self.put(Some(write)) {
+        if !self.create_claims(ordinal, &name) {
+            return;
+        }
+        if self.put(Some(write)) {
             failed::record(&mut self.value, ordinal, 0);
             self.record_event(false, "SuccessfulCreate", &format!("created pod {name}"));
             self.notes.push(format!("create {name}"));
@@ -465,11 +495,11 @@ impl<'a> StatefulSetSync<'a> {
 
     /// How many ordinals a rolling update leaves as they are.
     fn partition(&self) -> u64 {
+        if !self.rolls() {
+            return 0;
+        }
         let partition = self.set().spec().update_strategy().rolling_update().partition();
-        partition
-            .and_then(|partition| u64::try_from(partition).ok())
-            .filter(|_| self.rolls())
-            .unwrap_or(0)
+        partition.and_then(|partition| u64::try_from(partition).ok()).unwrap_or(0)
     }
 
     fn rolls(&self) -> bool {
@@ -477,6 +507,8 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     /// Deletes surplus pods, highest ordinal first. Returns true if the next step may run.
+    ///
+    /// An ordered set deletes at most one pod, and lets the next step run only when none is left.
     fn scale_down(&mut self) -> Result<bool, ObjectError> {
         let wanted = self.wanted_ordinals();
         let condemned: Vec<(u64, PodSummary)> = self
@@ -486,29 +518,34 @@ impl<'a> StatefulSetSync<'a> {
             .filter(|(at, _)| !wanted.contains(at))
             .map(|(at, pod)| (*at, pod.clone()))
             .collect();
-        // This includes the pods that a user has already deleted.
+
+        // The claims come first. With `whenScaled: Delete`, a pod must own its claims before it is
+        // removed, so that the garbage collector deletes them. This includes the pods that a user
+        // has already deleted.
         for (ordinal, pod) in &condemned {
             self.update_claim_owners(*ordinal, pod)?;
             if self.is_full() {
                 return Ok(false);
             }
         }
+
         // Only one surplus pod may terminate at a time, even if a user deleted it.
         if self.ordered && condemned.iter().any(|(_, pod)| pod.object.facet.deleting.is_some()) {
             return Ok(false);
         }
-        // The lowest unhealthy pod may be deleted, or a pod that never becomes ready would block
-        // the scale-down. A finished surplus pod may always be deleted, because nothing restarts
-        // it. Kubernetes waits for ever if there are two.
-        let unhealthy =
+
+        // In an ordered set, an unhealthy pod waits while a lower one is unhealthy too. The lowest
+        // may be deleted, or a pod that never becomes ready would block the scale-down. A finished
+        // pod may always be deleted, because nothing restarts it. Kubernetes waits for ever if
+        // there are two.
+        let lowest_unhealthy =
             condemned.iter().rev().find(|(_, pod)| !self.healthy(pod)).map(|(at, _)| *at);
         for (ordinal, pod) in condemned {
-            if pod.object.facet.deleting.is_none()
-                && (!self.ordered
-                    || self.healthy(&pod)
-                    || pod.finished()
-                    || unhealthy == Some(ordinal))
-            {
+            let may_delete = !self.ordered
+                || self.healthy(&pod)
+                || pod.finished()
+                || lowest_unhealthy == Some(ordinal);
+            if may_delete && pod.object.facet.deleting.is_none() {
                 self.delete(&pod)?;
             }
             if self.ordered || self.is_full() {
@@ -570,18 +607,13 @@ impl<'a> StatefulSetSync<'a> {
         self.put(write);
     }
 
+    /// Writes the status. It counts the pods of the view, without this decision's changes.
     fn update_status(&mut self, history: &History) -> Result<(), ObjectError> {
         let available = self
             .pods
             .values()
             .filter(|pod| pod.phase == PodPhase::Running && self.available(pod))
             .count();
-        let of = |revision: &str| {
-            let is = |pod: &&PodSummary| {
-                pod.object.facet.deleting.is_none() && identity::revision(&pod.object) == revision
-            };
-            self.pods.values().filter(is).count()
-        };
         let counts = status::StatefulSetCounts {
             wanted: self.wanted,
             replicas: self.pods.len(),
@@ -591,13 +623,19 @@ impl<'a> StatefulSetSync<'a> {
                 .filter(|pod| pod.phase == PodPhase::Running && pod.ready.is_some())
                 .count(),
             available,
-            current: of(history.current()),
-            updated: of(history.update()),
+            current: self.count_of_revision(history.current()),
+            updated: self.count_of_revision(history.update()),
         };
         let mut value = self.value.clone();
         status::put(&mut value, counts, history, self.rolls());
         self.put(replace(self.object, &value)?);
         Ok(())
+    }
+
+    /// Counts the pods of a revision that are not terminating.
+    fn count_of_revision(&self, revision: &str) -> usize {
+        let staying = self.pods.values().filter(|pod| pod.object.facet.deleting.is_none());
+        staying.filter(|pod| identity::revision(&pod.object) == revision).count()
     }
 
     /// Returns when the next pod will have been ready for `minReadySeconds`.

@@ -36,9 +36,14 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let ending = event.event_type == EventType::Deleted || object.facet.deleting.is_some();
     match &*object.key.resource {
         resource if PROTECTED.contains(&resource) => {
-            let own = view.get_key(&object.key).filter(|_| resource != CLASSES);
+            // A claim or a volume may have been the last user of a class, so all classes are
+            // checked.
+            let own = if resource == CLASSES { None } else { view.get_key(&object.key) };
             let affected = view.list(CLASSES, None).chain(own);
-            affected.filter(|one| is_finalizing(one)).map(|one| one.key.clone()).collect()
+            affected
+                .filter(|object| is_finalizing(object))
+                .map(|object| object.key.clone())
+                .collect()
         }
         // A pod releases its claims when it is deleted, and its ephemeral claims when it has shut
         // down.
@@ -63,6 +68,7 @@ fn all(view: &View) -> Vec<Key> {
     objects.filter(|object| is_finalizing(object)).map(|object| object.key.clone()).collect()
 }
 
+/// Whether a volume or a claim has this VolumeAttributesClass, or is changing to it.
 fn is_class_used(view: &View, name: &str) -> bool {
     // A volume's spec has the same field.
     let spec = PersistentVolumeClaim::FIELD.spec().volume_attributes_class_name();
@@ -74,21 +80,25 @@ fn is_class_used(view: &View, name: &str) -> bool {
     users.any(|user| [&spec, &current, &target].iter().any(|field| field.decode(user) == name))
 }
 
+/// Whether a pod that is bound to a node uses the claim.
 fn used(view: &View, claim: &Object) -> bool {
     let pods = view.list(Pod::RESOURCE, Some(&claim.key.namespace));
     // An unbound pod is never scheduled with a claim that is being deleted.
     let mut bound =
         pods.filter(|pod| pod.facet.field("spec.nodeName").is_some_and(|node| !node.is_empty()));
-    // Decode only the pods that name the claim, or after which an ephemeral claim is named.
-    let may_use = |pod: &Object| {
-        claim.key.name.starts_with(&*pod.key.name)
-            || pod.mentions(&Pod::FIELD.spec().volumes(), &claim.key.name)
-    };
-    bound.any(|pod| may_use(pod) && pod_uses_claim(pod, claim))
+    bound.any(|pod| may_use(pod, claim) && pod_uses_claim(pod, claim))
 }
 
-/// An ephemeral claim counts only if the pod controls it and has not shut down. Otherwise, a
-/// foreground deletion would make pod and claim wait for each other (Kubernetes: `podUsesPVC`).
+/// Whether the pod names the claim, or the claim may be an ephemeral one that is named after the
+/// pod. Only such pods need to be decoded.
+fn may_use(pod: &Object, claim: &Object) -> bool {
+    claim.key.name.starts_with(&*pod.key.name)
+        || pod.mentions(&Pod::FIELD.spec().volumes(), &claim.key.name)
+}
+
+/// Whether the pod keeps the claim in use. An ephemeral claim counts only if the pod controls it
+/// and has not shut down. Otherwise, a foreground deletion would make pod and claim wait for each
+/// other (Kubernetes: `podUsesPVC`).
 fn pod_uses_claim(pod: &Object, claim: &Object) -> bool {
     let value = pod.value();
     let controlled =

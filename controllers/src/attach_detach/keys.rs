@@ -10,12 +10,10 @@ use model::object::{Object, raw};
 use model::watch_event::{EventType, WatchEvent};
 use store::view::View;
 
+/// Returns the volumes that the event affects. Pods and Nodes change often, so they count only if a
+/// field has changed that the decision reads.
 pub(super) fn of_event(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
-    let changed = |path: &[&str]| {
-        let before = event.before.as_ref().filter(|_| event.event_type == EventType::Modified);
-        before.is_none_or(|old| raw::get(&old.bytes, path) != raw::get(&object.bytes, path))
-    };
     match &*object.key.resource {
         VolumeAttachment::RESOURCE => of_attachment(object).into_iter().collect(),
         _ if view.count(VOLUMES, None) + view.count(VolumeAttachment::RESOURCE, None) == 0 => {
@@ -23,42 +21,57 @@ pub(super) fn of_event(event: &WatchEvent, view: &View) -> Vec<Key> {
         }
         VOLUMES if is_attachable(object) => vec![object.key.clone()],
         CLAIMS => of_claim(view, object).into_iter().collect(),
-        Pod::RESOURCE
-            if may_use_claims(object)
-                && (changed(&Pod::FIELD.spec().node_name())
-                    || changed(&Pod::FIELD.status().phase())
-                    || changed(&Pod::FIELD.metadata().deletion_timestamp())) =>
-        {
-            of_pod(view, object)
-        }
-        Node::RESOURCE => {
-            let node = &object.key.name;
-            let status = Node::FIELD.status();
-            let attachments = view.list_by_field(VolumeAttachment::RESOURCE, "spec.nodeName", node);
-            let attached = attachments.filter_map(|one| of_attachment(one));
-            if changed(&Node::FIELD.spec().taints())
-                || event
-                    .before
-                    .as_ref()
-                    .is_some_and(|old| out_of_service(old) != out_of_service(object))
-            {
-                let pods = view.list_by_field(Pod::RESOURCE, "spec.nodeName", node);
-                let pods = pods.filter(|pod| may_use_claims(pod));
-                attached.chain(pods.flat_map(|pod| of_pod(view, pod))).collect()
-            } else if changed(&status.volumes_in_use()) || changed(&status.volumes_attached()) {
-                attached.collect()
-            } else {
-                Vec::new()
-            }
-        }
+        Pod::RESOURCE if may_use_claims(object) && changes_need(event) => of_pod(view, object),
+        Node::RESOURCE => of_node(event, view),
         CSIDriver::RESOURCE => all(view),
         _ => Vec::new(),
     }
 }
 
+/// Whether the event changes the field at `path`. A creation or a deletion changes all fields.
+fn changes(event: &WatchEvent, path: &[&str]) -> bool {
+    if event.event_type != EventType::Modified {
+        return true;
+    }
+    let before = event.before.as_ref();
+    before.is_none_or(|old| raw::get(&old.bytes, path) != raw::get(&event.object.bytes, path))
+}
+
+/// Whether a pod may begin or cease to need its volumes: it is bound, finishes or is deleted.
+fn changes_need(event: &WatchEvent) -> bool {
+    changes(event, &Pod::FIELD.spec().node_name())
+        || changes(event, &Pod::FIELD.status().phase())
+        || changes(event, &Pod::FIELD.metadata().deletion_timestamp())
+}
+
+/// Returns the volumes that the event of a Node affects.
+fn of_node(event: &WatchEvent, view: &View) -> Vec<Key> {
+    let node = &event.object;
+    let name = &node.key.name;
+    let status = Node::FIELD.status();
+    let attachments = view.list_by_field(VolumeAttachment::RESOURCE, "spec.nodeName", name);
+    let attached = attachments.filter_map(|attachment| of_attachment(attachment));
+
+    // A node that returns to service has lost its attachments, so its pods lead to the volumes.
+    let may_change_service = changes(event, &Node::FIELD.spec().taints())
+        || event.before.as_ref().is_some_and(|old| out_of_service(old) != out_of_service(node));
+    if may_change_service {
+        let pods = view.list_by_field(Pod::RESOURCE, "spec.nodeName", name);
+        let pods = pods.filter(|pod| may_use_claims(pod));
+        return attached.chain(pods.flat_map(|pod| of_pod(view, pod))).collect();
+    }
+
+    if changes(event, &status.volumes_in_use()) || changes(event, &status.volumes_attached()) {
+        return attached.collect();
+    }
+    Vec::new()
+}
+
 pub(super) fn all(view: &View) -> Vec<Key> {
     let volumes = view.list(VOLUMES, None).filter(|volume| is_attachable(volume));
-    let attached = view.list(VolumeAttachment::RESOURCE, None).filter_map(|one| of_attachment(one));
+    let attached = view
+        .list(VolumeAttachment::RESOURCE, None)
+        .filter_map(|attachment| of_attachment(attachment));
     volumes.map(|volume| volume.key.clone()).chain(attached).collect()
 }
 

@@ -1,6 +1,10 @@
 //! Follows the drain of a node that Rutter removes: marks the Node as drained when its pods are
 //! gone, or ends the drain when something must stay (upstream: cluster-autoscaler's scale-down).
 //! The leader starts a drain, evicts the pods through the API, and deletes the machine.
+//!
+//! The state of a drain is in its Node: a taint says when it began, and an annotation that it is
+//! complete. From then on the machine may be deleted at any time, so the Node keeps its taint for
+//! as long as it is in its group.
 use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::objects::ObjectError;
@@ -28,9 +32,10 @@ use store::view::View;
 
 /// The reporting component of the Events about adding and removing nodes.
 pub const COMPONENT: &str = "node-autoscaler";
-/// With `false` a pod keeps its node, and with `true` it never does. As in cluster-autoscaler.
+/// The annotation of a pod that forbids (`false`) or allows (`true`) its eviction by a drain, as in
+/// cluster-autoscaler.
 pub(crate) const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
-/// With `true` a Node is never removed.
+/// The annotation of a Node that, with the value `true`, forbids its removal.
 const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
 
 /// A key is a Node with the taint [`DRAINING_TAINT`].
@@ -114,27 +119,35 @@ pub fn local_volume(view: &View, node: &str) -> Option<Key> {
     let object = view.get(Node::RESOURCE, "", node);
     let hostname = object.and_then(|node| node.facet.label("kubernetes.io/hostname"));
     let quoted = [node, hostname.unwrap_or(node)].map(|name| format!("\"{name}\""));
-    let spec = PersistentVolume::FIELD.spec();
-    let is_local = |volume: &&Arc<Object>| {
-        let is_on_a_disk = || {
-            (volume.mentions(&spec.local(), "path") || volume.mentions(&spec.host_path(), "path"))
-                && volume.mentions(&spec.node_affinity(), "required")
-        };
-        let selects = |node: &Arc<Object>| Volume::new(Arc::clone(volume)).is_reachable_from(node);
-        quoted.iter().any(|name| volume.mentions(&spec.node_affinity(), name))
-            || (is_on_a_disk() && object.is_some_and(selects))
-    };
-
-    let fields = PersistentVolumeClaim::FIELD;
-    let is_awaited = |claim: &&Arc<Object>| {
-        claim.mentions(&fields.metadata().annotations(), &quoted[0])
-            && fields.metadata().annotations().decode(claim)[SELECTED_NODE] == node
-            && fields.spec().volume_name().decode(claim).as_str().is_none_or(str::is_empty)
-    };
+    let is_local = |volume: &&Arc<Object>| is_tied_to(volume, object, &quoted);
+    let is_awaited = |claim: &&Arc<Object>| awaits_volume_on(claim, node, &quoted[0]);
     let volume = view.list(PersistentVolume::RESOURCE, None).find(is_local);
     let found =
         volume.or_else(|| view.list(PersistentVolumeClaim::RESOURCE, None).find(is_awaited));
     found.map(|object| object.key.clone())
+}
+
+/// Whether the volume's node affinity has one of the node's names, which are given as JSON strings,
+/// or whether the volume is a directory and its affinity selects the node.
+fn is_tied_to(volume: &Arc<Object>, node: Option<&Arc<Object>>, quoted_names: &[String]) -> bool {
+    let spec = PersistentVolume::FIELD.spec();
+    if quoted_names.iter().any(|name| volume.mentions(&spec.node_affinity(), name)) {
+        return true;
+    }
+    let is_on_a_disk =
+        volume.mentions(&spec.local(), "path") || volume.mentions(&spec.host_path(), "path");
+    is_on_a_disk
+        && volume.mentions(&spec.node_affinity(), "required")
+        && node.is_some_and(|node| Volume::new(Arc::clone(volume)).is_reachable_from(node))
+}
+
+/// Whether `node` was selected for a claim that has no volume yet. The search for the quoted name
+/// saves decoding the claims of other nodes.
+fn awaits_volume_on(claim: &Object, node: &str, quoted_node: &str) -> bool {
+    let fields = PersistentVolumeClaim::FIELD;
+    claim.mentions(&fields.metadata().annotations(), quoted_node)
+        && fields.metadata().annotations().decode(claim)[SELECTED_NODE] == node
+        && fields.spec().volume_name().decode(claim).as_str().is_none_or(str::is_empty)
 }
 
 /// Adds the taint that starts a drain.
@@ -145,7 +158,7 @@ pub fn begin(node: &mut Value, now: Millis) {
     Node::FIELD.spec().taints().push(node, taint);
 }
 
-/// When Rutter began to drain the node. The same taint of another program has no time.
+/// Returns when Rutter began to drain the node. The same taint of another program has no time.
 #[must_use]
 pub fn began(node: &Value) -> Option<Millis> {
     let mut taints = Node::new(node).spec().taints().iter();
@@ -159,6 +172,8 @@ pub fn was_completed(node: &Value) -> bool {
     Node::new(node).metadata().annotations().get(DRAINED_ANNOTATION).is_some()
 }
 
+/// Checks that evicting the pod loses neither the pod nor its data. Its annotation overrides both
+/// checks.
 fn check_pod(object: &Object) -> Result<(), Obstacle> {
     let value = object.value();
     let pod = Pod::new(&value);
@@ -176,6 +191,7 @@ fn check_pod(object: &Object) -> Result<(), Obstacle> {
     }
 }
 
+/// Whether the Node may be in a drain, or has completed one and then lost its taint.
 fn is_draining(node: &Object) -> bool {
     node.mentions(&Node::FIELD.spec().taints(), DRAINING_TAINT)
         || (node.facet.label(GROUP_LABEL).is_some()
@@ -198,27 +214,36 @@ fn all(view: &View) -> Vec<Key> {
     nodes.map(|node| node.key.clone()).collect()
 }
 
+/// Completes the drain of a Node, gives it up, or waits. Before that, it handles the changes that a
+/// user may have made to the Node during the drain.
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(object) = view.get_key(key).filter(|node| is_draining(node)) else {
         return Ok(Decision::idle());
     };
     let mut node = object.value();
     let since = match (began(&node), object.facet.label(GROUP_LABEL), was_completed(&node)) {
+        // The drain is in progress.
         (Some(since), Some(_), false) => view.timer_start(since),
+        // Rutter removes only the nodes of its groups, so this node gets pods again.
         (Some(_), None, _) => {
             cloud::set_taint(&mut node, DRAINING_TAINT, false);
             Node::FIELD.metadata().annotations().remove_key(&mut node, DRAINED_ANNOTATION);
             let writes = replace(object, &node)?.into_iter().collect();
             return Ok(Decision::one(writes, "the node was taken out of its group"));
         }
+        // The taint was removed after the drain. A call to delete the machine may be on its way, so
+        // the taint returns to keep new pods off the node.
         (None, Some(_), true) => {
             begin(&mut node, now);
             let writes = replace(object, &node)?.into_iter().collect();
             return Ok(Decision::one(writes, "the machine is being deleted"));
         }
+        // The drain is complete, or the taint belongs to another program.
         _ => return Ok(Decision::idle()),
     };
 
+    // Each decision checks the obstacles again, because a pod or a volume may have arrived since
+    // the drain began.
     let deadline = Millis(since.0.saturating_add(DRAIN_MILLIS_MAX));
     let in_time = if now < deadline { Ok(()) } else { Err(Obstacle::Timeout) };
     let (reason, message) = match check_removal(view, &node).and(in_time) {
@@ -227,6 +252,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
             ("ScaleDownFailed", format!("The node stays, because {obstacle}"))
         }
         Ok(()) => {
+            // The deletion of a pod queues the node, so waiting for one needs only the deadline.
             let done = drained_at(view, &node, since).unwrap_or(deadline);
             if now < done {
                 return Ok(Decision { wake_at: Some(done.min(deadline)), ..Decision::default() });
@@ -235,19 +261,27 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
             ("ScaleDown", "The node is drained, and its machine is deleted".to_owned())
         }
     };
+
     let warning = reason == "ScaleDownFailed";
     let event = KubernetesEvent { component: COMPONENT, warning, reason, message: &message };
     let writes = replace(object, &node)?.into_iter().chain(events::write(view, &node, event, now));
     Ok(Decision::one(writes.collect(), message))
 }
 
-/// When the drain is complete if nothing changes, or `None` while it waits for a pod. A node that
-/// is not ready cannot confirm that a deleted pod has stopped; deleting its machine stops it.
+/// Returns when the drain is complete if nothing changes, or `None` while it waits for a pod. A
+/// node that is not ready cannot confirm that a deleted pod has stopped; deleting its machine stops
+/// it.
 fn drained_at(view: &View, node: &Value, since: Millis) -> Option<Millis> {
     let mut done = since.0.saturating_add(DRAIN_MILLIS_MIN);
     let pods = occupants(view, Node::new(node).metadata().name());
-    for pod in pods.filter(|_| !injected(Bug::DrainSkipped)) {
-        let deleted = pod.facet.deleting.filter(|_| !is_true(node, "Ready"))?;
+    for pod in pods {
+        if injected(Bug::DrainSkipped) {
+            continue;
+        }
+        let deleted = pod.facet.deleting?;
+        if is_true(node, "Ready") {
+            return None;
+        }
         done = done.max(deleted.saturating_add(LOST_POD_MILLIS));
     }
     Some(Millis(done))

@@ -72,9 +72,13 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 
 fn all(view: &View) -> Vec<Key> {
     let services = view.list(Service::RESOURCE, None);
-    services.filter(|one| needs_decision(view, one)).map(|one| one.key.clone()).collect()
+    services
+        .filter(|service| needs_decision(view, service))
+        .map(|service| service.key.clone())
+        .collect()
 }
 
+/// Whether the Service must lose its finalizer because the cloud is off, or must get one.
 fn needs_decision(view: &View, service: &Object) -> bool {
     if is_claimed(service) {
         cloud::settings(view).is_none()

@@ -37,7 +37,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     }
 }
 
-/// The ConfigMap of the cloud also changes with each node that is added, but its labels do not.
+/// Whether the event of a setting may switch the provider. The ConfigMap of the cloud also changes
+/// with each node that is added, but its labels do not.
 pub(super) fn changes_provider(event: &WatchEvent) -> bool {
     api::parts::is_key(&event.object.key)
         || event.before.as_ref().is_none_or(|old| old.facet.labels != event.object.facet.labels)
@@ -71,13 +72,17 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     }
 }
 
-/// A Node that never had a machine, and whose taint a user has removed, is outside the cloud.
+/// Whether the Node has lost its machine. A node that is Ready still runs, whatever the provider
+/// lists. A Node that never had a machine, and whose taint a user has removed, is outside the
+/// cloud.
 fn is_gone(node: &Value, record: &InstanceRecord) -> bool {
     record.state == InstanceState::Missing
         && !is_true(node, "Ready")
         && (!record.id.is_empty() || cloud::has_taint(node, UNINITIALIZED_TAINT))
 }
 
+/// Copies the machine's provider ID, labels and addresses into the Node, and lets it get pods.
+///
 /// A machine that has replaced another under its name changes the provider ID too. Deleting the
 /// Node instead would lock the new machine's agent out.
 fn initialize(mut node: Value, provider: &str, record: &InstanceRecord) -> Value {
@@ -93,6 +98,7 @@ fn initialize(mut node: Value, provider: &str, record: &InstanceRecord) -> Value
     node
 }
 
+/// Deletes the Node, and records `reason` in an Event.
 fn delete(
     Context { view, now, .. }: Context<'_>,
     object: &Object,

@@ -7,6 +7,6 @@ use model::revision::Millis;
 
 /// Returns how many pods failed before this one. A new template or a long-lived pod resets the
 /// count.
-pub(super) fn before(pod: &PodSummary, present: &str, now: Millis) -> u32 {
-    if hash(&pod.object) == present { failure_backoff::earlier_failures(pod, now) } else { 0 }
+pub(super) fn before(pod: &PodSummary, current_hash: &str, now: Millis) -> u32 {
+    if hash(&pod.object) == current_hash { failure_backoff::earlier_failures(pod, now) } else { 0 }
 }

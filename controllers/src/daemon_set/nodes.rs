@@ -20,13 +20,14 @@ pub(super) struct Eligibility {
 
 /// The state of a DaemonSet on one node.
 pub(super) struct NodePods {
-    /// `None` if there is no such node.
+    /// Whether the node may have a pod of the set, or `None` if the node does not exist.
     pub(super) fit: Option<Eligibility>,
-    /// Sorted with bound pods first, then by age, oldest first.
+    /// The set's pods on the node: bound pods first, and among equals the oldest first.
     pub(super) pods: Vec<PodSummary>,
 }
 
 impl NodePods {
+    /// Whether the node should run a pod of the set.
     pub(super) fn runs(&self) -> bool {
         self.fit.is_some_and(|fit| fit.run)
     }
@@ -64,20 +65,21 @@ pub(super) fn group_pods(view: &View, spec: PodSpec<'_>, pods: &[PodSummary]) ->
 /// Checks a node against the template, which must already have the daemon tolerations.
 fn fit(spec: PodSpec<'_>, node: &Object) -> Eligibility {
     let named = spec.node_name();
-    if !(named.is_empty() || named == &*node.key.name)
-        || !matches_node_selector(spec.json(), &node.key.name, &node.facet.labels)
-    {
+    let names_other_node = !named.is_empty() && named != &*node.key.name;
+    if names_other_node || !matches_node_selector(spec.json(), &node.key.name, &node.facet.labels) {
         return Eligibility { run: false, stay: false };
     }
+
+    // `NoSchedule` keeps only new pods away, and `NoExecute` also removes existing ones.
     let taints = taints_of(node);
-    let tolerates = |effect: TaintEffect| {
-        taints
-            .iter()
-            .filter(|taint| taint.effect == effect.as_str())
-            .all(|taint| tolerated(spec.tolerations().as_slice(), taint))
-    };
-    let stay = tolerates(TaintEffect::NoExecute);
-    Eligibility { run: stay && tolerates(TaintEffect::NoSchedule), stay }
+    let stay = tolerates(spec, &taints, TaintEffect::NoExecute);
+    Eligibility { run: stay && tolerates(spec, &taints, TaintEffect::NoSchedule), stay }
+}
+
+/// Whether the pod tolerates all those of `taints` that have this effect.
+fn tolerates(spec: PodSpec<'_>, taints: &[Taint], effect: TaintEffect) -> bool {
+    let mut taints = taints.iter().filter(|taint| taint.effect == effect.as_str());
+    taints.all(|taint| tolerated(spec.tolerations().as_slice(), taint))
 }
 
 fn taints_of(node: &Object) -> Vec<Taint> {

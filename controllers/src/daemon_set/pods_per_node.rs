@@ -55,6 +55,8 @@ fn plan_node(plan: &mut PodChanges, name: &str, node: &NodePods, strategy: &Upda
     let mut waiting = false;
     for pod in node.pods.iter().filter(|pod| pod.object.facet.deleting.is_none()) {
         match pod.phase {
+            // A failed pod stays during its backoff, because it holds the count of failures. The
+            // command that deletes it can pass the count to its replacement.
             PodPhase::Failed => {
                 let before = backoff::before(pod, &strategy.hash, strategy.now);
                 let due = failure_backoff::due(&strategy.view, pod, before);
@@ -74,10 +76,15 @@ fn plan_node(plan: &mut PodChanges, name: &str, node: &NodePods, strategy: &Upda
             _ => running.push(pod),
         }
     }
+
+    // Without surge, a replacement also waits for terminating pods, which may still run.
     let free = deleted == node.pods.len() || strategy.surges();
-    if running.is_empty() && node.runs() && free && !waiting {
+    let needs_pod = running.is_empty() && node.runs();
+    if needs_pod && free && !waiting {
         plan.create.push((name.to_owned(), failed));
     }
+
+    // The pods are sorted, so the one that stays is the oldest bound pod, if any is bound.
     if strategy.surges() {
         limit_surge(plan, &running, strategy);
     } else {

@@ -22,14 +22,19 @@ pub(super) fn plan(nodes: &Nodes, strategy: &UpdateStrategy) -> PodChanges {
     let wanted =
         i64::try_from(nodes.values().filter(|node| node.runs()).count()).unwrap_or(i64::MAX);
     // Skip ineligible nodes without pods.
-    let part = |node: &&NodePods| node.runs() || !node.pods.is_empty();
+    let takes_part = |node: &&NodePods| node.runs() || !node.pods.is_empty();
     match strategy.surge(wanted) {
-        0 => {
-            plan_without_surge(nodes.values().filter(part), strategy, strategy.unavailable(wanted))
-        }
-        surge => {
-            plan_with_surge(nodes.iter().filter(|(_, node)| part(node)), strategy, surge, wanted)
-        }
+        0 => plan_without_surge(
+            nodes.values().filter(takes_part),
+            strategy,
+            strategy.unavailable(wanted),
+        ),
+        surge => plan_with_surge(
+            nodes.iter().filter(|(_, node)| takes_part(node)),
+            strategy,
+            surge,
+            wanted,
+        ),
     }
 }
 
@@ -51,6 +56,7 @@ fn plan_without_surge<'a>(
                 missing += 1;
             }
             Some((Some(new), None)) if strategy.available(new) => {}
+            // Any other node is not known to have one available pod, and uses up the budget.
             _ => missing += 1,
         }
     }

@@ -16,7 +16,7 @@ struct DaemonCounts {
     updated: i64,
 }
 
-/// Only the first pod of each node is counted.
+/// Counts the nodes by the state of their pod. Only the first pod of each node counts.
 fn count(nodes: &Nodes, strategy: &UpdateStrategy) -> DaemonCounts {
     let mut counts = DaemonCounts::default();
     for node in nodes.values().filter(|node| node.fit.is_some()) {

@@ -7,6 +7,7 @@ use model::revision::Millis;
 use serde_json::Value;
 use store::view::View;
 
+/// All that a plan needs to judge a pod: the set's strategy, its current template and the time.
 pub(super) struct UpdateStrategy {
     /// The hash of the current template.
     pub(super) hash: String,
@@ -14,7 +15,7 @@ pub(super) struct UpdateStrategy {
     pub(super) now: Millis,
     /// Seconds that a pod must have been ready to count as available.
     pub(super) min_ready_seconds: i64,
-    /// `None` for the strategy `OnDelete`.
+    /// The field `rollingUpdate`, or `None` for the strategy `OnDelete`.
     rolling: Option<Value>,
 }
 
@@ -57,10 +58,12 @@ impl UpdateStrategy {
         if unavailable == 0 && self.surge(wanted) == 0 { 1 } else { unavailable }
     }
 
+    /// Whether the pod was built from the current template.
     pub(super) fn updated(&self, pod: &PodSummary) -> bool {
         hash(&pod.object) == self.hash
     }
 
+    /// Whether the pod has not finished, and has been ready for `minReadySeconds`.
     pub(super) fn available(&self, pod: &PodSummary) -> bool {
         !pod.finished()
             && pod.available_at(&self.view, self.min_ready_seconds).is_some_and(|at| at <= self.now)

@@ -58,17 +58,19 @@ fn add_tolerations(template: &mut Value) {
     let mut tolerations = PodTemplateSpec::new(template).spec().tolerations().as_slice().to_vec();
     for (key, effect) in TOLERATED.into_iter().chain(host) {
         let wanted = json!({"key": key, "operator": "Exists", "effect": effect.as_str()});
-        let same = |existing: &&mut Value| {
-            let existing = Toleration::new(existing);
-            (existing.key(), existing.operator(), existing.value(), existing.effect())
-                == (key, "Exists", "", effect)
-        };
-        match tolerations.iter_mut().find(same) {
+        match tolerations.iter_mut().find(|existing| is_for(Toleration::new(existing), key, effect))
+        {
             Some(existing) => *existing = wanted,
             None => tolerations.push(wanted),
         }
     }
     PodTemplateSpec::FIELD.spec().tolerations().set(template, tolerations);
+}
+
+/// Whether the toleration equals the default one for this taint, apart from `tolerationSeconds`.
+fn is_for(toleration: Toleration<'_>, key: &str, effect: TaintEffect) -> bool {
+    (toleration.key(), toleration.operator(), toleration.value(), toleration.effect())
+        == (key, "Exists", "", effect)
 }
 
 /// Returns the template pinned to the node `name`. This replaces the required node affinity, which

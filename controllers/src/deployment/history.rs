@@ -37,6 +37,7 @@ pub(crate) fn hash(template: PodTemplateSpec<'_>, collisions: i64) -> String {
     hash_suffix(&[without_hash(template).to_string().as_bytes(), &collisions.to_le_bytes()], 10)
 }
 
+/// Returns the revision of a ReplicaSet, or 0 if its annotation is missing or invalid.
 pub(crate) fn revision(set: ReplicaSet<'_>) -> i64 {
     annotation(set.json(), REVISION).parse().unwrap_or(0)
 }
@@ -62,7 +63,7 @@ pub(crate) fn set_revision(set: &mut Value, new: i64) {
     ReplicaSet::FIELD.metadata().annotations().insert(set, REVISION, new.to_string());
 }
 
-/// A Deployment has the revision of its newest ReplicaSet.
+/// Records the revision of the Deployment's newest ReplicaSet on the Deployment.
 pub(crate) fn set_revision_of_deployment(deployment: &mut Value, revision: i64) {
     Deployment::FIELD.metadata().annotations().insert(deployment, REVISION, revision.to_string());
 }

@@ -8,12 +8,14 @@ use serde_json::Value;
 /// The replica counts of one ReplicaSet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SetSize {
-    /// `spec.replicas`. The functions of this module change it.
+    /// The set's `spec.replicas`, which the functions of this module change.
     pub(crate) wanted: i64,
+    /// The number of the set's available pods.
     pub(crate) available: i64,
-    /// The annotation `max-replicas` it was last scaled under; 0 if it has none.
+    /// The Deployment's replicas plus surge when the set was last scaled (the annotation
+    /// `max-replicas`), or 0 if that is unknown.
     pub(crate) known_max: i64,
-    /// The annotation `desired-replicas`; `None` if it has none.
+    /// The Deployment's replicas when the set was last scaled (the annotation `desired-replicas`).
     pub(crate) known_desired: Option<i64>,
 }
 
@@ -32,10 +34,7 @@ impl RolloutLimits {
         let strategy = deployment.spec().strategy();
         let recreate = strategy.r#type() == UpdateStrategyType::Recreate;
         let default = Value::from("25%");
-        let bound = |bound: IntOrString<'_>, rounding| {
-            let bound = if bound.is_set() { bound } else { IntOrString::from_json(&default) };
-            bound.scaled(desired, rounding).unwrap_or(0).max(0)
-        };
+        let bound = |bound, rounding| resolve(bound, &default, desired, rounding);
         if recreate {
             return Self { desired, surge: 0, unavailable: desired, recreate };
         }
@@ -61,6 +60,12 @@ impl RolloutLimits {
     }
 }
 
+/// Converts `maxSurge` or `maxUnavailable`, or `default` if it is not set, into a number of pods.
+fn resolve(bound: IntOrString<'_>, default: &Value, desired: i64, rounding: Rounding) -> i64 {
+    let bound = if bound.is_set() { bound } else { IntOrString::from_json(default) };
+    bound.scaled(desired, rounding).unwrap_or(0).max(0)
+}
+
 /// The replicas with which a new ReplicaSet starts beside `others`.
 pub(crate) fn initial_replicas(limits: RolloutLimits, others: &[SetSize]) -> i64 {
     if limits.recreate {
@@ -70,10 +75,16 @@ pub(crate) fn initial_replicas(limits: RolloutLimits, others: &[SetSize]) -> i64
     (limits.desired + limits.surge - total).clamp(0, limits.desired)
 }
 
-/// One step of a rolling update. `old` is ordered from the oldest.
+/// Takes one step of a rolling update. `old` is ordered from the oldest.
+///
+/// Suppose that 10 replicas are desired, with a surge of 3 and 2 unavailable. From 10 available old
+/// pods, the first step gives 3 new and 8 old replicas, and the second 5 and 8. From then on, each
+/// new pod that becomes available lets one old pod go.
 pub(crate) fn roll(limits: RolloutLimits, new: &mut SetSize, old: &mut [SetSize]) {
     let total =
         |old: &[SetSize], new: &SetSize| old.iter().map(|set| set.wanted).sum::<i64>() + new.wanted;
+
+    // Scale the new set up as far as `maxSurge` allows.
     if new.wanted > limits.desired {
         new.wanted = limits.desired;
     } else if new.wanted < limits.desired {
@@ -81,7 +92,9 @@ pub(crate) fn roll(limits: RolloutLimits, new: &mut SetSize, old: &mut [SetSize]
         let budget = if injected(Bug::MaxSurgeIgnored) { limits.desired } else { budget };
         new.wanted += budget.min(limits.desired - new.wanted);
     }
-    // Unavailable pods of the new set reduce how far the old sets may be scaled down.
+
+    // Remove unavailable old pods first, because that costs no availability. Unavailable pods of
+    // the new set reduce how far the old sets may be scaled down.
     let missing = (new.wanted - new.available).max(0);
     let mut removable = total(old, new) - limits.min_available() - missing;
     for set in old.iter_mut() {
@@ -90,6 +103,8 @@ pub(crate) fn roll(limits: RolloutLimits, new: &mut SetSize, old: &mut [SetSize]
         set.wanted -= removed;
         removable -= removed;
     }
+
+    // Then remove available old pods as far as `maxUnavailable` allows.
     let available: i64 =
         old.iter().map(|set| set.available.min(set.wanted)).sum::<i64>() + new.available;
     let mut spare = (available - limits.min_available()).max(0);
@@ -107,6 +122,7 @@ pub(crate) fn roll(limits: RolloutLimits, new: &mut SetSize, old: &mut [SetSize]
 /// Scales to `spec.replicas` without advancing the rollout. `sets` is sorted oldest first, and
 /// `new` is the index of the set with the current template.
 pub(crate) fn scale(limits: RolloutLimits, sets: &mut [SetSize], new: Option<usize>) {
+    // Outside a rollout, one set gets all replicas.
     let active: Vec<usize> = (0..sets.len()).filter(|at| sets[*at].wanted > 0).collect();
     let only = match &active[..] {
         [] => new.or(sets.len().checked_sub(1)),
@@ -117,6 +133,8 @@ pub(crate) fn scale(limits: RolloutLimits, sets: &mut [SetSize], new: Option<usi
         sets[only].wanted = limits.desired;
         return;
     }
+
+    // If the new set alone has all desired pods available, the old sets are not needed.
     if let Some(new) = new
         && sets[new].wanted == limits.desired
         && sets[new].available == limits.desired
@@ -134,6 +152,8 @@ pub(crate) fn scale(limits: RolloutLimits, sets: &mut [SetSize], new: Option<usi
 
 /// Spreads the change over the active sets in proportion to their size, the remainder to the
 /// largest.
+///
+/// For example, if the limit of pods grows from 10 to 15, sets of 8 and 2 become 12 and 3.
 fn scale_proportionally(limits: RolloutLimits, sets: &mut [SetSize], mut active: Vec<usize>) {
     let total: i64 = active.iter().map(|at| sets[*at].wanted).sum();
     let change = limits.max_pods() - total;

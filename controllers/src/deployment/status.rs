@@ -28,7 +28,9 @@ pub(crate) struct DeploymentCounts {
 pub(crate) enum NewReplicaSet {
     /// No ReplicaSet has the current template yet, for example because the Deployment is paused.
     None,
+    /// This decision creates the ReplicaSet of this name.
     Created(String),
+    /// The ReplicaSet of this name already has the current template.
     Found(String),
     /// Admission has refused to create it, with this message.
     Refused(String),
@@ -81,11 +83,15 @@ pub(crate) fn put_replica_failure<'a>(
         put(deployment, StatusCondition { kind, status: "True", reason, message }, now, true);
     } else if find(deployment, kind).is_some() {
         let all = Deployment::new(deployment).status().conditions().iter();
-        let others = all.filter(|one| one.r#type() != kind).map(|one| one.json().clone()).collect();
+        let others = all
+            .filter(|condition| condition.r#type() != kind)
+            .map(|condition| condition.json().clone())
+            .collect();
         Deployment::FIELD.status().conditions().set_items(deployment, others);
     }
 }
 
+/// Sets the condition `Available`: whether the Deployment is within `maxUnavailable`.
 fn put_available(
     deployment: &mut Value,
     limits: RolloutLimits,
@@ -118,6 +124,12 @@ pub(crate) fn complete(limits: RolloutLimits, counts: DeploymentCounts) -> bool 
         && counts.available == limits.desired
 }
 
+/// Sets the condition `Progressing`, and returns when its deadline passes if one is running. `old`
+/// has the counts of the stored status.
+///
+/// The condition is the only memory of a rollout: its reason is the state, and its `lastUpdateTime`
+/// is the time of the last progress. So the deadline limits the time without progress, not the
+/// length of the whole rollout.
 fn put_progress(
     deployment: &mut Value,
     limits: RolloutLimits,
@@ -128,6 +140,8 @@ fn put_progress(
 ) -> Option<Millis> {
     let deadline =
         Deployment::new(deployment).spec().progress_deadline_seconds().unwrap_or(PROGRESS_SECONDS);
+
+    // As in Kubernetes, the largest value of the field means that there is no deadline.
     if deadline >= i64::from(i32::MAX) {
         return None;
     }
@@ -137,12 +151,15 @@ fn put_progress(
         put(deployment, StatusCondition { kind: PROGRESSING, status, reason, message }, now, true);
     };
 
+    // No deadline runs during a pause. A pause does not hide that the deadline had passed before.
     if Deployment::new(deployment).spec().paused() {
         if reason != Some("ProgressDeadlineExceeded") {
             progress(deployment, "Unknown", "DeploymentPaused", "Deployment is paused");
         }
         return None;
     }
+
+    // Progress can be measured only on a new set that existed before this decision.
     let name = match newest {
         NewReplicaSet::None => return None,
         NewReplicaSet::Refused(message) => {
@@ -156,6 +173,9 @@ fn put_progress(
         }
         NewReplicaSet::Found(name) => name,
     };
+
+    // Start the deadline if there was no condition yet, or restart it after a pause, so that the
+    // paused time does not count.
     match reason {
         None => {
             let message = format!("Found new replica set \"{name}\"");
@@ -166,21 +186,24 @@ fn put_progress(
         }
         _ => {}
     }
-    if reason == Some("NewReplicaSetAvailable") && counts.replicas == counts.updated {
+
+    // A finished rollout stays finished while all pods have the current template. A pod that
+    // crashes a week later must not cause `ProgressDeadlineExceeded`.
+    let stays_finished =
+        reason == Some("NewReplicaSetAvailable") && counts.replicas == counts.updated;
+    if stays_finished {
         return None;
     }
-    let progressed = counts.updated > old.updated
-        || counts.replicas - counts.updated < old.replicas - old.updated
-        || counts.ready > old.ready
-        || counts.available > old.available;
+
     if complete(limits, counts) {
         let message = format!("ReplicaSet \"{name}\" has successfully progressed.");
         progress(deployment, "True", "NewReplicaSetAvailable", &message);
         return None;
     }
-    if progressed {
+    if has_progressed(old, counts) {
         let message = format!("ReplicaSet \"{name}\" is progressing.");
         progress(deployment, "True", "ReplicaSetUpdated", &message);
+        // Each step restarts the deadline, even if the condition's text stays the same.
         touch(deployment, PROGRESSING, now);
     } else if due(view, Deployment::new(deployment), deadline).is_some_and(|due| due <= now) {
         let message = format!("ReplicaSet \"{name}\" has timed out progressing.");
@@ -190,11 +213,20 @@ fn put_progress(
     due(view, Deployment::new(deployment), deadline).filter(|due| *due > now)
 }
 
+/// Whether there are more updated, ready or available pods than before, or fewer outdated ones.
+fn has_progressed(old: DeploymentCounts, new: DeploymentCounts) -> bool {
+    new.updated > old.updated
+        || new.replicas - new.updated < old.replicas - old.updated
+        || new.ready > old.ready
+        || new.available > old.available
+}
+
 fn progressing(deployment: Deployment<'_>) -> Option<DeploymentCondition<'_>> {
     find(deployment.json(), PROGRESSING).map(DeploymentCondition::new)
 }
 
-/// When the deadline passes, counted from the last progress.
+/// Returns when the deadline passes, counted from the last progress, or `None` if the rollout has
+/// finished or timed out.
 fn due(view: &View, deployment: Deployment<'_>, seconds: i64) -> Option<Millis> {
     let condition = progressing(deployment)?;
     if matches!(condition.reason(), "NewReplicaSetAvailable" | "ProgressDeadlineExceeded") {

@@ -62,6 +62,8 @@ fn deployment_of<'a>(view: &'a View, object: &'a Object) -> &'a Object {
     find_controller(view, object).unwrap_or(object)
 }
 
+/// Returns the desired replicas of a controller. For a custom kind it follows the path of the
+/// subresource `scale`, and prefers the version in which the object is stored.
 fn replicas(view: &View, object: &Object) -> Result<i64, String> {
     let resource = &*object.key.resource;
     if BUILT_IN.contains(&resource) {

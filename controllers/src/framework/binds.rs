@@ -5,6 +5,7 @@ use api::typed::apps_v1::ReplicaSet;
 use model::watch_event::WatchEvent;
 use store::view::View;
 
+/// Whether the event is the binding of a pod to a node.
 pub(crate) fn is_bind(event: &WatchEvent) -> bool {
     event.before.as_ref().is_some_and(|before| binding::is_bind(before, &event.object))
 }

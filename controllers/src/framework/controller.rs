@@ -1,4 +1,14 @@
 //! The interface of a controller: a name and three pure functions.
+//!
+//! The caller passes each change of the cluster to `keys`, queues the keys that it returns, and
+//! calls [`Controller::decision_with`] for each. A decision does not learn which change queued it.
+//! It compares the wanted state with the view, so a new leader needs nothing but `all` to continue.
+//!
+//! Each controller must keep these rules:
+//! - A decision about objects that are as wanted writes nothing. Writes queue keys, so the
+//!   controller would otherwise never stop.
+//! - A command writes each key at most once.
+//! - A decision that waits for a time sets `wake_at`, because no change announces that time.
 use crate::framework::admission::Admission;
 use crate::framework::admission::questions::{Author, OpenQuestion};
 use crate::framework::objects::ObjectError;
@@ -16,8 +26,30 @@ use store::view::View;
 /// A controller. The caller keeps at most one decision for each key in flight, and makes the next
 /// one on a view that includes the outcome. This replaces Kubernetes' expectations cache. After a
 /// write conflict, the caller decides the key again.
+///
+/// # Examples
+///
+/// In an empty cluster, the controller `bootstrap` proposes the standard namespaces:
+///
+/// ```
+/// use store::context::Context;
+/// use store::view::View;
+///
+/// let mut controllers = controllers::all().iter();
+/// let bootstrap = controllers.find(|found| found.name == "bootstrap").expect("it is built in");
+/// let view = View::default();
+///
+/// let keys = (bootstrap.all)(&view);
+/// let decision = bootstrap.decision(Context::of(&view), &keys[0]);
+/// let writes = &decision.commands[0].writes;
+/// assert!(writes.iter().any(|write| &*write.key.name == "kube-system"));
+///
+/// // Nothing was written, so the same input gives the same decision.
+/// assert_eq!(bootstrap.decision(Context::of(&view), &keys[0]), decision);
+/// ```
 #[derive(Clone, Copy, Debug)]
 pub struct Controller {
+    /// The name that identifies the controller, such as `replica_set`.
     pub name: &'static str,
     /// Returns the keys that an event affects. The view includes the event. This runs for every
     /// event and must be cheap.
@@ -57,7 +89,9 @@ impl Controller {
             admission.apply(context, author, decision)
         };
 
-        // Controllers build their pods differently if each becomes a question.
+        // Controllers build their pods differently if each becomes a question, and `began` tells
+        // them so. The template usually shows in advance that pods will be questions. If only the
+        // finished pod shows it, the key is decided a second time.
         let first = Answers { began: Some(view.revision()), ..Answers::default() };
         let asking = Context { answers: &first, ..context };
         let (decision, questions) = if context.answers.began.is_some() {
@@ -70,6 +104,8 @@ impl Controller {
             if has_pod { admitted(asking) } else { (decision, questions) }
         };
 
+        // Releases and charges come after admission, which can drop a write or change how much of a
+        // quota an object uses.
         let decision = allocations::add_releases(view, decision);
         if charges_early {
             return (decision, questions);
@@ -77,8 +113,8 @@ impl Controller {
         (quota::add_charges(context, key, decision), questions)
     }
 
-    /// If an object is invalid or too large, the decision only records a Warning Event, once, and
-    /// is retried later.
+    /// Calls `decide`, and shortens the commands that are too large. If an object is invalid or too
+    /// large, the decision only records a Warning Event, once, and is retried later.
     fn limited(&self, context: Context<'_>, key: &Key) -> Decision {
         let Context { view, now, .. } = context;
         let decision = (self.decide)(context, key).unwrap_or_else(|error| Decision {

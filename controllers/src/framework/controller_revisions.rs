@@ -62,7 +62,9 @@ impl HistoryEntry {
 pub(crate) struct History {
     owner_kind: &'static RevisionOwner,
     entries: Vec<HistoryEntry>,
+    /// The name of the revision of the pods that are not updated yet.
     current: String,
+    /// The name of the revision of the template in the set's spec.
     update: String,
 }
 
@@ -74,12 +76,10 @@ impl History {
         selector: &LabelSelector,
         owner_kind: &'static RevisionOwner,
     ) -> Self {
-        let own = |object: &Arc<Object>| HistoryEntry {
-            object: Some(object.clone()),
-            value: object.value(),
-        };
-        let mut entries: Vec<HistoryEntry> =
-            controlled(view, ControllerRevision::RESOURCE, owner).into_iter().map(own).collect();
+        let mut entries: Vec<HistoryEntry> = controlled(view, ControllerRevision::RESOURCE, owner)
+            .into_iter()
+            .map(|object| HistoryEntry { object: Some(object.clone()), value: object.value() })
+            .collect();
         if owner.facet.deleting.is_none() {
             for orphan in
                 orphans(view, ControllerRevision::RESOURCE, &owner.key.namespace, selector)
@@ -95,6 +95,7 @@ impl History {
             let created = entry.object.as_ref().map(|object| object.created);
             (entry.number(), created, entry.name().to_owned())
         });
+
         let status = StatefulSet::FIELD.status().decode(owner);
         let status = StatefulSetStatus::new(&status);
         Self {
@@ -123,6 +124,7 @@ impl History {
         // Among equal revisions, use the newest.
         match self.entries.iter_mut().rev().find(|entry| *entry.revision().data() == data) {
             Some(found) => {
+                // After a rollback, an old revision becomes the newest again.
                 if found.number() + 1 != next {
                     ControllerRevision::FIELD.revision().set(&mut found.value, next);
                 }
@@ -134,6 +136,7 @@ impl History {
                 self.entries.push(HistoryEntry { object: None, value: revision });
             }
         }
+
         if !self.entries.iter().any(|entry| entry.name() == self.current) {
             self.current.clone_from(&self.update);
         }
@@ -182,7 +185,8 @@ impl History {
         }
     }
 
-    /// Writes new and changed revisions, and deletes the oldest unused ones beyond `limit`.
+    /// Writes new and changed revisions, and deletes the oldest unused ones beyond `limit`. `live`
+    /// has the names of the revisions that pods use.
     pub(crate) fn writes(
         &self,
         live: &BTreeSet<String>,
@@ -199,9 +203,9 @@ impl History {
             };
             let name = entry.name();
             let used = name == self.current || name == self.update || live.contains(name);
-            let kept = entry.object.is_some()
+            let counts_towards_limit = entry.object.is_some()
                 && (!used || (self.owner_kind.counts_used && name != self.update));
-            counted += usize::from(kept);
+            counted += usize::from(counts_towards_limit);
             // A command may write each key only once, so a later decision deletes a revision that
             // is written now.
             if let Some(object) = entry.object.as_ref()
@@ -211,6 +215,7 @@ impl History {
             }
             writes.extend(write);
         }
+
         let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(REVISION_HISTORY);
         let surplus = counted.saturating_sub(limit);
         let ended = old.into_iter().take(surplus).filter(|(_, written)| !written);
@@ -250,6 +255,7 @@ fn new_revision(
     if collisions > 0 {
         StatefulSet::FIELD.status().collision_count().set(value, collisions);
     }
+
     let reference = controller_reference(StatefulSet::API_VERSION, owner_kind.kind, owner);
     let mut revision = json!({
         "apiVersion": "apps/v1", "kind": "ControllerRevision",

@@ -18,8 +18,10 @@ pub fn write(
     now: Millis,
 ) -> Option<Write> {
     let key = report.key(about);
-    view.get(Namespace::RESOURCE, "", &key.namespace)
-        .filter(|namespace| namespace.facet.deleting.is_none())?;
+    let namespace = view.get(Namespace::RESOURCE, "", &key.namespace)?;
+    if namespace.facet.deleting.is_some() {
+        return None;
+    }
     report.write(about, view.get_key(&key).map(AsRef::as_ref), now)
 }
 

@@ -12,7 +12,7 @@ use serde_json::Value;
 use std::time::Duration;
 use store::view::View;
 
-/// The number of consecutive failures before this pod.
+/// The annotation of a pod with the number of consecutive failures before that pod.
 const ANNOTATION: &str = "rutter.dev/failed-before";
 
 /// Returns how many pods failed before this one. A pod older than twice the maximum delay resets
@@ -37,7 +37,7 @@ pub(crate) fn record(pod: &mut Value, failures: u32) {
     }
 }
 
-/// Returns the delay in milliseconds.
+/// Returns the delay after `failures` earlier failures. The first failure has no delay.
 fn delay_millis(failures: u32) -> u64 {
     let Some(doublings) = failures.checked_sub(1) else { return 0 };
     doubling(FAILED_POD_WAIT_FIRST, doublings, FAILED_POD_WAIT_MAX).as_millis() as u64

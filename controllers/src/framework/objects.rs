@@ -19,8 +19,10 @@ use store::view::View;
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action}: {problem}")]
 pub struct ObjectError {
+    /// What the controller tried, such as `create the Pod`.
     action: String,
-    /// It has no generated name, so that each retry reports the same Event.
+    /// Why the object was refused. The text has no generated name, so that each retry reports the
+    /// same Event.
     problem: String,
     /// The reason of the Event.
     reason: &'static str,
@@ -29,7 +31,7 @@ pub struct ObjectError {
 }
 
 impl ObjectError {
-    /// An error about a new object. Its controller, if it has one, gets the Event.
+    /// Describes a refused create. The new object's controller, if it has one, gets the Event.
     pub(super) fn of_create(new: AnyObject<'_>, error: WriteError) -> Self {
         let metadata = new.metadata();
         let mut owners = metadata.owner_references().iter();
@@ -50,7 +52,7 @@ impl ObjectError {
         }
     }
 
-    /// An error about the next value of `object`.
+    /// Describes a refused update of `object`, which gets the Event.
     pub(super) fn of_update(object: &Object, new: AnyObject<'_>, error: WriteError) -> Self {
         Self {
             action: format!("update the {}", new.kind()),
@@ -143,6 +145,7 @@ pub(crate) fn refusal<'a>(
     namespace: &str,
     name: &str,
 ) -> Option<&'a str> {
+    // Most decisions have no answers, and need not build the key.
     context.answers.began?;
     context.answers.refusal(&Key::new(resource, namespace, name), Action::Create)
 }

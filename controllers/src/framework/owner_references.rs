@@ -4,7 +4,6 @@ use api::selector::LabelSelector;
 use api::typed::AnyObject;
 use api::typed::meta_v1::OwnerReference;
 use model::object::Object;
-use model::object::facet::Owner;
 use model::object::key::Key;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -24,12 +23,15 @@ pub(crate) fn controlled<'a>(
     resource: &str,
     owner: &Object,
 ) -> Vec<&'a Arc<Object>> {
-    let controls = |object: &&Arc<Object>| {
-        &*object.key.resource == resource
-            && object.key.namespace == owner.key.namespace
-            && object.facet.controller().is_some_and(|reference| reference.uid == owner.uid.0)
-    };
-    view.list_by_owner(owner.uid).filter(controls).collect()
+    let dependents =
+        view.list_by_owner(owner.uid).filter(|object| &*object.key.resource == resource);
+    dependents.filter(|object| controls(owner, object)).collect()
+}
+
+/// Whether `object` is in the namespace of `owner`, and names it as its controller.
+fn controls(owner: &Object, object: &Object) -> bool {
+    object.key.namespace == owner.key.namespace
+        && object.facet.controller().is_some_and(|reference| reference.uid == owner.uid.0)
 }
 
 /// The objects of `resource` in the namespace that match, have no controller and are not being
@@ -45,11 +47,13 @@ pub(crate) fn orphans<'a>(
     objects
 }
 
+/// Whether the object has no controller and is not being deleted.
 pub(crate) fn adoptable(object: &Object) -> bool {
     object.facet.controller().is_none() && object.facet.deleting.is_none()
 }
 
-/// `dependent` with `reference` among its owners.
+/// Returns the JSON of `dependent` with `reference` among its owners, in place of any reference
+/// with the same uid.
 pub(crate) fn with_owner(dependent: &Object, reference: Value) -> Value {
     let mut value = dependent.value();
     let uid = OwnerReference::new(&reference).uid();
@@ -78,7 +82,6 @@ pub(crate) fn owners_except(
 
 /// The key of the controller of `object` if it is of `kind`, whose resource is `resource`.
 pub(crate) fn controller_key(object: &Object, kind: &str, resource: &str) -> Option<Key> {
-    let is = |owner: &&Owner| &*owner.kind == kind;
-    let owner = object.facet.controller().filter(is)?;
+    let owner = object.facet.controller().filter(|owner| &*owner.kind == kind)?;
     Some(Key::new(resource, &object.key.namespace, &owner.name))
 }

@@ -20,9 +20,10 @@ use store::view::View;
 #[derive(Clone, Debug)]
 pub(crate) struct PodSummary {
     pub(crate) object: Arc<Object>,
+    /// The name of the pod's node. It is empty while the pod is not bound.
     pub(crate) node: String,
     pub(crate) phase: PodPhase,
-    /// Since when it is ready; `None` if it is not.
+    /// The time since which the pod is ready, or `None` if it is not ready.
     pub(crate) ready: Option<Millis>,
 }
 
@@ -50,7 +51,7 @@ pub(crate) fn is_minor_update(event: &WatchEvent) -> bool {
 }
 
 impl PodSummary {
-    /// A pod with malformed fields reads as unbound, unfinished and not ready.
+    /// Summarizes a pod. One with malformed fields reads as unbound, unfinished and not ready.
     pub(crate) fn read(object: &Arc<Object>) -> Self {
         Self {
             object: object.clone(),
@@ -77,16 +78,17 @@ impl PodSummary {
         self.object.value_at(&path).as_str().and_then(|cost| cost.parse().ok()).unwrap_or(0)
     }
 
-    /// Whether it still counts as a replica: not finished, not being deleted.
+    /// Whether the pod still counts as a replica: it has not finished and is not being deleted.
     pub(crate) fn active(&self) -> bool {
         !self.finished() && self.object.facet.deleting.is_none()
     }
 
+    /// Whether the pod has succeeded or failed.
     pub(crate) fn finished(&self) -> bool {
         self.phase.is_terminal()
     }
 
-    /// When it will have been ready for `seconds`; `None` if it is not ready.
+    /// Returns when the pod will have been ready for `seconds`, or `None` if it is not ready.
     pub(crate) fn available_at(&self, view: &View, seconds: i64) -> Option<Millis> {
         let since = self.ready?;
         let wait = u64::try_from(seconds).unwrap_or(0).saturating_mul(1_000);
@@ -191,6 +193,9 @@ pub(crate) fn from_template(
 
 /// An admitted and encoded pod. Its replicas differ from it only in the suffix of their name and of
 /// their token volume's name.
+///
+/// A replica is a copy of the bytes with another suffix, so a batch of pods is admitted, validated
+/// and encoded only once.
 pub(crate) struct Prototype {
     write: Write,
     /// The offset of each suffix in the JSON.
@@ -198,7 +203,8 @@ pub(crate) struct Prototype {
 }
 
 impl Prototype {
-    /// `pod` was built from `template`, with a name from `generate_name`.
+    /// Encodes `pod` and finds its suffixes. The pod must have been built from `template`, with a
+    /// name from `generate_name`.
     pub(crate) fn new(template: PodTemplateSpec<'_>, pod: Pod<'_>) -> Result<Self, ObjectError> {
         let write = create(Pod::RESOURCE, pod.json())?;
         let Change::Put(body) = &write.change else { unreachable!("a create has a body") };

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
+/// Returns the ResourceQuotas of a namespace. No quota applies to cluster-scoped objects.
 fn quotas(view: &View, namespace: &str) -> Vec<Arc<Object>> {
     if namespace.is_empty() {
         return Vec::new();
@@ -59,6 +60,7 @@ impl Created {
         let list = |resource: &str| view.list(resource, Some(namespace)).cloned().collect();
         let object = ChargedObject { resource: &key.resource, old: None, new };
 
+        // The charged quotas replace the private copies, so that the next object sees this usage.
         for Write { key, change, .. } in charge(quotas, &[object], &list)? {
             let quota = quotas.iter_mut().find(|quota| quota.key == key);
             if let (Some(quota), Change::Put(body)) = (quota, change) {
@@ -116,23 +118,28 @@ pub(super) fn fit<'a>(view: &View, writes: impl Iterator<Item = &'a Write>) -> b
     charges(view, writes).is_ok()
 }
 
+/// Returns the updates of quotas that charge the objects which `writes` create, or the reason why
+/// the objects do not fit.
 fn charges<'a>(view: &View, writes: impl Iterator<Item = &'a Write>) -> Result<Vec<Write>, String> {
     let mut by_namespace: BTreeMap<&str, Vec<&Write>> = BTreeMap::new();
     for write in writes.filter(|write| created_body(write).is_some()) {
         by_namespace.entry(&write.key.namespace).or_default().push(write);
     }
+
     let mut all = Vec::new();
     for (namespace, writes) in by_namespace {
         let quotas = quotas(view, namespace);
         if quotas.is_empty() {
             continue;
         }
-        // The replicas of a prototype share its facet, and differ only in names.
+
+        // The replicas of a prototype share its facet, and differ only in names, so one of them is
+        // decoded for all.
         let bodies =
             writes.iter().filter_map(|write| Some((&*write.key.resource, created_body(write)?)));
         let bodies: Vec<(&str, &Body)> = bodies.collect();
         let replicas: Vec<_> = bodies
-            .chunk_by(|(_, one), (_, next)| Arc::ptr_eq(&one.facet, &next.facet))
+            .chunk_by(|(_, body), (_, next)| Arc::ptr_eq(&body.facet, &next.facet))
             .map(|replicas| (replicas, value(replicas[0].1)))
             .collect();
         let mut created = Vec::new();

@@ -10,7 +10,7 @@ use model::object::{Object, raw};
 use std::sync::Arc;
 use store::view::View;
 
-/// A `LabelSelector`; `None` if it is malformed, null or empty.
+/// Parses a label selector. Returns `None` if it is malformed, null or empty.
 pub(crate) fn read(selector: meta_v1::LabelSelector<'_>) -> Option<LabelSelector> {
     LabelSelector::of(selector.json()).ok().filter(LabelSelector::has_requirements)
 }
@@ -31,7 +31,7 @@ pub(crate) fn selects(workload: &Object, dependent: &Object) -> bool {
     of_workload(workload).is_some_and(|selector| selector.matches(&dependent.facet))
 }
 
-/// A plain map of labels, as a Service has it; `None` if it is empty.
+/// Parses a plain map of labels, as a Service has it. Returns `None` if the map is empty.
 pub(crate) fn of_labels(labels: Map<'_, &str>) -> Option<LabelSelector> {
     Some(LabelSelector::of_map(labels.json())).filter(LabelSelector::has_requirements)
 }
@@ -45,9 +45,11 @@ pub fn selected<'a>(
     namespace: &str,
     selector: &LabelSelector,
 ) -> Vec<&'a Arc<Object>> {
-    let exact = selector.requirements().filter_map(|one| match (one.operator, &one.values[..]) {
-        (Operator::In, [value]) => Some((&*one.key, &**value)),
-        _ => None,
+    let exact = selector.requirements().filter_map(|requirement| {
+        match (requirement.operator, &requirement.values[..]) {
+            (Operator::In, [value]) => Some((&*requirement.key, &**value)),
+            _ => None,
+        }
     });
     let mut objects = view.list_by_labels(resource, namespace, &exact.collect::<Vec<_>>());
     objects.retain(|object| selector.matches(&object.facet));

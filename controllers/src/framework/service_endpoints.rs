@@ -54,6 +54,8 @@ impl<'a> TargetPorts<'a> {
         numbers
     }
 
+    /// Returns `name` if a port of the Service targets it. The result borrows from the Service, so
+    /// it outlives the pod's name.
     fn find(&self, name: PortName<'_>) -> Option<PortName<'a>> {
         let named: &BTreeMap<PortName<'_>, Vec<ServicePort<'a>>> = &self.named;
         let port = named.get(&name)?.first()?;
@@ -99,6 +101,7 @@ pub(crate) struct PodEndpoint<'a> {
 }
 
 impl<'a> PodEndpoint<'a> {
+    /// Returns `None` if the pod has finished or has no usable address.
     pub(crate) fn of(view: &View, pod: &'a Object) -> Option<Self> {
         let ip = pod.facet.field("status.podIP")?;
         let node = pod.facet.field("spec.nodeName").unwrap_or_default();

@@ -1,5 +1,9 @@
 //! Builds the writes of controllers. Each is conditional on the revision that was read. Deletions
 //! respect grace periods and finalizers, as in the API server.
+//!
+//! If an object changes between a decision and its command, the condition fails, the whole command
+//! is refused, and the key is decided again. So a controller never overwrites a change that it has
+//! not seen.
 use crate::framework::objects::ObjectError;
 use crate::limits::{
     BURST_PODS, COMMAND_BYTES, COMMAND_BYTES_MAX, COMMAND_WRITES_MAX, POD_EVENTS_MAX, SWEEP_WRITES,
@@ -19,6 +23,23 @@ use model::revision::Millis;
 use serde_json::Value;
 
 /// Creates an object under the namespace and name in `value`, which must be in its final form.
+///
+/// # Examples
+///
+/// ```
+/// use controllers::framework::writes::create;
+/// use model::command::Condition;
+/// use serde_json::json;
+///
+/// let metadata = json!({"namespace": "default", "name": "settings"});
+/// let mut value = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
+/// let write = create("configmaps", &value).expect("the ConfigMap is valid");
+/// assert_eq!(write.condition, Condition::Absent);
+///
+/// // A controller's object is validated like a client's.
+/// value["metadata"]["name"] = json!("Not a name");
+/// assert!(create("configmaps", &value).is_err());
+/// ```
 ///
 /// # Errors
 /// If the object is invalid or too large.
@@ -97,25 +118,15 @@ impl Writes {
     }
 }
 
-/// Shortens each command that the log would refuse for its size, again and again. Most of its
-/// Events are dropped. If that is not enough, its last writes are left to the next decision.
+/// Shortens each command that is too large for the log, which would refuse it in every retry. Most
+/// of its Events are dropped. If that is not enough, its last writes are left to the next decision.
 pub(super) fn limit_commands(mut decision: Decision, now: Millis) -> Decision {
-    let fitting = |writes: &[Write]| {
-        let mut bytes = 0;
-        let within = writes.iter().take(COMMAND_WRITES_MAX).take_while(|write| {
-            bytes += write_size(write);
-            bytes <= COMMAND_BYTES_MAX
-        });
-        within.count()
-    };
     for ProposedCommand { writes, .. } in &mut decision.commands {
         if fitting(writes) == writes.len() {
             continue;
         }
-        let is_event = |write: &mut Write| {
-            &*write.key.resource == Event::RESOURCE && write.change != Change::Delete
-        };
-        let mut events: Vec<Write> = writes.extract_if(.., is_event).collect();
+        // The Events move to the end, so that they are cut first.
+        let mut events: Vec<Write> = writes.extract_if(.., |write| records_event(write)).collect();
         if fitting(writes) < writes.len() {
             decision.wake_at = Some(now);
         }
@@ -124,6 +135,21 @@ pub(super) fn limit_commands(mut decision: Decision, now: Millis) -> Decision {
         writes.truncate(fitting(writes));
     }
     decision
+}
+
+/// Returns how many of the first writes fit into one command.
+fn fitting(writes: &[Write]) -> usize {
+    let mut bytes = 0;
+    let within = writes.iter().take(COMMAND_WRITES_MAX).take_while(|write| {
+        bytes += write_size(write);
+        bytes <= COMMAND_BYTES_MAX
+    });
+    within.count()
+}
+
+/// Whether the write records an Event, and so may be dropped. The deletion of an Event may not.
+fn records_event(write: &Write) -> bool {
+    &*write.key.resource == Event::RESOURCE && write.change != Change::Delete
 }
 
 /// Removes `object` immediately, ignoring finalizers.
@@ -136,8 +162,8 @@ pub fn remove(object: &Object) -> Write {
     }
 }
 
-/// Deletes `object` as a client's DELETE would. `finalizer` is one to add first
-/// (`foregroundDeletion`), or empty. `None` if its deletion has already begun.
+/// Deletes `object` as a client's DELETE would. `finalizer` is a finalizer to add first
+/// (`foregroundDeletion`), or empty. Returns `None` if the deletion has already begun.
 pub(crate) fn begin_deletion(
     object: &Object,
     finalizer: &str,
@@ -145,7 +171,9 @@ pub(crate) fn begin_deletion(
 ) -> Result<Option<Write>, ObjectError> {
     let strategy = &api::kinds::strategy_of(&object.key.resource).delete;
     let waits = strategy.grace_seconds.is_some() || strategy.finalizer.is_some();
-    if !waits && !object.facet.finalizers && finalizer.is_empty() {
+    // An object whose deletion nothing can delay need not be decoded.
+    let is_immediate = !waits && !object.facet.finalizers && finalizer.is_empty();
+    if is_immediate {
         return Ok(object.facet.deleting.is_none().then(|| remove(object)));
     }
     begin(object, object.value(), finalizer, now)
@@ -173,6 +201,8 @@ fn grace_seconds(object: &Object) -> Option<GraceSeconds> {
     api::kinds::strategy_of(&object.key.resource).delete.grace_seconds
 }
 
+/// Replaces `object` with `value`, marked as being deleted, or removes it if neither a finalizer
+/// nor a grace period keeps it.
 fn begin(
     object: &Object,
     mut value: Value,
@@ -200,17 +230,16 @@ pub(crate) fn drop_finalizer(object: &Object, finalizer: &str) -> Option<Write> 
     let value = without_finalizer(object.value(), finalizer);
     let metadata = AnyObject::new(&value).metadata();
     let graceful = metadata.deletion_grace_period_seconds().unwrap_or(0) > 0;
-    if metadata.finalizers().is_empty()
-        && object.facet.deleting.is_some()
-        && !(graceful && grace_seconds(object).is_some())
-    {
+    let waits_for_node = graceful && grace_seconds(object).is_some();
+    let is_released = metadata.finalizers().is_empty() && object.facet.deleting.is_some();
+    if is_released && !waits_for_node {
         return Some(remove(object));
     }
     // With a finalizer less, the object is neither larger nor less valid than the stored one.
     replace(object, &value).ok().flatten()
 }
 
-/// `value` without that finalizer.
+/// Returns `value` without `finalizer`.
 pub(crate) fn without_finalizer(mut value: Value, finalizer: &str) -> Value {
     let finalizers = AnyObject::new(&value).metadata().finalizers().iter();
     let others = finalizers.filter(|name| *name != finalizer).map(Value::from).collect();

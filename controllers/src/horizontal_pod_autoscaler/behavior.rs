@@ -1,5 +1,5 @@
-//! `spec.behavior`: tolerances, stabilization windows and scaling policies. Their history is stored
-//! in the autoscaler, so it survives a change of leader.
+//! Applies an autoscaler's `spec.behavior`: tolerances, stabilization windows and scaling policies.
+//! Their history is stored in the autoscaler, so it survives a change of leader.
 use super::metric::Tolerance;
 use api::quantity::thousandths;
 use api::typed::autoscaling_v2::{HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscaler};
@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 use store::view::View;
 
 const ANNOTATION: &str = "rutter.dev/scaling-history";
+/// Kubernetes' default tolerance: a deviation of 10% from the target causes no scaling.
 const TOLERANCE_THOUSANDTHS: u64 = 100;
+/// Kubernetes' default stabilization window for scaling down.
 const SCALE_DOWN_WINDOW_SECONDS: u64 = 300;
 /// Without policies, one scaling may double the replicas or reach this number.
 const SCALE_UP_LIMIT_MIN: u32 = 4;
@@ -21,8 +23,8 @@ pub(super) struct Behavior<'a> {
     history: ScalingHistory,
 }
 
-/// Both lists start with the oldest item. They change only when an item is added, so a steady
-/// autoscaler is not rewritten.
+/// An autoscaler's recent recommendations and scalings. Both lists start with the oldest item. They
+/// change only when an item is added, so a steady autoscaler is not rewritten.
 #[derive(Default, Serialize, Deserialize)]
 struct ScalingHistory {
     /// Each recommendation lasts from its time until the next one.
@@ -52,38 +54,32 @@ impl<'a> Behavior<'a> {
     }
 
     pub(super) fn tolerance(&self) -> Tolerance {
-        let of = |rules: HPAScalingRules<'_>| {
-            rules
-                .tolerance()
-                .as_str()
-                .map_or(TOLERANCE_THOUSANDTHS, |text| thousandths(text).unsigned_abs())
-        };
-        Tolerance { up: of(self.up), down: of(self.down) }
+        Tolerance { up: tolerance_of(self.up), down: tolerance_of(self.down) }
     }
 
     /// Records a recommendation. Returns the number nearest to it that all recommendations in the
     /// stabilization window support.
+    ///
+    /// Suppose that there are 10 replicas, and the window for scaling down has the recommendations
+    /// 6, 8 and now 3. The result is 8, so a short drop of the load removes no needed pods.
     pub(super) fn stabilize(&mut self, current: u32, recommended: u32, now: Millis) -> u32 {
-        let window = |rules: HPAScalingRules<'_>, default| {
-            unsigned(rules.stabilization_window_seconds()).unwrap_or(default)
-        };
-        let up = window(self.up, 0);
-        let down = window(self.down, SCALE_DOWN_WINDOW_SECONDS);
-        let expired = |all: &[(Millis, u32)], seconds| {
-            all.iter()
-                .skip(1)
-                .take_while(|(replaced, _)| !is_within(*replaced, seconds, now))
-                .count()
-        };
+        let up = unsigned(self.up.stabilization_window_seconds()).unwrap_or(0);
+        let down =
+            unsigned(self.down.stabilization_window_seconds()).unwrap_or(SCALE_DOWN_WINDOW_SECONDS);
+
         let all = &mut self.history.recommendations;
+
+        // The history begins with the current size, so a new autoscaler also waits for its window.
         if all.is_empty() {
             all.push((now, current));
         }
         if all.last().is_some_and(|(_, last)| *last != recommended) {
             all.push((now, recommended));
-            all.drain(..expired(all, up.max(down)));
+            all.drain(..count_expired(all, up.max(down), now));
         }
-        let recent = |seconds| all[expired(all, seconds)..].iter().map(|(_, replicas)| *replicas);
+
+        let recent =
+            |seconds| all[count_expired(all, seconds, now)..].iter().map(|(_, replicas)| *replicas);
         current
             .clamp(recent(up).fold(recommended, u32::min), recent(down).fold(recommended, u32::max))
     }
@@ -110,6 +106,8 @@ impl<'a> Behavior<'a> {
             self.history.scalings.iter().filter(|(time, ..)| is_within(*time, period(policy), now));
         let added: i64 = recent.map(|(_, from, to)| i64::from(*to) - i64::from(*from)).sum();
         let mut budget = unsigned(policy.value()).unwrap_or(0);
+
+        // A percentage refers to the replicas at the start of the period.
         if policy.r#type() == "Percent" {
             budget = budget
                 .saturating_mul(u64::from(current).saturating_add_signed(-added))
@@ -119,6 +117,7 @@ impl<'a> Behavior<'a> {
             .unwrap_or(u32::MAX)
     }
 
+    /// Records a scaling, and forgets those that are older than the period of every policy.
     pub(super) fn record_scaling(&mut self, from: u32, to: u32, now: Millis) {
         let longest =
             self.up.policies().iter().chain(self.down.policies()).map(period).fold(0, u64::max);
@@ -130,6 +129,20 @@ impl<'a> Behavior<'a> {
     pub(super) fn last_scaling(&self) -> Millis {
         self.history.scalings.last().map_or(Millis(0), |(time, ..)| *time)
     }
+}
+
+/// Returns the tolerance of one direction, in thousandths.
+fn tolerance_of(rules: HPAScalingRules<'_>) -> u64 {
+    rules
+        .tolerance()
+        .as_str()
+        .map_or(TOLERANCE_THOUSANDTHS, |text| thousandths(text).unsigned_abs())
+}
+
+/// Counts the recommendations that were replaced by the next one at least `seconds` ago.
+fn count_expired(recommendations: &[(Millis, u32)], seconds: u64, now: Millis) -> usize {
+    let successors = recommendations.iter().skip(1);
+    successors.take_while(|(replaced, _)| !is_within(*replaced, seconds, now)).count()
 }
 
 fn period(policy: HPAScalingPolicy<'_>) -> u64 {

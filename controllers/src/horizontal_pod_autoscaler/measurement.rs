@@ -7,15 +7,17 @@ use serde_json::{Value, json};
 
 const ANNOTATION: &str = "rutter.dev/measurement";
 
+/// The values of all metrics of an autoscaler at one time.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Measurement {
     pub(super) time: Millis,
     /// The start of the earliest window among the samples.
     pub(super) since: Millis,
-    /// The autoscaler's generation and the target's replicas at that time.
+    /// The autoscaler's generation at the time of the measurement.
     pub(super) generation: u64,
+    /// The target's replicas at the time of the measurement.
     pub(super) replicas: u32,
-    /// One item for each of `spec.metrics`.
+    /// For each item of `spec.metrics`, its sums or the reason why it has none.
     pub(super) metrics: Vec<Result<Totals, String>>,
 }
 

@@ -17,9 +17,11 @@ use model::usage::{Sample, TimedSample};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// For this long after a pod's start, its CPU usage counts only while it is ready.
+/// For this long after a pod's start, its CPU usage counts only while it is ready (Kubernetes'
+/// `--horizontal-pod-autoscaler-cpu-initialization-period`).
 const CPU_INITIALIZATION_MILLIS: u64 = 300_000;
-/// An unready pod has never been ready if its condition last changed this soon after its start.
+/// An unready pod has never been ready if its condition last changed this soon after its start
+/// (Kubernetes' `--horizontal-pod-autoscaler-initial-readiness-delay`).
 const INITIAL_READINESS_MILLIS: u64 = 30_000;
 /// A value is recorded again when it has moved by this share of the target, or of the old value if
 /// that is larger.
@@ -27,17 +29,20 @@ const MOVEMENT_PERCENT_MIN: u128 = 10;
 /// Ratios of usage to target are in thousandths.
 const ON_TARGET: u128 = 1_000;
 
+/// An item of `spec.metrics`, in one form for all five types.
 pub(super) struct Metric<'a> {
-    /// The metric's type, and the field that holds its source.
+    /// The metric's type, such as `Resource`.
     pub(super) kind: &'a str,
+    /// The field that holds the source of that type, such as `resource`.
     field: &'static str,
     pub(super) spec: MetricSpec<'a>,
-    /// Empty for Pods, Object and External metrics.
+    /// The name of the resource, such as `cpu`. It is empty for Pods, Object and External metrics.
     resource: &'a str,
     container: Option<&'a str>,
     goal: Goal,
 }
 
+/// The value that the autoscaler aims for.
 #[derive(Clone, Copy)]
 enum Goal {
     /// Percent of the requests.
@@ -143,6 +148,7 @@ impl<'a> Metric<'a> {
         self.sum_pods(pods.iter().zip(usage), since)
     }
 
+    /// Sorts the pods into measured, missing and unready ones, and sums the usage of the first.
     fn sum_pods<'p>(
         &self,
         pods: impl ExactSizeIterator<Item = (&'p Value, Option<u64>)>,
@@ -174,6 +180,8 @@ impl<'a> Metric<'a> {
         }
     }
 
+    /// Judges whether the pod's sample counts. Only for CPU does that depend on the condition
+    /// `Ready`, because a starting program uses CPU that says nothing about the load.
     fn readiness(&self, pod: Pod<'_>, since: Millis) -> Readiness {
         if pod.status().phase() == PodPhase::Pending {
             return Readiness::Unready;
@@ -196,6 +204,8 @@ impl<'a> Metric<'a> {
         }
     }
 
+    /// Returns the usage in thousandths of a core or in bytes, or `None` if the sample lacks the
+    /// metric's container.
     fn usage(&self, sample: &Sample) -> Option<u64> {
         let usage = match self.container {
             Some(container) => sample.containers.iter().find(|(name, _)| name == container)?.1,
@@ -210,17 +220,8 @@ impl<'a> Metric<'a> {
         if !matches!(self.goal, Goal::Utilization(_)) {
             return Ok(0);
         }
-        let resource = self.resource;
         let name = pod.metadata().name();
-        let of = |resources: ResourceRequirements<'_>| {
-            resources.requests().get(resource).map(|request| amount(resource, request))
-        };
-        let required = |container: Container<'_>| {
-            of(container.resources()).ok_or_else(|| {
-                let container = container.name();
-                format!("missing request for {resource} in container {container} of Pod {name}")
-            })
-        };
+        let required = |container: Container<'_>| self.container_request(container, name);
 
         let spec = pod.spec();
         let sidecars = spec
@@ -228,7 +229,7 @@ impl<'a> Metric<'a> {
             .iter()
             .filter(|init| init.restart_policy() == RestartPolicy::Always);
         let mut containers = spec.containers().iter().chain(sidecars);
-        match (self.container, of(spec.resources())) {
+        match (self.container, self.request_in(spec.resources())) {
             (Some(wanted), _) => {
                 containers.find(|container| container.name() == wanted).map_or_else(
                     || Err(format!("container {wanted} not found in Pod {name}")),
@@ -239,6 +240,21 @@ impl<'a> Metric<'a> {
             (None, None) => containers
                 .try_fold(0, |sum, container| Ok(required(container)?.saturating_add(sum))),
         }
+    }
+
+    /// Returns the request for the metric's resource, if there is one.
+    fn request_in(&self, resources: ResourceRequirements<'_>) -> Option<u64> {
+        resources.requests().get(self.resource).map(|request| amount(self.resource, request))
+    }
+
+    /// Returns a container's request. A missing one is an error, because a utilization is a share
+    /// of the request.
+    fn container_request(&self, container: Container<'_>, pod: &str) -> Result<u64, String> {
+        self.request_in(container.resources()).ok_or_else(|| {
+            let resource = self.resource;
+            let container = container.name();
+            format!("missing request for {resource} in container {container} of Pod {pod}")
+        })
     }
 
     /// Returns the usage at which `group` is exactly on target, in hundredths of its unit.
@@ -254,33 +270,42 @@ impl<'a> Metric<'a> {
     /// against the change.
     pub(super) fn replicas(&self, totals: &Totals, current: u32, tolerance: Tolerance) -> u32 {
         let Totals { measured, missing, unready, .. } = *totals;
-        // Returns the ratio of `used` to the group's allowance, and the pods among which `used` is
-        // on target.
-        let share = |used: u128, group: Group| {
-            let allowance = self.allowance(group).max(1);
-            let pods = used.saturating_mul(group.pods.into()).div_ceil(allowance);
-            (used * ON_TARGET / allowance, u32::try_from(pods).unwrap_or(u32::MAX))
-        };
         let used = u128::from(totals.usage) * 100;
+
+        // Above the target, the pods without a sample are assumed to use nothing.
         if used > self.allowance(measured) {
-            let (ratio, pods) = share(used, measured.plus(missing).plus(unready));
+            let (ratio, pods) = self.share(used, measured.plus(missing).plus(unready));
             return if ratio > ON_TARGET + u128::from(tolerance.up) {
                 pods.max(current)
             } else {
                 current
             };
         }
+
+        // Below the target, they are assumed to use their target or their whole request, whichever
+        // is more. Unready pods are left out.
         let assumed = self.allowance(missing).max(u128::from(missing.requests) * 100);
-        let (ratio, pods) = share(used + assumed, measured.plus(missing));
+        let (ratio, pods) = self.share(used + assumed, measured.plus(missing));
         if ratio + u128::from(tolerance.down) < ON_TARGET { pods.min(current) } else { current }
+    }
+
+    /// Returns the ratio of `used` to the group's allowance, and the number of pods among which
+    /// `used` would be on target.
+    fn share(&self, used: u128, group: Group) -> (u128, u32) {
+        let allowance = self.allowance(group).max(1);
+        let pods = used.saturating_mul(group.pods.into()).div_ceil(allowance);
+        (used * ON_TARGET / allowance, u32::try_from(pods).unwrap_or(u32::MAX))
+    }
+
+    /// Returns the ratio of the measured usage to its target, in thousandths.
+    fn ratio(&self, totals: &Totals) -> u128 {
+        u128::from(totals.usage) * 100 * ON_TARGET / self.allowance(totals.measured).max(1)
     }
 
     /// Whether the value has changed enough to show the new one.
     pub(super) fn has_moved(&self, old: &Totals, new: &Totals) -> bool {
-        let ratio = |of: &Totals| {
-            u128::from(of.usage) * 100 * ON_TARGET / self.allowance(of.measured).max(1)
-        };
-        ratio(old).abs_diff(ratio(new)) * 100 >= ratio(old).max(ON_TARGET) * MOVEMENT_PERCENT_MIN
+        let before = self.ratio(old);
+        before.abs_diff(self.ratio(new)) * 100 >= before.max(ON_TARGET) * MOVEMENT_PERCENT_MIN
     }
 
     /// Returns the item of `status.currentMetrics`. A metric without a value keeps its position
@@ -323,6 +348,7 @@ impl<'a> Metric<'a> {
         }
     }
 
+    /// Describes the value, the target and the pods, for the note of a command.
     fn describe(&self, totals: &Totals) -> String {
         let container =
             self.container.map(|name| format!(" of container {name}")).unwrap_or_default();
@@ -368,8 +394,8 @@ impl<'a> Metric<'a> {
 /// Whether a pod's sample shows its share of the load.
 enum Readiness {
     Unready,
-    /// It became ready after some pod's window began. That pod's sample still includes the load
-    /// that has moved here.
+    /// The pod became ready after another pod's window began. The other pod's sample still includes
+    /// the load that has since moved to this pod.
     JustReady,
     Established,
 }

@@ -17,8 +17,9 @@ use store::view::View;
 /// A GET for metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetricsRequest {
+    /// The API group that serves the metric.
     pub group: &'static str,
-    /// The first version that has an APIService is used.
+    /// The possible versions of the group. The first that has an APIService is used.
     pub versions: &'static [&'static str],
     /// The path below the version, and the query. It is percent-encoded.
     pub path: String,
@@ -47,7 +48,8 @@ impl MetricsRequest {
     ) -> Result<Self, String> {
         let identifier = identifier(metric);
         let name = segment(identifier.name())?;
-        let selector = identifier.selector().present().map(|one| LabelSelector::of(one.json()));
+        let selector =
+            identifier.selector().present().map(|labels| LabelSelector::of(labels.json()));
         let selector = selector.transpose().map_err(|status| status.message.clone())?;
         let selector = escape(&selector.unwrap_or_default().to_string());
 
@@ -95,11 +97,11 @@ pub(super) fn values(response: &[u8]) -> Result<Vec<NamedValue>, String> {
         value: serde_json::Value,
     }
 
-    let value = |Item { described, value }| {
+    let values = items(response)?.into_iter().map(|Item { described, value }| {
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         Ok((described.name, thousandths(&text)?))
-    };
-    let values = items(response)?.into_iter().map(value).collect::<Result<Vec<_>, String>>()?;
+    });
+    let values = values.collect::<Result<Vec<_>, String>>()?;
     if values.is_empty() {
         Err("no metrics returned from the metrics API".into())
     } else {
@@ -155,7 +157,8 @@ struct Named {
     name: String,
 }
 
-/// The error has no details, because it is stored and the server would choose its size.
+/// Decodes the items of a list. The error has no details, because it is stored in the autoscaler,
+/// and the server would choose its size.
 fn items<T: serde::de::DeserializeOwned>(response: &[u8]) -> Result<Vec<T>, String> {
     #[derive(Deserialize)]
     struct List<T> {
@@ -166,12 +169,14 @@ fn items<T: serde::de::DeserializeOwned>(response: &[u8]) -> Result<Vec<T>, Stri
     Ok(list.map_err(|_| "the response is not a list of metrics")?.items.unwrap_or_default())
 }
 
-/// A negative quantity counts as zero.
+/// Parses a quantity into thousandths. A negative quantity counts as zero.
 fn thousandths(text: &str) -> Result<u64, String> {
     let quantity = Quantity::parse(text).map_err(|_| "a metric's value is not a quantity")?;
     Ok(u64::try_from(quantity.thousandths()).unwrap_or(0))
 }
 
+/// Escapes a name as one segment of a path. It refuses names such as `..`, with which a request
+/// could leave its namespace.
 fn segment(name: &str) -> Result<String, String> {
     if name.is_empty() || !api::validation::names::path_segment(name).is_empty() {
         return Err(format!("{name:?} is not a valid name"));
@@ -181,9 +186,13 @@ fn segment(name: &str) -> Result<String, String> {
 
 /// Percent-encodes all but the unreserved characters of RFC 3986.
 fn escape(text: &str) -> String {
-    let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+    text.bytes().map(escape_byte).collect()
+}
+
+/// Percent-encodes one byte, unless it is an unreserved character.
+fn escape_byte(byte: u8) -> String {
+    match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
         true => char::from(byte).to_string(),
         false => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encode).collect()
+    }
 }

@@ -30,6 +30,9 @@ pub struct Readings {
 }
 
 /// The pods and the metrics that one autoscaler needs.
+///
+/// This crate does no I/O, so the leader reads what the query names, and passes the [`Readings`] to
+/// [`Query::record`].
 pub struct Query {
     view: View,
     object: Arc<Object>,
@@ -55,6 +58,8 @@ impl Query {
         Some(Self { view: view.clone(), object: object.clone(), value, replicas, selector, pods })
     }
 
+    /// Returns the pods whose usage is needed: those of the target that are neither finished nor
+    /// terminating.
     #[must_use]
     pub fn subjects(&self) -> Vec<UsageSubject> {
         self.pods.iter().map(|pod| UsageSubject::of(pod)).collect()
@@ -80,14 +85,16 @@ impl Query {
     /// Returns the request for each Pods, Object and External metric, or why it has none.
     #[must_use]
     pub fn requests(&self) -> Vec<Result<MetricsRequest, String>> {
-        let request = |(index, metric): (usize, Metric<'_>)| {
-            if index >= METRICS_REQUESTS_MAX {
-                return Err(format!("only {METRICS_REQUESTS_MAX} such metrics are read"));
-            }
-            MetricsRequest::of(&self.view, &self.object.key.namespace, &self.selector, metric.spec)
-        };
         let metrics = Metric::all(self.autoscaler()).filter(|metric| !metric.is_usage());
-        metrics.enumerate().map(request).collect()
+        metrics.enumerate().map(|(index, metric)| self.request(index, &metric)).collect()
+    }
+
+    /// Returns the request for `metric`, which has the position `index` among those that need one.
+    fn request(&self, index: usize, metric: &Metric<'_>) -> Result<MetricsRequest, String> {
+        if index >= METRICS_REQUESTS_MAX {
+            return Err(format!("only {METRICS_REQUESTS_MAX} such metrics are read"));
+        }
+        MetricsRequest::of(&self.view, &self.object.key.namespace, &self.selector, metric.spec)
     }
 
     /// Returns the command that records the measurement, unless the controller would not act on it
@@ -108,6 +115,8 @@ impl Query {
                 return Some(ProposedCommand { writes, note: error.to_string() });
             }
         };
+
+        // The controller is pure, so a trial decision shows whether it would act on this.
         let matters = self.has_moved(&measurement)
             || !reconcile::decide(&self.view, &self.object, new, now)
                 .is_ok_and(|decision| decision.commands.is_empty());
@@ -121,6 +130,8 @@ impl Query {
         HorizontalPodAutoscaler::new(&self.value)
     }
 
+    /// Sums each metric. The responses have the order of `requests`, so each metric that is not a
+    /// usage takes the next one.
     fn measure(&self, Readings { samples, responses }: Readings, time: Millis) -> Measurement {
         let starts = samples
             .iter()
@@ -147,6 +158,7 @@ impl Query {
         }
     }
 
+    /// Whether a value differs clearly from the stored measurement, or there is none to compare.
     fn has_moved(&self, new: &Measurement) -> bool {
         let created = self.view.timer_start(self.object.created);
         let old = Measurement::read(self.autoscaler())

@@ -1,5 +1,10 @@
 //! One decision about one autoscaler. The new scale, the status and the Events are written in one
 //! command. Conditions and Events have Kubernetes' reasons.
+//!
+//! A measurement passes three steps. Each metric recommends a number of replicas, and the highest
+//! wins. The stabilization window then holds back a change that has not lasted long enough. Last,
+//! the bounds and the scaling policies limit it. The result always lies within the bounds, and one
+//! measurement causes at most one scaling.
 use super::behavior::Behavior;
 use super::measurement::Measurement;
 use super::metric::{Metric, describe};
@@ -41,7 +46,10 @@ pub(super) fn active<'a>(view: &'a View, key: &Key) -> Option<&'a Arc<Object>> {
     (Part::Autoscaler.choice(view.get_key(&parts::key())) == Choice::Builtin).then_some(object)
 }
 
-/// Decides as if the autoscaler `object` had the value `old`.
+/// Scales the target if needed, and updates the autoscaler's status and history.
+///
+/// It decides as if the autoscaler `object` had the value `old`. So `Query::record` can try a
+/// measurement that is not in the log, to see whether it is worth recording.
 pub(super) fn decide(
     view: &View,
     object: &Object,
@@ -64,6 +72,8 @@ pub(super) fn decide(
         note: String::new(),
         wake_at: None,
     };
+
+    // A missing target becomes a condition instead of an error, so the status is still written.
     match Target::find(view, autoscaler) {
         Ok(target) => sync.reconcile(&target),
         Err(error) => {
@@ -72,6 +82,8 @@ pub(super) fn decide(
             sync.fail(ABLE, "FailedGetScale", &message);
         }
     }
+
+    // The comparison is with `old`, so that a trial measurement alone does not count as a change.
     let AutoscalerSync { mut new, behavior, mut writes, note, wake_at, .. } = sync;
     STATUS.observed_generation().set(&mut new, object.facet.generation);
     behavior.write(&mut new);
@@ -84,6 +96,7 @@ pub(super) fn decide(
     Ok(Decision { wake_at, ..Decision::one(writes, note) })
 }
 
+/// The working state of one decision about an autoscaler.
 struct AutoscalerSync<'a> {
     view: &'a View,
     now: Millis,
@@ -99,6 +112,8 @@ struct AutoscalerSync<'a> {
 }
 
 impl AutoscalerSync<'_> {
+    /// Reports the first reason why the target cannot be scaled, or else scales it. The bounds come
+    /// before the measurement, because they apply even without metrics.
     fn reconcile(&mut self, target: &Target<'_>) {
         let current = target.replicas;
         STATUS.current_replicas().set(&mut self.new, current);
@@ -111,6 +126,7 @@ impl AutoscalerSync<'_> {
                 "the HPA controller was able to get the target's current scale",
             );
         }
+
         let autoscalers = super::target::autoscalers(self.view, self.old);
         if autoscalers.len() > 1 {
             let message = format!(
@@ -136,16 +152,18 @@ impl AutoscalerSync<'_> {
         }
     }
 
+    /// Whether the measurement is recent, and shows the present spec and size.
     fn is_current(&self, measurement: &Measurement, replicas: u32) -> bool {
-        (measurement.generation, measurement.replicas) == (self.generation, replicas)
-            && measurement.time > self.behavior.last_scaling()
-            && self
-                .now
-                .0
-                .checked_sub(measurement.time.0)
-                .is_some_and(|age| age <= MEASUREMENT_AGE_MILLIS_MAX)
+        let shows_present_state =
+            (measurement.generation, measurement.replicas) == (self.generation, replicas);
+        // A scaling gets the time of its measurement, which therefore cannot be used again.
+        let is_unused = measurement.time > self.behavior.last_scaling();
+        let age = self.now.0.checked_sub(measurement.time.0);
+        shows_present_state && is_unused && age.is_some_and(|age| age <= MEASUREMENT_AGE_MILLIS_MAX)
     }
 
+    /// Scales a target that is out of bounds to the nearest bound. A new spec applies at once.
+    /// Otherwise the correction waits for `CORRECTION_PAUSE_MILLIS` after the last scaling.
     fn enforce_bounds(&mut self, target: &Target<'_>) {
         let due = Millis(self.behavior.last_scaling().0.saturating_add(CORRECTION_PAUSE_MILLIS));
         let observed =
@@ -173,14 +191,20 @@ impl AutoscalerSync<'_> {
             self.behavior.stabilize(current, current, time);
             return;
         };
+
         // All numbers beyond a bound have the same effect, so the history need not tell them apart.
         let recommended =
             recommended.min(self.max.saturating_add(1)).max(self.min.saturating_sub(1)).max(1);
+
+        // The window holds back a change until all its recommendations support that change.
         let mut stable = self.behavior.stabilize(current, recommended, time);
         if measurement.since < self.behavior.last_scaling() {
-            // The samples do not show the load that the remaining pods have taken over.
+            // The samples began before the last scaling, so they do not show all the load that the
+            // remaining pods have taken over. They may only add pods.
             stable = stable.max(current);
         }
+
+        // The bounds and the rate limits come last, so that nothing overrides them.
         let desired = self.limit(current, stable, time);
         match desired.cmp(&current) {
             Ordering::Greater => {
@@ -188,6 +212,7 @@ impl AutoscalerSync<'_> {
             }
             Ordering::Less => self.rescale(target, desired, "All metrics below target", time),
             Ordering::Equal => {
+                // Nothing is scaled. The condition says whether the window is the reason.
                 let (reason, message) = match stable.cmp(&recommended) {
                     Ordering::Equal => {
                         ("ReadyForNewScale", "recommended size matches current size")
@@ -238,10 +263,14 @@ impl AutoscalerSync<'_> {
         highest
     }
 
-    /// Applies the bounds and the scaling policies to `wanted`.
+    /// Applies the bounds and the scaling policies to `wanted`. `current` must be within the
+    /// bounds.
     fn limit(&mut self, current: u32, wanted: u32, time: Millis) -> u32 {
         let bounded = wanted.clamp(self.min, self.max);
         let allowed = self.behavior.limit_rate(current, bounded, time);
+        // The policies only shorten the way from `current` to `bounded`.
+        assert!((self.min..=self.max).contains(&allowed), "a scaling stays within the bounds");
+
         let (reason, state) = match (allowed.cmp(&bounded), bounded.cmp(&wanted)) {
             (Ordering::Less, _) => {
                 ("ScaleUpLimit", "increasing faster than the maximum scale rate")
@@ -262,6 +291,7 @@ impl AutoscalerSync<'_> {
         allowed
     }
 
+    /// Scales the target, and records that in the history, the status and an Event.
     fn rescale(&mut self, target: &Target<'_>, replicas: u32, reason: &str, time: Millis) {
         match target.scale(replicas, self.now, &mut self.new) {
             Ok(write) => self.writes.extend(write),
@@ -289,6 +319,7 @@ impl AutoscalerSync<'_> {
         self.old.status().conditions().iter().find(|condition| condition.r#type() == kind)
     }
 
+    /// Sets the condition `kind` in the new status.
     fn set(&mut self, kind: &str, holds: bool, reason: &str, message: &str) {
         let status = if holds { "True" } else { "False" };
         conditions::put(

@@ -26,14 +26,17 @@ use store::view::View;
 /// this name.
 const FIELD_MANAGER: &str = "kube-controller-manager";
 
+/// The object that an autoscaler scales.
 pub(super) struct Target<'a> {
     place: Place<'a>,
     /// The replicas in the spec.
     pub(super) replicas: u32,
 }
 
+/// Where the target's scale is kept.
 enum Place<'a> {
     Log(Box<Stored<'a>>),
+    /// The leader copies the scale between that server and an annotation of the autoscaler.
     AggregatedServer(RemoteScale),
 }
 
@@ -56,10 +59,13 @@ impl<'a> Target<'a> {
         if owner_lookup::is_aggregated(view, OwnerReference::new(reference.json())) {
             let unread = "its aggregated API server has not reported a scale for it yet";
             let mut scale = RemoteScale::read(autoscaler).ok_or(unread)?;
-            scale.error.take().map_or(Ok(()), Err)?;
+            if let Some(error) = scale.error.take() {
+                return Err(error);
+            }
             let replicas = scale.wanted.unwrap_or(scale.replicas);
             return Ok(Self { place: Place::AggregatedServer(scale), replicas });
         }
+
         let api_version = reference.api_version();
         let key = resolve(view, autoscaler.metadata().namespace(), reference).ok_or_else(|| {
             let kind = Value::from(reference.kind());
@@ -71,6 +77,7 @@ impl<'a> Target<'a> {
         let object = view.get_key(&key).ok_or_else(|| kind.not_found(&key.name).message.clone())?;
         let value = object.value();
         let kind = if kind.conversion.is_some() { stored_kind(view, &key, &value)? } else { kind };
+
         let path = replicas_path(&kind);
         let replicas = at(&value, &path.replace('.', "/"))
             .as_u64()
@@ -156,12 +163,10 @@ pub(super) fn autoscalers<'v>(view: &'v View, own: HorizontalPodAutoscaler<'_>) 
         [target.api_version().split_once('/').unwrap_or_default().0, target.kind(), target.name()]
     }
 
-    let scales_it = |other: &&Arc<Object>| {
-        other.facet.deleting.is_none()
-            && identity(HorizontalPodAutoscaler::new(&other.value())) == identity(own)
-    };
     let name = own.spec().scale_target_ref().name();
-    let found = autoscalers_naming(view, own.metadata().namespace(), name).filter(scales_it);
+    let found = autoscalers_naming(view, own.metadata().namespace(), name)
+        .filter(|other| other.facet.deleting.is_none())
+        .filter(|other| identity(HorizontalPodAutoscaler::new(&other.value())) == identity(own));
     found.take(2).map(|found| &*found.key.name).collect()
 }
 

@@ -8,6 +8,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use store::view::View;
 
+/// Looks up backends, and caches their Services for one decision.
 pub(super) struct BackendResolver<'a> {
     view: &'a View,
     /// Each Service that was read, or why it cannot be used, by namespace and name.
@@ -27,7 +28,8 @@ impl<'a> BackendResolver<'a> {
         Self { view, services: BTreeMap::new(), read: BTreeMap::new() }
     }
 
-    /// `port` is the name or the number of a port of the Service `name`.
+    /// Returns the backend for `port`, which is the name or the number of a port of the Service
+    /// `name`.
     ///
     /// # Errors
     /// The reason why the port cannot be used, and the remedy.
@@ -69,6 +71,8 @@ impl<'a> BackendResolver<'a> {
     }
 }
 
+/// Decodes a Service and indexes its TCP ports. `read` counts the bytes that were decoded in the
+/// namespace, which are limited. The error tells the user what to change.
 fn decode(
     view: &View,
     namespace: &str,

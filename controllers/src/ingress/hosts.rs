@@ -20,11 +20,12 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use store::view::View;
 
+/// The record that a namespace owns a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 struct Claim {
     host: String,
-    /// The owner.
+    /// The namespace that owns the host.
     namespace: String,
     /// The owner of the host's wildcard, if the claim lasts only while that namespace consents.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -32,7 +33,7 @@ struct Claim {
     /// The rules of other namespaces that were served before hosts had owners.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     kept_rules: BTreeSet<(String, String)>,
-    /// The namespaces whose wildcard or empty host applied to the host at that time.
+    /// The namespaces whose wildcard or empty host applied to the host before hosts had owners.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     kept_fallbacks: BTreeSet<String>,
 }
@@ -45,17 +46,21 @@ struct StoredClaim {
 /// The right with which a rule is served. Of two rules for the same thing, the lesser one wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Right {
-    /// It was served before hosts had owners.
+    /// The rule was served before hosts had owners.
     Kept,
+    /// The rule's namespace owns the host, or all hosts are shared.
     Owner,
-    /// The owner consents.
+    /// The host's owner shares it with the rule's namespace.
     Guest,
 }
 
+/// The owners of all hosts, as one decision assigns them.
 pub(super) struct HostOwners<'a> {
     /// The Ingresses of each namespace that name each host.
     named: BTreeMap<(&'a str, &'a str), Vec<&'a IngressRules>>,
+    /// The claims in the view, by host.
     stored: BTreeMap<String, (&'a Object, Claim)>,
+    /// The claims after this decision, by host.
     claims: BTreeMap<String, Claim>,
     /// The claimed hosts that each wildcard covers, by their owners.
     covered: BTreeMap<String, BTreeMap<String, Vec<String>>>,
@@ -66,8 +71,11 @@ pub(super) struct HostOwners<'a> {
 }
 
 impl<'a> HostOwners<'a> {
-    /// Releases the claims that no Ingress needs, and lets the `fitting` Ingresses claim the free
-    /// hosts in their order. The namespaces in `unread` keep their claims, and get no new ones.
+    /// Releases the claims that no Ingress needs, and lets the Ingresses that fit into the table
+    /// (`fitting`) claim the free hosts in their order. `table` is the stored table.
+    ///
+    /// The namespaces in `unread` have Ingresses that were not decoded, and which may name any
+    /// host. So they keep their claims, and get no new ones.
     pub(super) fn assign(
         view: &'a View,
         table: &RouteTable,
@@ -75,15 +83,20 @@ impl<'a> HostOwners<'a> {
         fitting: &[&'a IngressRules],
         unread: &BTreeSet<&str>,
     ) -> Self {
+        // The stored claims come first, so that no other Ingress can take a host from its owner.
         let mut owners = Self::read(view, all);
         let needed = owners.stored.values().map(|(_, claim)| claim).filter(|claim| {
             owners.named.contains_key(&(&claim.host, &claim.namespace))
                 || unread.contains(&*claim.namespace)
         });
-        // Wildcards sort before the hosts that depend on them.
+
+        // A claim of `shop.example.com` that the owner of `*.example.com` has granted ends with
+        // that owner's consent. It becomes independent if the wildcard is no longer that owner's.
+        // Wildcards sort before their hosts, so their claims are already settled here.
         for mut claim in Vec::from_iter(needed.cloned()) {
             let wildcard = owners.wildcard_claim(&claim.host);
-            let grantor = wildcard.filter(|one| Some(&one.namespace) == claim.granted_by.as_ref());
+            let grantor =
+                wildcard.filter(|wildcard| Some(&wildcard.namespace) == claim.granted_by.as_ref());
             match grantor {
                 Some(grantor) if !owners.consents(grantor, &claim.namespace) => continue,
                 Some(_) => {}
@@ -92,7 +105,8 @@ impl<'a> HostOwners<'a> {
             owners.insert(claim);
         }
 
-        // A namespace that is served on a host precedes those that wait for it.
+        // Then assign the free hosts. A namespace that is already served on a host precedes those
+        // that wait for it, so that its traffic continues.
         let served = served_rules(table);
         let mut requests = Vec::from_iter(fitting.iter().flat_map(|rules| {
             rules.hosts.keys().map(|host| (host.as_str(), rules.namespace.as_str()))
@@ -104,6 +118,9 @@ impl<'a> HostOwners<'a> {
             if owners.claims.contains_key(host) || owners.obstacles.contains_key(&request) {
                 continue;
             }
+
+            // A table of an older version is from before hosts had owners. What it serves is
+            // claimed without a check for overlaps, so that an upgrade takes no route away.
             if table.version < TABLE_VERSION && served.contains_key(&request) {
                 let host = host.to_owned();
                 let namespace = namespace.to_owned();
@@ -118,6 +135,7 @@ impl<'a> HostOwners<'a> {
             }
         }
 
+        // For the same reason, other namespaces keep their rules on such hosts while they use them.
         owners.keep(&served, &upgraded);
         owners.forget_unused();
         owners
@@ -176,23 +194,30 @@ impl<'a> HostOwners<'a> {
         }
         let named = served.iter().filter(|host| !host.is_empty());
         for claim in named.filter_map(|host| self.claims.get(*host)) {
-            let admits = |other: &Claim| {
-                other.namespace == claim.namespace
-                    || claim.granted_by.as_ref() == Some(&other.namespace)
-                    || claim.kept_fallbacks.contains(&other.namespace)
-                    || self.consents(claim, &other.namespace)
-            };
+            let admits = |other: &Claim| self.admits_fallback(claim, &other.namespace);
             let wildcard = self.wildcard_claim(&claim.host);
             let fallback = Fallback {
                 wildcard: wildcard.is_none_or(admits),
                 all: self.claims.get("").is_none_or(admits),
             };
+
+            // A host needs an entry only if it differs from what it would inherit.
             let inherited = wildcard.and_then(|wildcard| fallbacks.get(&wildcard.host));
             if fallback != *inherited.unwrap_or(&Fallback::ANY) {
                 fallbacks.insert(claim.host.clone(), fallback);
             }
         }
         fallbacks
+    }
+
+    /// Whether the wildcard or the empty host of `namespace` may get requests for a claimed host.
+    /// That namespace must own the host, have granted it, have got such requests before hosts had
+    /// owners, or have the owner's consent.
+    fn admits_fallback(&self, claim: &Claim, namespace: &str) -> bool {
+        claim.namespace == namespace
+            || claim.granted_by.as_deref() == Some(namespace)
+            || claim.kept_fallbacks.contains(namespace)
+            || self.consents(claim, namespace)
     }
 
     /// Returns the commands that record the claims.
@@ -226,6 +251,7 @@ impl<'a> HostOwners<'a> {
         decision
     }
 
+    /// Indexes the Ingresses and reads the stored claims. No host is assigned yet.
     fn read(view: &'a View, all: &'a [IngressRules]) -> Self {
         let mut named: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for rules in all {
@@ -326,6 +352,7 @@ impl<'a> HostOwners<'a> {
         owners.filter(|owner| *owner != self.claims[host].namespace).collect()
     }
 
+    /// Returns the claim of the wildcard that covers `host`, unless `host` is that wildcard.
     fn wildcard_claim(&self, host: &str) -> Option<&Claim> {
         self.claims.get(&wildcard_of(host).filter(|wildcard| wildcard != host)?)
     }
@@ -336,6 +363,7 @@ impl<'a> HostOwners<'a> {
         ingresses.filter_map(|rules| rules.shared_with.as_ref())
     }
 
+    /// Whether the claim's owner shares its host with `namespace`.
     fn consents(&self, claim: &Claim, namespace: &str) -> bool {
         self.shares(claim).any(|names| names.contains(namespace) || names.contains("*"))
     }
@@ -344,6 +372,7 @@ impl<'a> HostOwners<'a> {
 /// The rules of each host and namespace.
 type ServedRules<'a> = BTreeMap<(&'a str, &'a str), Vec<Rule>>;
 
+/// Returns the rules that a table serves. A rule's namespace is that of its Service or Secret.
 fn served_rules(table: &RouteTable) -> ServedRules<'_> {
     let routes = table.routes.iter().flat_map(|(host, routes)| {
         routes.iter().map(move |route| (host, route.destination(), Rule::Path(route.clone())))

@@ -67,6 +67,7 @@ pub(super) fn for_table(view: &View, needed: bool) -> Vec<Write> {
 /// Returns one command for each namespace, so that the quota of one namespace cannot delay the
 /// others.
 pub(super) fn for_secrets(view: &View, table: &RouteTable) -> Vec<Vec<Write>> {
+    // A namespace without certificates may still have a role from earlier, which is then revoked.
     let roles = view.namespaces(Role::RESOURCE);
     let namespaces = roles.chain(view.namespaces(RoleBinding::RESOURCE));
     let mut secrets: BTreeMap<&str, Vec<&str>> =
@@ -74,18 +75,20 @@ pub(super) fn for_secrets(view: &View, table: &RouteTable) -> Vec<Vec<Write>> {
     for (namespace, name) in table.secrets.keys().filter_map(|secret| secret.split_once('/')) {
         secrets.entry(namespace).or_default().push(name);
     }
-    let rules = |names: &[&str]| {
-        json!([
-            {"apiGroups": [""], "resources": ["secrets"], "resourceNames": names, "verbs": ["get"]},
-            {"apiGroups": [""], "resources": ["events"], "verbs": ["create"]},
-        ])
-    };
     secrets
         .iter()
         .map(|(namespace, names)| {
-            grant(view, namespace, TLS_ROLE, (!names.is_empty()).then(|| rules(names)))
+            grant(view, namespace, TLS_ROLE, (!names.is_empty()).then(|| secret_rules(names)))
         })
         .collect()
+}
+
+/// Builds the rules that let the proxy read these Secrets and create Events in their namespace.
+fn secret_rules(names: &[&str]) -> Value {
+    json!([
+        {"apiGroups": [""], "resources": ["secrets"], "resourceNames": names, "verbs": ["get"]},
+        {"apiGroups": [""], "resources": ["events"], "verbs": ["create"]},
+    ])
 }
 
 /// Binds `rules` to the proxy, or revokes them if they are `None`. An empty namespace means the

@@ -38,7 +38,8 @@ const USER: u32 = 65_532;
 /// 32080 if it is free.
 const ALLOCATION_OFFSET: u64 = 2_080;
 
-/// Returns the writes that create or update the proxy.
+/// Returns the writes that create or update the proxy. Users may edit its objects, so an existing
+/// Service stays as it is, and an existing Deployment changes as little as possible.
 ///
 /// # Errors
 /// If admission rejects an object, or no address or node port is free.
@@ -46,6 +47,9 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
     let view = context.view;
     let has_service = view.get(Service::RESOURCE, PROXY_NAMESPACE, PROXY_NAME).is_some();
     let mut writes = if has_service { Vec::new() } else { create_service(context)? };
+
+    // Two annotations say whether the Deployment is current. A comparison of its spec would take
+    // the edits of users for differences.
     let generated_for = format!("{program} {image}");
     let existing = view
         .get(Deployment::RESOURCE, PROXY_NAMESPACE, PROXY_NAME)
@@ -57,6 +61,8 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
     if same_program && pod_annotations.get(TABLE_VERSION_ANNOTATION) == Some(&*version) {
         return Ok(writes);
     }
+
+    // The whole Deployment is built also for an update, so that its containers get their defaults.
     let mut desired = json!({
         "apiVersion": "apps/v1", "kind": "Deployment",
         "metadata": {
@@ -76,6 +82,7 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
         "status": {},
     });
     admit(context, Deployment::RESOURCE, PROXY_NAME, &mut desired)?;
+
     let write = match existing {
         None => create(Deployment::RESOURCE, &desired).map(Some),
         Some((object, mut value)) => {
@@ -84,6 +91,9 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
                 fields::copy(template.spec().containers(), &desired, &mut value);
                 fields::copy(template.spec().init_containers(), &desired, &mut value);
             }
+
+            // A new version changes the template, and so replaces the pods. A running pod would
+            // keep the program from before the upgrade.
             template.metadata().annotations().insert(&mut value, TABLE_VERSION_ANNOTATION, version);
             Deployment::FIELD.metadata().annotations().insert(
                 &mut value,
@@ -100,14 +110,10 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
 
 /// Returns the writes that delete the proxy.
 pub(super) fn stop(Context { view, now, .. }: Context<'_>) -> Vec<Write> {
-    let delete = |resource| {
-        or_warning(
-            view,
-            now,
-            begin_deletion(view.get(resource, PROXY_NAMESPACE, PROXY_NAME)?, "", now),
-        )
-    };
-    delete(Deployment::RESOURCE).into_iter().chain(delete(Service::RESOURCE)).collect()
+    let objects = [Deployment::RESOURCE, Service::RESOURCE]
+        .into_iter()
+        .filter_map(|resource| view.get(resource, PROXY_NAMESPACE, PROXY_NAME));
+    objects.filter_map(|object| or_warning(view, now, begin_deletion(object, "", now))).collect()
 }
 
 /// Returns the load balancer addresses of the proxy's Service, in the form of an Ingress's status.
@@ -134,6 +140,7 @@ pub(super) fn problems(view: &View) -> Vec<(&'static str, String)> {
     problems.into_iter().filter_map(|(reason, message)| Some((reason, message?))).collect()
 }
 
+/// Whether the pod is one of the proxy's.
 pub(super) fn is_pod(pod: &Object) -> bool {
     &*pod.key.namespace == PROXY_NAMESPACE && pod.facet.label(NAME_LABEL) == Some(PROXY_NAME)
 }
@@ -154,7 +161,7 @@ fn closed_port(view: &View) -> Option<String> {
         view.list(Event::RESOURCE, Some(PROXY_NAMESPACE)).filter(|event| is_port_event(event));
     let mut events = events
         .filter(|event| event.facet.field("involvedObject.uid") == Some(&uid))
-        .map(|one| one.value());
+        .map(|event| event.value());
     // The load balancer's own Events belong to `missing_address`.
     let event = events.find(|event| !Event::new(event).source().host().is_empty())?;
     let node_ports = Service::new(&service)
@@ -170,6 +177,7 @@ fn closed_port(view: &View) -> Option<String> {
     ))
 }
 
+/// Returns a message about the first pod of the proxy that cannot start.
 fn failing_pod(view: &View) -> Option<String> {
     let mut pods = view.list(Pod::RESOURCE, Some(PROXY_NAMESPACE));
     let pod = pods.find(|pod| is_pod(pod) && pod.facet.deleting.is_none() && cannot_start(pod))?;
@@ -181,6 +189,7 @@ fn failing_pod(view: &View) -> Option<String> {
     ))
 }
 
+/// Whether a container waits for another reason than the usual steps of a start.
 fn cannot_start(pod: &Object) -> bool {
     let status = Pod::FIELD.status().decode(pod);
     let status = PodStatus::new(&status);
@@ -232,16 +241,9 @@ pub(super) fn chosen(view: &View) -> Option<(&'static str, String)> {
     Some((program, chosen.unwrap_or(image).to_owned()))
 }
 
-/// The pod meets the Pod Security Standard `restricted`.
+/// Builds the spec of the proxy's pod, which meets the Pod Security Standard `restricted`. Its
+/// container always runs `rutter ingress`, which configures `program`.
 fn pod_spec(program: &str, image: &str) -> Value {
-    let container = |name: &str, image: &str, command: &[&str]| {
-        json!({"name": name, "image": image, "imagePullPolicy": "IfNotPresent", "command": command,
-            "volumeMounts": [{"name": "state", "mountPath": STATE_DIR}],
-            "resources": {"requests": {"cpu": "100m", "memory": "32Mi"}},
-            "terminationMessagePolicy": "FallbackToLogsOnError",
-            "securityContext": {"allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true,
-                "capabilities": {"drop": ["ALL"]}}})
-    };
     let mut spec = json!({
         "serviceAccountName": PROXY_NAME, "enableServiceLinks": false,
         "priorityClassName": "system-cluster-critical",
@@ -251,9 +253,11 @@ fn pod_spec(program: &str, image: &str) -> Value {
             "seccompProfile": {"type": "RuntimeDefault"},
         },
     });
+
     let mut proxy = container("proxy", image, &["/rutter"]);
     if image != BUILTIN_IMAGE {
-        // The binary brings its own loader and libraries, so it runs in any image.
+        // Another image, such as HAProxy's, lacks `rutter`, so an init container copies it into the
+        // shared volume. The binary brings its own loader and libraries, so it runs in any image.
         let copy = format!("{STATE_DIR}/program");
         let install =
             container("install", BUILTIN_IMAGE, &["/rutter", "ingress", "--install", &copy]);
@@ -271,7 +275,8 @@ fn pod_spec(program: &str, image: &str) -> Value {
         {"name": "http", "containerPort": HTTP_PORT},
         {"name": "https", "containerPort": HTTPS_PORT},
     ]);
-    // The proxy listens only when it has a configuration.
+
+    // The proxy listens only when it has a configuration, so an open port shows that it can serve.
     let probe = json!({
         "tcpSocket": {"port": "http"},
         "initialDelaySeconds": 1, "periodSeconds": 1, "failureThreshold": 300,
@@ -283,7 +288,18 @@ fn pod_spec(program: &str, image: &str) -> Value {
     spec
 }
 
-/// The traffic policy `Local` preserves the addresses of clients.
+/// Builds a container without privileges, with a read-only root and the volume `state`.
+fn container(name: &str, image: &str, command: &[&str]) -> Value {
+    json!({"name": name, "image": image, "imagePullPolicy": "IfNotPresent", "command": command,
+        "volumeMounts": [{"name": "state", "mountPath": STATE_DIR}],
+        "resources": {"requests": {"cpu": "100m", "memory": "32Mi"}},
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+        "securityContext": {"allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true,
+            "capabilities": {"drop": ["ALL"]}}})
+}
+
+/// Creates the proxy's Service with the records of its cluster IP and node ports. The traffic
+/// policy `Local` preserves the addresses of clients.
 fn create_service(context: Context<'_>) -> Result<Vec<Write>, String> {
     let Context { view, now, .. } = context;
     let port = |name: &str, port: u16| json!({"name": name, "port": port, "targetPort": name});
@@ -293,6 +309,9 @@ fn create_service(context: Context<'_>) -> Result<Vec<Write>, String> {
             "ports": [port("http", 80), port("https", 443)]},
         "status": {"loadBalancer": {}}});
     admit(context, Service::RESOURCE, PROXY_NAME, &mut value)?;
+
+    // This write does not pass the API server, so the allocator is called here. It gets a fixed
+    // offset, because a controller has no random numbers.
     let request = AdmissionRequest {
         operation: Operation::Create,
         kind: api::kinds::builtin()

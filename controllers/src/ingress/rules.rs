@@ -28,7 +28,7 @@ pub(super) struct ServedIngress<'a> {
     pub(super) object: &'a Object,
     /// The Ingress, or only a reference to it if it was not decoded.
     pub(super) value: Value,
-    /// Whether its rules are known. They are not if its namespace has too many.
+    /// Whether the Ingress's rules are known. They are not if its namespace has too many.
     pub(super) is_read: bool,
     /// The reasons and messages of its Events.
     pub(super) warnings: BTreeSet<(&'static str, String)>,
@@ -38,7 +38,7 @@ pub(super) struct ServedIngress<'a> {
 #[derive(Default)]
 pub(super) struct IngressRules {
     pub(super) namespace: String,
-    /// By host, in the order of the Ingress.
+    /// The rules for each host, in the order of the Ingress.
     pub(super) hosts: BTreeMap<String, Vec<Rule>>,
     pub(super) backends: BTreeMap<String, ServiceBackend>,
     pub(super) secrets: BTreeMap<String, TlsSecret>,
@@ -49,6 +49,7 @@ pub(super) struct IngressRules {
     pub(super) shared_with: Option<BTreeSet<String>>,
 }
 
+/// One thing that an Ingress asks for on a host.
 #[derive(Clone, Serialize)]
 #[serde(untagged)]
 pub(super) enum Rule {
@@ -64,6 +65,7 @@ impl<'a> ServedIngress<'a> {
         Self { object, value: object.value(), is_read: true, warnings: BTreeSet::new() }
     }
 
+    /// Stands for an Ingress that is not decoded, but can get Events.
     pub(super) fn unread(object: &'a Object) -> Self {
         let value = reference(Ingress::API_VERSION, Ingress::KIND, object);
         Self { object, value, is_read: false, warnings: BTreeSet::new() }
@@ -78,6 +80,7 @@ impl<'a> ServedIngress<'a> {
         format!("{}/{name}", self.object.key.namespace)
     }
 
+    /// Adds a warning, unless the Ingress already has `INGRESS_EVENTS_MAX` with this reason.
     pub(super) fn warn(&mut self, reason: &'static str, message: String) {
         let same = self.warnings.iter().filter(|(known, _)| *known == reason);
         if same.count() < INGRESS_EVENTS_MAX {
@@ -171,6 +174,8 @@ impl Translator<'_, '_, '_> {
         hosts
     }
 
+    /// Adds the route for one path. A pattern is served as a literal prefix, and a path that is too
+    /// long is left out. Both get a warning.
     fn add_path(&mut self, host: &str, entry: HTTPIngressPath<'_>) {
         let path = entry.path();
         let exact = entry.path_type() == "Exact";
@@ -198,7 +203,8 @@ impl Translator<'_, '_, '_> {
             self.add(host, Rule::Path(route));
         }
 
-        // Otherwise the requests that the guard was meant for could match an open rule.
+        // If such a path has a guard, everything below its literal beginning is closed. Otherwise
+        // the requests that the guard was meant for could match an open rule.
         if (is_pattern || is_too_long) && self.rules.guards.restricts() {
             let path = literal_beginning(path);
             self.rules.closed.insert((host.into(), path.clone()));
@@ -224,7 +230,7 @@ impl Translator<'_, '_, '_> {
         route
     }
 
-    /// Returns the backend's name.
+    /// Resolves a backend, or adds a warning. Returns its name in the table in both cases.
     fn add_backend(&mut self, backend: IngressBackend<'_>) -> String {
         let service = backend.service().name();
         let port = backend.service().port();
@@ -246,6 +252,7 @@ impl Translator<'_, '_, '_> {
         name
     }
 
+    /// Adds a rule for the first certificate of each host. `hosts` are those of the routes.
     fn add_certificates<'a>(
         &mut self,
         view: &View,
@@ -265,7 +272,7 @@ impl Translator<'_, '_, '_> {
                 self.ingress.warn("SecretNotFound", message);
             }
             let secret = self.ingress.qualify(name);
-            let revision = stored.map(|one| one.revision.0);
+            let revision = stored.map(|secret| secret.revision.0);
             let entry = TlsSecret { revision, ingress: self.ingress.name() };
             self.rules.secrets.insert(secret.clone(), entry);
 
@@ -282,6 +289,8 @@ impl Translator<'_, '_, '_> {
 
 /// Returns the whole segments with which all matches of a pattern begin, normalized and within the
 /// length limit.
+///
+/// For example, `/api/v[0-9]+` gives `/api`, and `/a|/b` gives the empty prefix.
 fn literal_beginning(pattern: &str) -> String {
     let mut depth = 0;
     let has_alternatives = pattern.chars().any(|character| {

@@ -1,4 +1,7 @@
 //! Merges Ingresses into one routing table, and explains each rule that cannot be served.
+//!
+//! The rules pass three filters. Their Ingress must fit into the table, their namespace must have a
+//! right to their host, and they must win against other rules for the same path or certificate.
 use super::backends::BackendResolver;
 use super::hosts::{HostOwners, Right};
 use super::rules::{IngressRules, Rule, ServedIngress};
@@ -53,6 +56,8 @@ pub(super) fn build(
 
     let winners = find_winners(candidates, ingresses);
     table.fallbacks = owners.fallbacks(&winners.iter().map(|winner| winner.host).collect());
+
+    // The certificates come before the routes, whose redirects depend on them.
     for Candidate { host, rule, index, .. } in &winners {
         if let Rule::Certificate(secret) = rule {
             table.tls.insert((*host).into(), secret.clone());
@@ -74,6 +79,8 @@ fn translate_fitting(
     ingresses: &mut [ServedIngress<'_>],
     all: &mut [IngressRules],
 ) -> BTreeSet<usize> {
+    // Rank each Ingress by the bytes that its namespace uses up to and including it. A namespace
+    // that alone exceeds the table is not translated further, which bounds the work.
     let mut read = Vec::from_iter((0..all.len()).filter(|index| ingresses[*index].is_read));
     read.sort_by_key(|index| !all[*index].guards.restricts());
     let mut used = BTreeMap::new();
@@ -93,6 +100,7 @@ fn translate_fitting(
         order.insert((*by_namespace, index), bytes);
     }
 
+    // Fill the table in that order. A guarded Ingress that does not fit stops its namespace.
     let mut free = INGRESS_TABLE_BYTES;
     let mut fitting = BTreeSet::new();
     let mut stopped = BTreeSet::new();
@@ -108,6 +116,7 @@ fn translate_fitting(
     fitting
 }
 
+/// Returns the rules of an Ingress that its namespace has a right to, and warns about the others.
 fn find_permitted<'a>(
     owners: &HostOwners<'_>,
     index: usize,
@@ -135,7 +144,9 @@ fn find_winners<'a>(
     mut candidates: Vec<Candidate<'a>>,
     ingresses: &mut [ServedIngress<'_>],
 ) -> Vec<Candidate<'a>> {
-    candidates.sort_by_key(|one| (matches!(one.rule, Rule::DefaultBackend(_)), one.right));
+    candidates.sort_by_key(|candidate| {
+        (matches!(candidate.rule, Rule::DefaultBackend(_)), candidate.right)
+    });
     let mut winners = BTreeMap::new();
     for candidate in candidates {
         let Candidate { host, rule, index, .. } = candidate;
@@ -169,17 +180,24 @@ fn find_winners<'a>(
     winners
 }
 
-/// Adds the routes with their backends and address ranges. The table has its certificates.
+/// Adds the routes with their backends and address ranges. The table must already have its
+/// certificates, because a redirect can depend on them.
+///
+/// A guard that Rutter cannot apply may also close the routes of the namespace's other Ingresses.
+/// Suppose that one Ingress guards the pattern `/api/v[0-9]+`, and another has the open route
+/// `/api/v1`. That route would get the guarded requests, so it loses its backend and answers 503.
 fn add_routes(
     table: &mut RouteTable,
     winners: &[Candidate<'_>],
     ingresses: &mut [ServedIngress<'_>],
     all: &[IngressRules],
 ) {
-    // By host, namespace and prefix.
+    // Collect the Ingresses that close something, by host, namespace and prefix. The empty prefix
+    // closes a whole host.
     let mut closed = BTreeMap::new();
     for (index, rules) in all.iter().enumerate() {
-        let hosts = rules.hosts.keys().filter(|_| rules.guards.closure == Closure::Hosts);
+        let closes_hosts = rules.guards.closure == Closure::Hosts;
+        let hosts = closes_hosts.then(|| rules.hosts.keys()).into_iter().flatten();
         let prefixes = rules.closed.iter().map(|(host, prefix)| (host, prefix.as_str()));
         for (host, prefix) in hosts.map(|host| (host, "")).chain(prefixes) {
             closed.entry((&**host, &rules.namespace, prefix)).or_insert_with(Vec::new).push(index);
@@ -190,14 +208,14 @@ fn add_routes(
         let (Rule::Path(original) | Rule::DefaultBackend(original)) = rule else { continue };
         let mut route = original.clone();
         let rules = &all[index];
+
+        // Close the route if one of its prefixes is closed by another Ingress. Its own Ingress does
+        // not count, because that applies its address ranges to all its routes.
         let path = original.path.as_str();
         let prefixes = path.match_indices('/').map(|(end, _)| &path[..end]).chain([path]);
         let causes = prefixes.filter_map(|prefix| closed.get(&(host, &rules.namespace, prefix)));
-        // An Ingress applies its own address ranges to all its routes.
-        if let Some(&cause) = causes.flatten().find(|cause| **cause != index)
-            && !rules.guards.ignored
-            && rules.guards.closure == Closure::None
-        {
+        let can_be_closed = !rules.guards.ignored && rules.guards.closure == Closure::None;
+        if can_be_closed && let Some(&cause) = causes.flatten().find(|cause| **cause != index) {
             let message = format!(
                 "Requests for {host}{path} get 503, because Ingress {} has a guard for them that \
                  Rutter cannot apply: set the annotation {IGNORE_GUARDS} to \"true\" to serve \
@@ -207,9 +225,12 @@ fn add_routes(
             ingresses[index].warn(GUARD_NOT_APPLIED, message);
             route = PathRoute { path: route.path, exact: route.exact, ..PathRoute::default() };
         }
+
         if rules.guards.redirect == Redirect::WithCertificate {
             route.redirect &= for_host(&table.tls, &table.fallbacks, host).next().is_some();
         }
+
+        // The table gets only the ranges and backends that a remaining route uses.
         if let (Some(restricted), Some(ranges)) = (&route.restricted, &rules.guards.ranges) {
             table.ranges.entry(restricted.ranges.clone()).or_insert_with(|| ranges.clone());
         }
@@ -218,6 +239,8 @@ fn add_routes(
         }
         table.routes.entry(host.into()).or_default().push(route);
     }
+
+    // Put the routes into their order of precedence: exact paths first, then the longest prefix.
     for routes in table.routes.values_mut() {
         routes.sort_by_cached_key(|route| {
             (Reverse((route.exact, route.path.len())), route.path.clone())

@@ -11,7 +11,8 @@ use model::revision::Millis;
 use serde_json::Value;
 use store::view::View;
 
-/// How many pods failed since one succeeded, and when the last was counted.
+/// The annotation of a Job with the number of pods that have failed since one succeeded, and the
+/// time at which the last failure was counted.
 const ANNOTATION: &str = "rutter.dev/job-back-off";
 
 fn read(job: Job<'_>) -> Option<(u32, Millis)> {
@@ -44,7 +45,7 @@ pub(super) fn due(view: &View, job: Job<'_>) -> Option<Millis> {
     Some(Millis(view.timer_start(last).0.saturating_add(delay_millis(count))))
 }
 
-/// Returns the delay in milliseconds.
+/// Returns the backoff after this number of consecutive failures.
 pub(super) fn delay_millis(failures: u32) -> u64 {
     doubling(JOB_WAIT_FIRST, failures.saturating_sub(1), JOB_WAIT_MAX).as_millis() as u64
 }

@@ -16,8 +16,9 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use store::view::View;
 
-/// Pod annotations with the counted and the ignored earlier failures of the index.
+/// The annotation of a pod with the counted earlier failures of its index.
 const FAILURES: &str = "batch.kubernetes.io/job-index-failure-count";
+/// The annotation of a pod with the earlier failures of its index that the failure policy ignored.
 const IGNORED: &str = "batch.kubernetes.io/job-index-ignored-failure-count";
 /// The pod annotation with the log time at which the failure was first seen. The backoff of the
 /// index starts then.
@@ -33,10 +34,7 @@ pub(super) struct IndexFailures {
 impl IndexFailures {
     /// Reads the failures before `pod` from its annotations.
     fn before(pod: &Value) -> Self {
-        let count = |name| {
-            annotation(pod, name).parse::<i32>().ok().and_then(|count| u32::try_from(count).ok())
-        };
-        Self { failures: count(FAILURES).unwrap_or(0), ignored: count(IGNORED).unwrap_or(0) }
+        Self { failures: count_in(pod, FAILURES), ignored: count_in(pod, IGNORED) }
     }
 
     /// Returns the counts including the failure of this pod.
@@ -69,6 +67,15 @@ impl IndexFailures {
     }
 }
 
+/// Reads a count from the pod's annotation `name`. A missing or invalid count is zero.
+fn count_in(pod: &Value, name: &str) -> u32 {
+    annotation(pod, name)
+        .parse::<i32>()
+        .ok()
+        .and_then(|count| u32::try_from(count).ok())
+        .unwrap_or(0)
+}
+
 /// The effect of the failed pods on their indexes.
 #[derive(Debug, Default)]
 pub(super) struct IndexResults {
@@ -78,8 +85,8 @@ pub(super) struct IndexResults {
     pub(super) kept: BTreeSet<Key>,
 }
 
-/// Evaluates the uncounted pods. `done` and `failed` are the indexes that had already succeeded or
-/// failed.
+/// Finds the indexes that have failed for good, and the failed pods that must wait for their
+/// replacement. `done` and `failed` are the indexes that had already succeeded or failed.
 pub(super) fn evaluate(
     job: Job<'_>,
     spec: &JobSpec,
@@ -89,23 +96,26 @@ pub(super) fn evaluate(
 ) -> IndexResults {
     let mut results = IndexResults { failed, kept: BTreeSet::new() };
     let (Some(limit), Some(end)) = (spec.per_index, spec.completions) else { return results };
+
     let index = |job_pod: &JobPod| job_pod.index.filter(|index| *index < end);
     let succeeded =
         pods.iter().filter(|job_pod| job_pod.tracked && job_pod.succeeded()).filter_map(index);
     let succeeded: BTreeSet<usize> = succeeded.collect();
     let active: BTreeSet<usize> =
         pods.iter().filter(|job_pod| job_pod.pod.active()).filter_map(index).collect();
+
+    // Collect the failures that are not counted yet. A success of the same index outweighs them.
     let ended = pods.iter().filter(|job_pod| job_pod.tracked && job_pod.failed(spec.only_failed));
     let ended: Vec<(usize, &JobPod, Value)> = ended
         .filter_map(|job_pod| {
-            Some((
-                index(job_pod)
-                    .filter(|index| !done.contains(*index) && !succeeded.contains(index))?,
-                job_pod,
-                job_pod.pod.object.value(),
-            ))
+            let index = index(job_pod)?;
+            let has_succeeded = done.contains(index) || succeeded.contains(&index);
+            (!has_succeeded).then(|| (index, job_pod, job_pod.pod.object.value()))
         })
         .collect();
+
+    // Decide which indexes get no retry. A pod records the failures before it, so with a limit of 2
+    // the third failure ends the index.
     for (index, job_pod, value) in &ended {
         let too_often = i64::from(IndexFailures::before(value).failures) >= limit;
         let index_failed = match action_for(job, &job_pod.pod.object) {
@@ -117,6 +127,9 @@ pub(super) fn evaluate(
             results.failed.insert(*index);
         }
     }
+
+    // Each index that still needs a replacement keeps the pod with its highest count, because the
+    // count is stored nowhere else. This needs the results of all pods, so it is a second pass.
     let mut last: BTreeMap<usize, (u32, Millis, &Key)> = BTreeMap::new();
     for (index, job_pod, value) in &ended {
         if results.failed.contains(*index) || active.contains(index) {

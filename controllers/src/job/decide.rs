@@ -16,15 +16,20 @@ use store::context::Context;
 
 /// Whether the Job would adopt this orphaned pod.
 pub(super) fn would_adopt(job: &Object, pod: &Object) -> bool {
-    selectors::selects(job, pod) && {
-        let value = job.value();
-        !managed_elsewhere(Job::new(&value)) && !finish::finished(Job::new(&value))
+    if !selectors::selects(job, pod) {
+        return false;
     }
+    let value = job.value();
+    !managed_elsewhere(Job::new(&value)) && !finish::finished(Job::new(&value))
 }
 
+/// Makes one decision about a Job. The pods are counted first, because the result and the number of
+/// new pods both depend on the counts.
 pub(super) fn decide(context: Context<'_>, object: &Arc<Object>) -> Result<Decision, ObjectError> {
     let mut sync = JobSync::new(context, object);
     let deleting = object.facet.deleting.is_some();
+
+    // A Job of an old log may lack its selector, without which it cannot find its pods.
     if let Some(completed) = with_generated_selector(object)
         && !deleting
     {
@@ -33,9 +38,12 @@ pub(super) fn decide(context: Context<'_>, object: &Arc<Object>) -> Result<Decis
             "generate the selector and pod labels",
         ));
     }
+
+    // A Job of another controller only gets its TTL applied.
     if managed_elsewhere(sync.job()) {
         return finish::expire(&sync);
     }
+
     let Some(selector) = selectors::read(sync.job().spec().selector()) else {
         return Ok(Decision::idle());
     };
@@ -43,6 +51,9 @@ pub(super) fn decide(context: Context<'_>, object: &Arc<Object>) -> Result<Decis
     if finish::finished(sync.job()) {
         return finish::clean_up(sync, &pods);
     }
+
+    // A `FailJob` rule is recorded before the count, which may end this decision. A counted pod has
+    // no finalizer, so a later decision might no longer find it.
     if let Some(message) = failure_policy::job_failure(sync.job(), &pods, sync.spec.only_failed)
         && !deleting
     {
@@ -51,10 +62,14 @@ pub(super) fn decide(context: Context<'_>, object: &Arc<Object>) -> Result<Decis
     if !sync.count(pods) {
         return sync.finish("count a batch of finished pods");
     }
+
+    // A deleted Job gets no replacements, so no failed pod may go on waiting for one.
     if deleting {
         sync.count_waiting();
         return sync.finish("count the pods of a Job that is being deleted");
     }
+
+    // A result that is already decided stays, whatever the remaining pods do.
     if let Some((reason, message)) = finish::failing(sync.job()) {
         finish::fail(&mut sync, &reason, &message)?;
         return sync.finish(reason);
@@ -63,6 +78,9 @@ pub(super) fn decide(context: Context<'_>, object: &Arc<Object>) -> Result<Decis
         finish::succeed(&mut sync, &reason, &message)?;
         return sync.finish(reason);
     }
+
+    // Otherwise look for a result. The start time is set first, because the deadline counts from
+    // it. If the Job qualifies for both results, the failure wins.
     running::start(&mut sync);
     if let Some((reason, message)) = failure(&mut sync) {
         finish::fail(&mut sync, reason, message)?;
@@ -72,6 +90,7 @@ pub(super) fn decide(context: Context<'_>, object: &Arc<Object>) -> Result<Decis
         finish::succeed(&mut sync, reason, &message)?;
         return sync.finish(reason);
     }
+
     let note = running::manage_pods(&mut sync)?;
     sync.finish(note)
 }
@@ -94,17 +113,14 @@ fn failure(sync: &mut JobSync<'_>) -> Option<(&'static str, &'static str)> {
     if failed > limit || (restarts > 0 && restarts >= limit) {
         return Some(("BackoffLimitExceeded", "Job has reached the specified backoff limit"));
     }
-    match running::deadline(sync) {
-        Some(due) if due <= sync.now => {
-            Some(("DeadlineExceeded", "Job was active longer than specified deadline"))
+
+    if let Some(due) = running::deadline(sync) {
+        if due <= sync.now {
+            return Some(("DeadlineExceeded", "Job was active longer than specified deadline"));
         }
-        due => {
-            if let Some(due) = due {
-                sync.wake(due);
-            }
-            failed_indexes(sync)
-        }
+        sync.wake(due);
     }
+    failed_indexes(sync)
 }
 
 /// Returns a reason and message if too many indexes failed, or if all are finished and some failed.
@@ -126,15 +142,16 @@ fn failed_indexes(sync: &JobSync<'_>) -> Option<(&'static str, &'static str)> {
 
 /// Returns the reason and message if the Job has succeeded.
 fn success(sync: &JobSync<'_>) -> Option<(&'static str, String)> {
+    if sync.spec.indexed
+        && let Some(end) = sync.spec.completions
+        && let Some(message) = success_policy::met(sync.job(), &sync.done, end)
+    {
+        return Some((success_policy::REASON, message));
+    }
+
     let enough = match sync.spec.completions {
         Some(completions) => sync.succeeded >= completions,
         None => sync.succeeded > 0 && sync.active.is_empty(),
     };
-    let end = sync.spec.completions.filter(|_| sync.spec.indexed);
-    let by_policy = end.and_then(|end| success_policy::met(sync.job(), &sync.done, end));
-    let reached = || {
-        enough
-            .then(|| ("CompletionsReached", "Reached expected number of succeeded pods".to_owned()))
-    };
-    by_policy.map(|message| (success_policy::REASON, message)).or_else(reached)
+    enough.then(|| ("CompletionsReached", "Reached expected number of succeeded pods".to_owned()))
 }

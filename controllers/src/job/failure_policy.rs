@@ -8,6 +8,7 @@ use model::object::Object;
 /// The condition reason of a Job that a `FailJob` rule failed.
 pub(super) const REASON: &str = "PodFailurePolicy";
 
+/// What the failure of a pod means for its Job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum FailureAction {
     /// The failure counts towards the backoff limits. This is the default.
@@ -65,14 +66,17 @@ fn matched(rule: PodFailurePolicyRule<'_>, pod: Pod<'_>, pod_name: &str) -> Opti
         return Some(format!("Container {name} for pod {pod_name} failed with exit code {code}"));
     }
 
-    let matches = |condition: &PodCondition<'_>| {
-        rule.on_pod_conditions().iter().any(|pattern| {
-            let status = if pattern.status().is_empty() { "True" } else { pattern.status() };
-            pattern.r#type() == condition.r#type() && status == condition.status().as_str()
-        })
-    };
-    let condition = pod.status().conditions().iter().find(matches)?;
+    let condition =
+        pod.status().conditions().iter().find(|condition| names_condition(rule, *condition))?;
     Some(format!("Pod {pod_name} has condition {}", condition.r#type()))
+}
+
+/// Whether a pattern of the rule has the condition's type and status. The default status is `True`.
+fn names_condition(rule: PodFailurePolicyRule<'_>, condition: PodCondition<'_>) -> bool {
+    rule.on_pod_conditions().iter().any(|pattern| {
+        let status = if pattern.status().is_empty() { "True" } else { pattern.status() };
+        pattern.r#type() == condition.r#type() && status == condition.status().as_str()
+    })
 }
 
 /// Returns a container's name and exit code if the code is not zero and matches `codes`.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
-/// Annotation and label of a pod.
+/// The annotation and the label of a pod that hold its completion index.
 pub(super) const INDEX: &str = "batch.kubernetes.io/job-completion-index";
 
 /// Reads the completion index from a pod's label.
@@ -45,7 +45,7 @@ impl Indexes {
         self.ranges.range(..=index).next_back().is_some_and(|(_, end)| index < *end)
     }
 
-    /// Returns whether the index is new.
+    /// Adds an index, and returns whether it is new.
     pub(super) fn insert(&mut self, index: usize) -> bool {
         let is_new = !self.contains(index);
         self.add(index..index + 1);
@@ -66,6 +66,7 @@ impl Indexes {
         starts.zip(ends).flat_map(move |(start, next)| start..next.min(end))
     }
 
+    /// Adds a range, and merges it with all ranges that it overlaps or touches.
     fn add(&mut self, Range { mut start, mut end }: Range<usize>) {
         if start >= end {
             return;
@@ -84,12 +85,16 @@ impl Indexes {
 /// Formats the indexes with ranges where possible.
 impl fmt::Display for Indexes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let format_range = |(first, end): (&usize, &usize)| match end - first {
-            1 => first.to_string(),
-            2 => format!("{first},{}", end - 1),
-            _ => format!("{first}-{}", end - 1),
-        };
         f.write_str(&self.ranges.iter().map(format_range).collect::<Vec<_>>().join(","))
+    }
+}
+
+/// Formats the indexes from `first` to just before `end`, as in `3`, `3,4` or `3-5`.
+fn format_range((first, end): (&usize, &usize)) -> String {
+    match end - first {
+        1 => first.to_string(),
+        2 => format!("{first},{}", end - 1),
+        _ => format!("{first}-{}", end - 1),
     }
 }
 

@@ -13,7 +13,7 @@ use model::object::Object;
 use serde_json::{Value, json};
 use store::context::Context;
 
-/// The maximum length of a generated name's prefix.
+/// The maximum length of a generated name's prefix: the 63 bytes of a host name, less the suffix.
 const PREFIX_MAX: usize = 58;
 
 /// Returns the name of a new pod and the write that creates it. `index` is its completion index

@@ -15,7 +15,7 @@ pub(super) const TRACKING: &str = "batch.kubernetes.io/job-tracking";
 #[derive(Clone, Debug)]
 pub(super) struct JobPod {
     pub(super) pod: PodSummary,
-    /// The pod has the tracking finalizer.
+    /// Whether the pod has the tracking finalizer, and so is not counted yet.
     pub(super) tracked: bool,
     pub(super) index: Option<usize>,
 }
@@ -50,7 +50,7 @@ impl JobPod {
             || (terminating && (!only_failed || self.pod.phase == PodPhase::Pending))
     }
 
-    /// Whether its deletion has begun and its containers have not all ended.
+    /// Whether the pod's deletion has begun and its containers have not all ended.
     pub(super) fn terminating(&self) -> bool {
         self.pod.object.facet.deleting.is_some() && !self.pod.finished()
     }

@@ -29,6 +29,8 @@ use store::view::View;
 
 const COMPONENT: &str = "job-controller";
 
+/// One decision about one Job. The counts start from the Job's status, and `finish` writes them
+/// back in the same command as the changes of the pods.
 pub(super) struct JobSync<'a> {
     pub(super) context: Context<'a>,
     pub(super) view: &'a View,
@@ -41,8 +43,9 @@ pub(super) struct JobSync<'a> {
     pub(super) active: Vec<JobPod>,
     /// The index of each terminating pod.
     pub(super) terminating: Vec<Option<usize>>,
-    /// The succeeded indexes. The next field has the indexes that finally failed.
+    /// The indexes that have succeeded.
     pub(super) done: Indexes,
+    /// The indexes that have failed and get no retry.
     pub(super) failed_indexes: Indexes,
     /// Failed pods by index, which stay uncounted until they are replaced.
     pub(super) waiting: BTreeMap<usize, JobPod>,
@@ -140,8 +143,14 @@ impl<'a> JobSync<'a> {
 
     /// Counts the finished pods, except those that wait for a replacement. Returns false if they do
     /// not all fit into one command.
+    ///
+    /// It also fills `waiting`, `terminating` and `active`, with which the later steps work.
     pub(super) fn count(&mut self, pods: Vec<JobPod>) -> bool {
-        let before = (self.succeeded, self.failed);
+        let succeeded_before = self.succeeded;
+        let failed_before = self.failed;
+
+        // With `backoffLimitPerIndex`, a failed pod holds the failure count of its index, so it
+        // keeps its finalizer until it is replaced. Find those pods first.
         let failed_indexes = std::mem::take(&mut self.failed_indexes);
         let results = backoff_limit_per_index::evaluate(
             self.job(),
@@ -151,7 +160,10 @@ impl<'a> JobSync<'a> {
             failed_indexes,
         );
         self.failed_indexes = results.failed;
-        let mut all = true;
+
+        // A pod is counted in the command that removes its finalizer, and so exactly once. The loop
+        // continues when the command is full, because the status needs all active pods.
+        let mut counted_all = true;
         for job_pod in pods {
             let failed = job_pod.failed(self.spec.only_failed);
             if let Some(index) = job_pod.index
@@ -160,7 +172,7 @@ impl<'a> JobSync<'a> {
                 self.waiting.insert(index, job_pod.clone());
             } else if job_pod.tracked && (failed || job_pod.succeeded()) {
                 if self.is_full() {
-                    all = false;
+                    counted_all = false;
                 } else {
                     self.put(drop_finalizer(&job_pod.pod.object, TRACKING));
                     self.add(&job_pod, failed);
@@ -172,13 +184,15 @@ impl<'a> JobSync<'a> {
                 self.active.push(job_pod);
             }
         }
-        let succeeded = self.succeeded - before.0;
-        let failed = self.failed - before.1;
+
+        // The pods that were counted now move the Job's backoff, unless each index has its own.
+        let succeeded = self.succeeded - succeeded_before;
+        let failed = self.failed - failed_before;
         if self.spec.per_index.is_none() {
             // Ignored failures also increase the backoff.
             backoff::record(&mut self.next, succeeded, failed + self.ignored, self.now);
         }
-        all
+        counted_all
     }
 
     /// Counts a failed pod that waited for its replacement, and removes its finalizer.

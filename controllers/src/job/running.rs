@@ -39,9 +39,12 @@ pub(super) fn start(sync: &mut JobSync<'_>) {
     }
 }
 
-/// Returns when `activeDeadlineSeconds` expires.
+/// Returns when `activeDeadlineSeconds` expires. A suspended Job has no deadline.
 pub(super) fn deadline(sync: &JobSync<'_>) -> Option<Millis> {
-    let seconds = sync.spec.deadline_seconds.filter(|_| !sync.spec.suspended)?;
+    if sync.spec.suspended {
+        return None;
+    }
+    let seconds = sync.spec.deadline_seconds?;
     let since = sync.view.timer_start(sync.job().status().start_time().millis()?);
     Some(Millis(since.0.saturating_add(seconds.saturating_mul(1_000))))
 }
@@ -49,6 +52,8 @@ pub(super) fn deadline(sync: &JobSync<'_>) -> Option<Millis> {
 /// Creates or deletes pods to reach the desired number of active pods. Returns the command's note.
 pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> Result<String, ObjectError> {
     record_failure_times(sync)?;
+
+    // A suspended Job runs no pods. Those that it deletes do not count as failures.
     if sync.spec.suspended {
         let wanted = StatusCondition {
             kind: SUSPENDED,
@@ -62,6 +67,8 @@ pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> Result<String, ObjectError>
         put(&mut sync.next, wanted, sync.now, false);
         return delete_surplus(sync, 0);
     }
+
+    // No more pods run than completions are missing.
     let parallelism = sync.spec.parallelism;
     let wanted = match sync.spec.completions {
         Some(completions) => completions.saturating_sub(sync.succeeded).min(parallelism),
@@ -69,23 +76,27 @@ pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> Result<String, ObjectError>
         None if sync.succeeded > 0 => sync.active.len().min(parallelism),
         None => parallelism,
     };
+
+    // A decision deletes or creates, but not both: the deletions queue the next one. If only failed
+    // pods may be replaced, a terminating pod still takes its place.
     let note = delete_surplus(sync, wanted)?;
     let existing =
         sync.active.len() + if sync.spec.only_failed { sync.terminating.len() } else { 0 };
-    if !note.is_empty() || existing >= wanted {
+    let has_deleted = !note.is_empty();
+    if has_deleted || existing >= wanted {
         return Ok(note);
     }
-    // With `backoffLimitPerIndex`, each index has its own backoff.
-    Ok(match backoff::due(sync.view, sync.job()).filter(|_| sync.spec.per_index.is_none()) {
-        Some(due) if due > sync.now => {
-            sync.wake(due);
-            String::new()
-        }
-        _ => {
-            let count = (wanted - existing).min(pods_max(sync.context, BURST_PODS));
-            format!("create {} of {wanted}", create_pods(sync, count))
-        }
-    })
+
+    // New pods wait for the Job's backoff. With `backoffLimitPerIndex`, each index has its own.
+    if sync.spec.per_index.is_none()
+        && let Some(due) = backoff::due(sync.view, sync.job())
+        && due > sync.now
+    {
+        sync.wake(due);
+        return Ok(String::new());
+    }
+    let count = (wanted - existing).min(pods_max(sync.context, BURST_PODS));
+    Ok(format!("create {} of {wanted}", create_pods(sync, count)))
 }
 
 /// Records the failure time on newly failed pods, which starts the backoff of their indexes.
@@ -106,6 +117,9 @@ fn record_failure_times(sync: &mut JobSync<'_>) -> Result<(), ObjectError> {
 }
 
 /// Deletes the pods beyond `wanted`, and pods with a duplicate, finished or invalid index.
+///
+/// The pods with the most progress stay. Returns the command's note, which is empty if no pod is
+/// deleted.
 fn delete_surplus(sync: &mut JobSync<'_>, wanted: usize) -> Result<String, ObjectError> {
     let mut pods = std::mem::take(&mut sync.active);
     pods.sort_by_cached_key(|job_pod| std::cmp::Reverse(job_pod.deletion_rank()));
@@ -129,6 +143,7 @@ fn delete_surplus(sync: &mut JobSync<'_>, wanted: usize) -> Result<String, Objec
     })
 }
 
+/// Whether the Job needs the pod's work. In an Indexed Job, its index must be valid and unfinished.
 fn useful(sync: &JobSync<'_>, job_pod: &JobPod) -> bool {
     let wants =
         |index| sync.spec.completions.is_some_and(|end| index < end) && !is_finished(sync, index);
@@ -145,6 +160,8 @@ fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
     if namespaces::is_terminating(sync.view, &sync.object.key.namespace) {
         return 0;
     }
+
+    // An Indexed Job may get fewer pods than `count`, because an index can be in its backoff.
     let mut indexes = free_indexes(sync, count).into_iter();
     let mut names: Vec<String> = Vec::new();
     let mut number: u64 = 0;
@@ -153,6 +170,9 @@ fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
         if sync.is_full() || (sync.spec.indexed && index.is_none()) {
             break;
         }
+
+        // With `backoffLimitPerIndex`, the new pod takes over the failure count of the pod that it
+        // replaces.
         let replaced = index.and_then(|index| sync.waiting.get(&index).cloned());
         let failures = replaced
             .as_ref()
@@ -160,6 +180,8 @@ fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
             .unwrap_or_default();
         let failures = sync.spec.per_index.map(|_| failures);
         let index = index.map(|index| (index, failures));
+
+        // The first rejection ends the batch, because the other pods have the same template.
         let template = sync.job().spec().template();
         let (name, write) =
             match new_pod::write(sync.context, sync.object, template, index, &mut number) {
@@ -169,6 +191,9 @@ fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
                     break;
                 }
             };
+
+        // Two generated names can be equal, and a command may write a key only once. The replaced
+        // pod loses its finalizer together with this create, so its failure count is never lost.
         if !names.contains(&name) {
             sync.put(Some(write));
             if let Some(replaced) = replaced {
@@ -177,6 +202,7 @@ fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
             names.push(name);
         }
     }
+
     sync.created = names.len();
     sync.record_pod_events("SuccessfulCreate", "Created pod", &names);
     names.len()
@@ -185,8 +211,10 @@ fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
 /// Takes the lowest `count` unfinished indexes without a pod, and returns those that are not in
 /// backoff.
 fn free_indexes(sync: &mut JobSync<'_>, count: usize) -> Vec<usize> {
-    let end = sync.spec.completions.filter(|_| sync.spec.indexed).unwrap_or(0);
-    let terminating = sync.terminating.iter().filter(|_| sync.spec.only_failed).copied();
+    let end = if sync.spec.indexed { sync.spec.completions.unwrap_or(0) } else { 0 };
+    // A terminating pod keeps its index if only failed pods may be replaced.
+    let terminating = if sync.spec.only_failed { &sync.terminating[..] } else { &[] };
+    let terminating = terminating.iter().copied();
     let taken: BTreeSet<usize> =
         sync.active.iter().map(|job_pod| job_pod.index).chain(terminating).flatten().collect();
     let finished = sync.done.clone().union(&sync.failed_indexes);

@@ -11,10 +11,11 @@ const DEFAULT_MANAGER: &str = "kubernetes.io/job-controller";
 #[derive(Clone, Copy, Debug)]
 pub(super) struct JobSpec {
     pub(super) parallelism: usize,
-    /// `None`: a work queue, which is done when one pod has succeeded and none is left.
+    /// The number of pods that must succeed. It is `None` for a work queue, which is done when one
+    /// pod has succeeded and none is left.
     pub(super) completions: Option<usize>,
     pub(super) backoff_limit: i64,
-    /// How often an index may fail; `None`: indexes have no limits of their own.
+    /// How often an index is retried, or `None` if indexes have no limits of their own.
     pub(super) per_index: Option<i64>,
     /// The Job fails when more indexes than this have failed.
     pub(super) max_failed_indexes: Option<usize>,
@@ -36,7 +37,7 @@ impl JobSpec {
         let parallelism = count(spec.parallelism());
         let completions = count(spec.completions());
         let indexed = spec.completion_mode() == CompletionMode::Indexed;
-        let per_index = spec.backoff_limit_per_index().filter(|_| indexed);
+        let per_index = if indexed { spec.backoff_limit_per_index() } else { None };
         // With a limit for each index, the overall limit defaults to unlimited.
         let limit = if per_index.is_some() { i64::from(i32::MAX) } else { 6 };
         Self {

@@ -12,19 +12,23 @@ pub(super) fn met(job: Job<'_>, done: &Indexes, end: usize) -> Option<String> {
         return None;
     }
     let mut rules = job.spec().success_policy().rules().iter();
-    let index = rules.position(|rule| {
-        let enough = |succeeded: usize| {
-            let count = rule.succeeded_count().and_then(|count| usize::try_from(count).ok());
-            count.is_some_and(|count| succeeded >= count)
-        };
-        // An empty list differs from a missing one: it never matches.
-        let named = SuccessPolicyRule::FIELD.succeeded_indexes().json(rule.json());
-        let Some(named) = named.as_str() else { return enough(done.len()) };
-        let named = Indexes::read(named, end);
-        let succeeded = named.len() + done.len() - named.clone().union(done).len();
-        !named.is_empty() && (succeeded == named.len() || enough(succeeded))
-    })?;
+    let index = rules.position(|rule| is_met(rule, done, end))?;
     Some(format!("Matched rules at index {index}"))
+}
+
+/// Whether all indexes that the rule names have succeeded, or `succeededCount` of them. A rule that
+/// names no indexes counts all.
+fn is_met(rule: SuccessPolicyRule<'_>, done: &Indexes, end: usize) -> bool {
+    let count = rule.succeeded_count().and_then(|count| usize::try_from(count).ok());
+    let enough = |succeeded: usize| count.is_some_and(|count| succeeded >= count);
+
+    // An empty list differs from a missing one: it never matches.
+    let named = SuccessPolicyRule::FIELD.succeeded_indexes().json(rule.json());
+    let Some(named) = named.as_str() else { return enough(done.len()) };
+    let named = Indexes::read(named, end);
+    // This is the size of the intersection of the two sets.
+    let succeeded = named.len() + done.len() - named.clone().union(done).len();
+    !named.is_empty() && (succeeded == named.len() || enough(succeeded))
 }
 
 #[cfg(test)]

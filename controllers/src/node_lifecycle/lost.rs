@@ -18,7 +18,7 @@ pub(super) struct NodeReadiness {
 }
 
 impl NodeReadiness {
-    /// Does not decode the node, because some callers read all nodes.
+    /// Reads the condition without decoding the node, because some callers read all nodes.
     pub(super) fn of(node: &Object) -> Self {
         let fields = NodeCondition::FIELD;
         let conditions = raw::get(&node.bytes, &Node::FIELD.status().conditions());

@@ -41,6 +41,7 @@ const REGION_LABELS: [&str; 2] =
 const ZONE_LABELS: [&str; 2] =
     ["failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone"];
 
+/// Returns the one key that stands for all zones.
 pub(super) fn key() -> Key {
     Key::new(Node::RESOURCE, "", "")
 }
@@ -61,6 +62,8 @@ pub(super) fn are_all_lost(view: &View) -> bool {
     counted.peek().is_some() && counted.all(|node| !NodeReadiness::of(node).is_ready())
 }
 
+/// Taints the node that has been lost the longest in each zone whose turn has come, and sets a
+/// timer for the other zones.
 pub(super) fn decide(view: &View, now: Millis) -> Decision {
     if are_all_lost(view) && !injected(Bug::TaintsKeptInOutage) {
         return remove_taints(view, now);
@@ -98,7 +101,7 @@ pub(super) fn decide(view: &View, now: Millis) -> Decision {
 /// All that the decision reads of one node.
 #[derive(PartialEq, Eq)]
 struct NodeFacts<'a> {
-    /// The nodes without these labels form one zone.
+    /// The node's region and zone. The nodes without these labels form one zone.
     region_and_zone: [Option<&'a str>; 2],
     is_counted: bool,
     readiness: NodeReadiness,
@@ -130,9 +133,9 @@ struct WaitingNode<'a> {
 
 #[derive(Default)]
 struct Zone<'a> {
-    /// The number of nodes that count.
+    /// The number of the zone's nodes, apart from those with the label `EXCLUDE_DISRUPTION`.
     size: usize,
-    /// For each ready one of them, when it became ready.
+    /// When each ready one of these nodes became ready.
     ready_since: Vec<Millis>,
     /// When the newest of the zone's eviction taints was added.
     last_taint: Millis,
@@ -181,13 +184,14 @@ impl<'a> Zone<'a> {
     }
 }
 
-/// A timestamp that is missing or far ahead counts as old. Otherwise one node with a wrong clock
-/// could stop the evictions of its whole zone.
+/// Returns `time`, or the epoch if it is missing or far ahead. Otherwise one node with a wrong
+/// clock could stop the evictions of its whole zone.
 fn plausible_time(time: Option<Millis>, now: Millis) -> Millis {
     time.filter(|time| *time <= now + TAINT_INTERVAL).unwrap_or(Millis::EPOCH)
 }
 
-/// Returns whether the node can be written. If not, the decision gets a Warning Event instead.
+/// Adds the eviction taint, and returns whether the node can be written. If not, the decision gets
+/// a Warning Event instead.
 fn add_taint(view: &View, waiting: &WaitingNode<'_>, now: Millis, decision: &mut Decision) -> bool {
     let mut node = waiting.node.value();
     let taint =
@@ -201,7 +205,8 @@ fn add_taint(view: &View, waiting: &WaitingNode<'_>, now: Millis, decision: &mut
     is_valid
 }
 
-/// These writes queue the key again, so the next decision continues with the remaining nodes.
+/// Removes the eviction taints of a batch of nodes. These writes queue the key again, so the next
+/// decision continues with the remaining nodes.
 fn remove_taints(view: &View, now: Millis) -> Decision {
     let tainted =
         view.list(Node::RESOURCE, None).filter(|node| eviction_taint_added(node).is_some());

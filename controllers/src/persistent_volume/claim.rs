@@ -31,16 +31,17 @@ const TOO_LARGE: &str = "the claim or the volume would be too large to store";
 const PROVISIONER: [&str; 2] =
     ["volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner"];
 
+/// Decides by the volume that the claim names, or looks for one if it names none.
+///
+/// If the named volume is missing or taken, a new claim waits for it. A claim that was bound
+/// becomes `Lost`, and gets no other volume, because that would not have its data.
 pub(super) fn decide(context: Context<'_>, claim: &Claim) -> Result<Decision, ObjectError> {
     let name = claim.volume_name();
     let was_bound = !annotation(&claim.value, BIND_COMPLETED).is_empty();
     let refuse =
         |reason, message: String| report(context, &claim.value, warning(reason, &message), None);
-    let lose = |reason, message| {
-        let mut value = claim.value.clone();
-        PersistentVolumeClaim::FIELD.status().set(&mut value, serde_json::json!({"phase": "Lost"}));
-        Ok(report(context, &value, warning(reason, message), replace(&claim.object, &value)?))
-    };
+    let lose = |reason, message| mark_lost(context, claim, reason, message);
+
     Ok(match context.view.get(VOLUMES, "", name).cloned().map(Volume::new) {
         Some(volume) if volume.belongs_to(&claim.object) => bind(context, claim, &volume)?,
         Some(volume) if !volume.is_claimed() => match claim.check_volume(&volume) {
@@ -70,6 +71,24 @@ pub(super) fn decide(context: Context<'_>, claim: &Claim) -> Result<Decision, Ob
     })
 }
 
+/// Gives the claim the phase `Lost`, and records a Warning Event.
+fn mark_lost(
+    context: Context<'_>,
+    claim: &Claim,
+    reason: &str,
+    message: &str,
+) -> Result<Decision, ObjectError> {
+    let mut value = claim.value.clone();
+    PersistentVolumeClaim::FIELD.status().set(&mut value, serde_json::json!({"phase": "Lost"}));
+    Ok(report(context, &value, warning(reason, message), replace(&claim.object, &value)?))
+}
+
+/// Returns the decision that replaces the claim with `value`.
+fn update(claim: &Claim, value: &Value, note: &str) -> Result<Decision, ObjectError> {
+    Ok(Decision::one(replace(&claim.object, value)?.into_iter().collect(), note))
+}
+
+/// Binds the claim and the volume to each other. If they are bound, it checks for an expansion.
 fn bind(context: Context<'_>, claim: &Claim, volume: &Volume) -> Result<Decision, ObjectError> {
     Ok(match claim.bind(Some(&volume.object), volume.value.clone(), context.now) {
         Some(writes) if writes.is_empty() => expand(context, claim, volume)?,
@@ -78,8 +97,8 @@ fn bind(context: Context<'_>, claim: &Claim, volume: &Volume) -> Result<Decision
     })
 }
 
-/// A directory has no size of its own, so its expansion is one command. Other volumes have external
-/// resizers.
+/// Raises the capacity of a volume and its claim to the claim's request. A directory has no size of
+/// its own, so its expansion is one command. Other volumes have external resizers.
 fn expand(context: Context<'_>, claim: &Claim, volume: &Volume) -> Result<Decision, ObjectError> {
     let mut new_claim = claim.value.clone();
     let mut new_volume = volume.value.clone();
@@ -113,32 +132,38 @@ fn storage<'a>(amounts: Map<'a, Amount<'a>>) -> &'a str {
     amounts.get("storage").and_then(Amount::as_str).unwrap_or("")
 }
 
+/// Binds a claim that names no volume to an existing one, or else has one provisioned.
 fn find_volume(context: Context<'_>, claim: &Claim) -> Result<Decision, ObjectError> {
     let view = context.view;
     let mut value = claim.value.clone();
-    let update = |value: &Value, note| {
-        Ok(Decision::one(replace(&claim.object, value)?.into_iter().collect(), note))
-    };
+
+    // With `WaitForFirstConsumer`, the volume must suit the node of the claim's first pod.
     let class = Class::read(view, claim.class_name());
     let waits = class.as_ref().is_some_and(Class::waits_for_consumer);
     let node = claim
         .selected_node()
         .or_else(|| waits.then(|| node_of_consumer(view, &claim.object)).flatten());
     let node = node.and_then(|name| view.get(Node::RESOURCE, "", name)).map(Arc::as_ref);
+
+    // A candidate that is claimed is reserved for this claim, and is bound at once. Any other must
+    // be reachable from the node, so a class that waits takes none while the node is unknown.
     let usable = |volume: &&Volume| {
         volume.is_claimed() || node.map_or(!waits, |node| volume.is_reachable_from(node))
     };
     if let Some(volume) = claim.candidates(view).iter().find(usable) {
         return bind(context, claim, volume);
     }
+
+    // Correct the claim before provisioning. Each of these writes queues the claim again.
     if claim.selected_node().is_some() && node.is_none() {
         remove_annotation(&mut value, SELECTED_NODE);
-        return update(&value, "the selected node does not exist");
+        return update(claim, &value, "the selected node does not exist");
     }
     if let Some(name) = wants_default_class(&value).then(|| default_class(view)).flatten() {
         PersistentVolumeClaim::FIELD.spec().storage_class_name().set(&mut value, name);
-        return update(&value, "the default class");
+        return update(claim, &value, "the default class");
     }
+
     Ok(match class {
         Some(class) => provision(context, claim, &class, node)?,
         None if claim.class_name().is_empty() => {
@@ -156,10 +181,10 @@ fn find_volume(context: Context<'_>, claim: &Claim) -> Result<Decision, ObjectEr
 /// Returns the node of a pod that uses the claim, but got its node without the claim being bound.
 fn node_of_consumer<'a>(view: &'a View, claim: &Object) -> Option<&'a str> {
     view.list(Pod::RESOURCE, Some(&claim.key.namespace)).find_map(|pod| {
-        let node = pod
-            .facet
-            .field("spec.nodeName")
-            .filter(|_| pod.facet.deleting.is_none() && may_use_claims(pod))?;
+        let node = pod.facet.field("spec.nodeName")?;
+        if pod.facet.deleting.is_some() || !may_use_claims(pod) {
+            return None;
+        }
         // Decode only the pods that can refer to this claim.
         let named =
             std::str::from_utf8(&pod.bytes).is_ok_and(|json| json.contains(&*claim.key.name));
@@ -169,6 +194,8 @@ fn node_of_consumer<'a>(view: &'a View, claim: &Object) -> Option<&'a str> {
     })
 }
 
+/// Creates a volume for the claim, asks an external provisioner for one, or says in an Event why
+/// neither is possible. `node` is the node of the claim's first pod, if it is known.
 fn provision(
     context: Context<'_>,
     claim: &Claim,
@@ -177,14 +204,12 @@ fn provision(
 ) -> Result<Decision, ObjectError> {
     let mut value = claim.value.clone();
     let provisioner = class.provisioner();
-    let fail = |error: &str| {
-        let message = format!(
-            "Failed to provision volume with StorageClass {:?}: {error}",
-            claim.class_name()
-        );
-        report(context, &claim.value, warning("ProvisioningFailed", &message), None)
-    };
-    if let (true, Err(error)) = (class.builtin, local_path::check(claim)) {
+    let fail = |error: &str| provisioning_failure(context, claim, error);
+
+    // A claim that the built-in provisioner cannot serve is reported before it waits for a pod.
+    if class.builtin
+        && let Err(error) = local_path::check(claim)
+    {
         return Ok(fail(error));
     }
     if class.waits_for_consumer() && node.is_none() {
@@ -196,6 +221,8 @@ fn provision(
             "the class has no provisioner; create a PersistentVolume that fits the claim",
         ));
     }
+
+    // An external provisioner watches for claims whose annotations name it.
     if !class.builtin {
         let annotations = PROVISIONER.map(|name| (name, provisioner)).into_iter();
         for (name, text) in annotations.chain(node.map(|node| (SELECTED_NODE, &*node.key.name))) {
@@ -212,6 +239,9 @@ fn provision(
             replace(&claim.object, &value)?,
         ));
     }
+
+    // A built-in volume is a directory on one node. An update of a Node queues no claim, so waiting
+    // for a suitable node needs a timer.
     let Some(node) =
         node.or_else(|| any_node(context.view, claim, class)).filter(|node| class.allows(node))
     else {
@@ -221,6 +251,9 @@ fn provision(
             ..fail("no node is available that the allowedTopologies of the class permit")
         });
     };
+
+    // One command creates the volume and binds it. If an existing volume of this name suited the
+    // claim, `find_volume` would have taken it.
     let name = local_path::volume_name(claim);
     if context.view.get(VOLUMES, "", &name).is_some() {
         return Ok(fail(&format!("a volume named {name} exists and does not fit; delete it")));
@@ -231,6 +264,13 @@ fn provision(
         Some(writes) => report(context, &value, normal("ProvisioningSucceeded", &message), writes),
         None => fail(TOO_LARGE),
     })
+}
+
+/// Returns the decision that records the Event `ProvisioningFailed`.
+fn provisioning_failure(context: Context<'_>, claim: &Claim, error: &str) -> Decision {
+    let message =
+        format!("Failed to provision volume with StorageClass {:?}: {error}", claim.class_name());
+    report(context, &claim.value, warning("ProvisioningFailed", &message), None)
 }
 
 /// Chooses a ready node without taints for a class that does not wait for a pod. A hash spreads the

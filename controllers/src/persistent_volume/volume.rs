@@ -22,6 +22,7 @@ use serde_json::Value;
 use store::context::Context;
 use store::view::View;
 
+/// Reclaims a volume that has lost its claim, and makes a volume without a binding available.
 pub(super) fn decide(context: Context<'_>, volume: &Volume) -> Result<Decision, ObjectError> {
     let Context { view, now, .. } = context;
     let claim = bound_claim(&volume.value).and_then(|key| view.get_key(&key).cloned());
@@ -32,6 +33,8 @@ pub(super) fn decide(context: Context<'_>, volume: &Volume) -> Result<Decision, 
         // The claim's decision binds both.
         return Ok(Decision::idle());
     }
+
+    // A deleted volume keeps its finalizer only while a node still has to remove its data.
     let deletes = was_bound && policy(volume) == ReclaimPolicy::Delete;
     let node =
         local_path::node_of(&volume.value).and_then(|node| view.get(Node::RESOURCE, "", node));
@@ -42,6 +45,7 @@ pub(super) fn decide(context: Context<'_>, volume: &Volume) -> Result<Decision, 
     {
         return Ok(Decision::one(vec![write], "no node has data to delete"));
     }
+
     // If the claim got another volume, only a volume that was provisioned for it is reclaimed.
     let provisioned = deletes && !annotation(&volume.value, PROVISIONED_BY).is_empty();
     if was_bound && (claim.is_none() || provisioned) {
@@ -61,7 +65,7 @@ fn status(volume: &Volume) -> PersistentVolumeStatus<'_> {
     PersistentVolume::new(&volume.value).status()
 }
 
-/// A `claimRef` with a uid is a binding, and one without is a reservation.
+/// Whether the volume is or was bound. A `claimRef` without a uid is only a reservation.
 fn has_claim_uid(volume: &Volume) -> bool {
     !PersistentVolume::new(&volume.value).spec().claim_ref().uid().is_empty()
 }
@@ -84,6 +88,11 @@ fn available(volume: &Volume, now: Millis) -> Value {
     value
 }
 
+/// Takes the next step of the reclaim policy of a volume that has lost its claim.
+///
+/// Only a node can remove the data. So the first decision asks a node through the annotation
+/// `RECLAIM_NODE`, and the volume is deleted or reused only after the node has set the reason
+/// `RECLAIMED`. Otherwise data could be left behind, or reach the next claim.
 fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, ObjectError> {
     let Context { view, now, .. } = context;
     let mut value = volume.value.clone();
@@ -91,7 +100,9 @@ fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, ObjectErro
         "" => source_name(&value) == "csi",
         provisioner => provisioner != LOCAL_PATH_PROVISIONER,
     };
-    let reason = match (policy(volume), status(volume).reason() == RECLAIMED) {
+
+    // The cases that need no further work of a node end here.
+    let failure_reason = match (policy(volume), status(volume).reason() == RECLAIMED) {
         (ReclaimPolicy::Delete, true) => {
             let write = begin_deletion_as(
                 &volume.object,
@@ -106,6 +117,7 @@ fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, ObjectErro
         }
         (ReclaimPolicy::Delete, false) if !external => "VolumeFailedDelete",
         (ReclaimPolicy::Recycle, false) => "VolumeFailedRecycle",
+        // The policy is `Retain`, or an external provisioner deletes the released volume.
         _ => {
             remove_annotation(&mut value, RECLAIM_NODE);
             set_phase(&mut value, VolumePhase::Released.as_str(), now);
@@ -115,6 +127,8 @@ fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, ObjectErro
             ));
         }
     };
+
+    // Ask the node that has the data. Only a failure reaches the Warning Event below.
     match node_with_data(view, volume) {
         // The node has reported a failure, and tries again by itself.
         Ok(node)
@@ -137,7 +151,7 @@ fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, ObjectErro
     Ok(report(
         context,
         &value,
-        warning(reason, PersistentVolume::new(&value).status().message()),
+        warning(failure_reason, PersistentVolume::new(&value).status().message()),
         replace(&volume.object, &value)?,
     ))
 }

@@ -48,14 +48,10 @@ fn of_nodes<'a>(nodes: impl Iterator<Item = &'a Arc<Object>>) -> Vec<Ipv4Addr> {
     distinct.into_iter().collect()
 }
 
-/// A terminating endpoint counts while it serves, so that its node answers until the pod stops.
+/// Returns the names of the nodes that have a serving endpoint of the Service.
 fn nodes_with_endpoints(view: &View, service: Service<'_>) -> BTreeSet<String> {
     let namespace = service.metadata().namespace();
     let name = service.metadata().name();
-    let serves = |endpoint: &Endpoint<'_>| {
-        endpoint.conditions().ready() != Some(false)
-            || endpoint.conditions().serving() == Some(true)
-    };
     let mut nodes = BTreeSet::new();
     for slice in view
         .list(EndpointSlice::RESOURCE, Some(namespace))
@@ -66,4 +62,10 @@ fn nodes_with_endpoints(view: &View, service: Service<'_>) -> BTreeSet<String> {
         nodes.extend(serving.map(|endpoint| endpoint.node_name().to_owned()));
     }
     nodes
+}
+
+/// Whether the endpoint answers. A terminating one counts while it serves, so that its node keeps
+/// its place among the addresses until the pod stops.
+fn serves(endpoint: &Endpoint<'_>) -> bool {
+    endpoint.conditions().ready() != Some(false) || endpoint.conditions().serving() == Some(true)
 }

@@ -29,12 +29,13 @@ const POD_SECURITY_LABEL: &str = "pod-security.kubernetes.io/enforce";
 pub(super) struct Assignment {
     /// The value of `status.loadBalancer.ingress[].ports`; empty if the Service gets no port.
     pub(super) status: Vec<Value>,
-    /// For each port that it does not get, the reason and the remedy.
+    /// The reason and the remedy for each port that the Service does not get.
     pub(super) refusals: Vec<String>,
     /// The creations and deletions of claims.
     pub(super) writes: Vec<Write>,
 }
 
+/// Returns the namespace and the name of the Service that has the claim.
 fn holder(claim: &Object) -> Option<(&str, &str)> {
     claim.facet.label(HOLDER_LABEL)?.split_once('.')
 }
@@ -45,18 +46,22 @@ pub fn holders(view: &View) -> impl Iterator<Item = Key> {
     holders.map(|(namespace, name)| Key::new(Service::RESOURCE, namespace, name))
 }
 
+/// Returns the claims of one Service.
 pub(super) fn claims<'a>(view: &'a View, service: &'a Key) -> impl Iterator<Item = &'a Object> {
     let all = view.list(PORTS, None).map(|claim| &**claim);
     all.filter(|claim| holder(claim) == Some((&service.namespace, &service.name)))
 }
 
+/// Decides which of its ports a Service gets, and returns the changes of its claims.
+///
 /// A new Service gets all its ports or none. A Service that is already served keeps its ports if an
-/// added one is refused.
+/// added one is refused, so that an edit does not interrupt its traffic.
 pub(super) fn assign(
     view: &View,
     key: &Key,
     service: Service<'_>,
 ) -> Result<Assignment, ObjectError> {
+    // This object lists the ports of the members, which are reserved.
     let members = view
         .get(Endpoints::RESOURCE, "default", "kubernetes")
         .map(|object| object.value())
@@ -69,6 +74,8 @@ pub(super) fn assign(
             "a load balancer has at most {LOAD_BALANCER_PORTS} ports: split the Service"
         ));
     }
+
+    // Judge every port, also after a refusal, so that the user sees all problems at once.
     for port in ports.iter().take(LOAD_BALANCER_PORTS) {
         let number = port.port().and_then(|number| number.try_into().ok()).unwrap_or(0);
         let protocol = protocol_or_tcp(port.protocol());
@@ -94,12 +101,17 @@ pub(super) fn assign(
         }
         assignment.status.push(status);
     }
+
+    // A Service that keeps no claim counts as new.
     let (kept, released): (Vec<_>, Vec<_>) =
         claims(view, key).partition(|claim| granted.contains(&claim.key));
-    if kept.is_empty() && !assignment.refusals.is_empty() {
+    let stays_pending = kept.is_empty() && !assignment.refusals.is_empty();
+    if stays_pending {
         granted.clear();
         assignment.status.clear();
     }
+
+    // A claim is named after its port, so of two Services that create it only one succeeds.
     let added = granted.iter().filter(|claim| view.get_key(claim).is_none()).map(|claim| {
         let mut record = allocation::record(claim, &key.namespace, &key.name);
         let holder = format!("{}.{}", key.namespace, key.name);
@@ -111,8 +123,9 @@ pub(super) fn assign(
     Ok(assignment)
 }
 
-/// A rule for one of these ports would cut a machine off, even if its program is only restarting,
-/// or would give a Service the tokens of the port's clients.
+/// Returns the purpose of a port that no Service may get. Forwarding such a port would cut a
+/// machine off, even if its program is only restarting, or would give a Service the tokens of the
+/// port's clients.
 fn reserved_for(members: Endpoints<'_>, number: u64, protocol: &str) -> Option<&'static str> {
     let api_ports = || members.subsets().iter().flat_map(|subset| subset.ports());
     let link_ports = || members.metadata().annotations().get(LINK_PORTS).unwrap_or("").split(',');
@@ -138,15 +151,11 @@ fn kept_for_cluster(view: &View, claim: &Key, namespace: &str) -> Option<String>
         return None;
     }
     let settings = view.get_key(&parts::key());
-    let forbids_host_ports = || {
-        let namespace = view.get(Namespace::RESOURCE, "", namespace);
-        let level = namespace.and_then(|namespace| namespace.facet.label(POD_SECURITY_LABEL));
-        level.is_some_and(|level| level != "privileged")
-    };
     let purpose = match &*claim.name {
         "53-udp" | "53-tcp" => "DNS",
         "80-tcp" | "443-tcp"
-            if forbids_host_ports() && Part::Ingress.choice(settings) != Choice::Off =>
+            if forbids_host_ports(view, namespace)
+                && Part::Ingress.choice(settings) != Choice::Off =>
         {
             "ingress"
         }
@@ -161,6 +170,14 @@ fn kept_for_cluster(view: &View, claim: &Key, namespace: &str) -> Option<String>
     })
 }
 
+/// Whether the namespace enforces a level of Pod Security other than `privileged`.
+fn forbids_host_ports(view: &View, namespace: &str) -> bool {
+    let namespace = view.get(Namespace::RESOURCE, "", namespace);
+    let level = namespace.and_then(|namespace| namespace.facet.label(POD_SECURITY_LABEL));
+    level.is_some_and(|level| level != "privileged")
+}
+
+/// Returns the refusal of a port that another Service has, with the remedy.
 fn claimed_by_other(view: &View, claim: &Key, service: &Key) -> Option<String> {
     let claim = view.get_key(claim)?.value();
     // The record of a port has the spec of an IPAddress.

@@ -24,9 +24,9 @@ pub(super) struct ClaimTemplates {
     templates: Vec<Value>,
     /// The labels that the set selects, which each claim gets.
     match_labels: Value,
-    /// `whenDeleted: Delete`.
+    /// Whether the claims are deleted with the set (`whenDeleted: Delete`).
     delete_with_set: bool,
-    /// `whenScaled: Delete`.
+    /// Whether a scale-down deletes the claims with their pod (`whenScaled: Delete`).
     delete_with_pod: bool,
 }
 
@@ -115,6 +115,9 @@ impl ClaimTemplates {
 
     /// Makes the set or the pod the claim's controller, as the retention policy says. Returns
     /// `None` if no change is needed.
+    ///
+    /// This controller deletes no claim. It chooses the owner, and the garbage collector deletes
+    /// the claim after that owner. `condemned` says that a scale-down removes the pod.
     pub(super) fn update_owners(
         &self,
         claim: &Object,
@@ -123,19 +126,15 @@ impl ClaimTemplates {
         condemned: bool,
     ) -> Result<Option<Write>, ObjectError> {
         let owners = &claim.facet.owners;
-        let has_earlier = |kind: &str, object: &Object| {
-            owners.iter().any(|known| {
-                (&*known.kind, &*known.name) == (kind, &*object.key.name)
-                    && known.uid != object.uid.0
-            })
-        };
         // The garbage collector deletes the claim of an earlier set or pod with the same name.
-        if claim.facet.deleting.is_some()
-            || has_earlier(StatefulSet::KIND, owner)
-            || has_earlier(Pod::KIND, pod)
-        {
+        let is_leaving = claim.facet.deleting.is_some()
+            || has_earlier_owner(claim, StatefulSet::KIND, owner)
+            || has_earlier_owner(claim, Pod::KIND, pod);
+        if is_leaving {
             return Ok(None);
         }
+
+        // Only a condemned pod owns its claims, so a pod that is merely replaced keeps its data.
         let wanted = if self.has_other_controller(claim, owner, pod) {
             None
         } else if self.delete_with_pod && condemned {
@@ -143,12 +142,15 @@ impl ClaimTemplates {
         } else {
             self.delete_with_set.then_some((StatefulSet::API_VERSION, StatefulSet::KIND, owner))
         };
+
+        // This runs for each claim in each decision, so the comparison uses only the facet.
         let ours = owners.iter().filter(|known| [owner.uid.0, pod.uid.0].contains(&known.uid));
         let ours = ours.map(|known| (known.uid, known.controller));
         if ours.eq(wanted.map(|(_, _, object)| (object.uid.0, true))) {
             return Ok(None);
         }
 
+        // Replace the references to the set and the pod, and keep those of other owners.
         let mut value = claim.value();
         let ours = [owner.uid.to_string(), pod.uid.to_string()];
         let mut owners =
@@ -159,6 +161,13 @@ impl ClaimTemplates {
         PersistentVolumeClaim::FIELD.metadata().owner_references().set_items(&mut value, owners);
         replace(claim, &value)
     }
+}
+
+/// Whether an owner of the claim has the kind and name of `object`, but another uid.
+fn has_earlier_owner(claim: &Object, kind: &str, object: &Object) -> bool {
+    claim.facet.owners.iter().any(|known| {
+        (&*known.kind, &*known.name) == (kind, &*object.key.name) && known.uid != object.uid.0
+    })
 }
 
 fn name(template: PersistentVolumeClaim<'_>, owner: &Object, ordinal: u64) -> String {
@@ -178,13 +187,13 @@ pub(super) fn claimants(view: &View, claim: &Object) -> Vec<Key> {
     if ordinal.parse::<u64>().is_err() {
         return Vec::new();
     }
-    let named = |set: &&std::sync::Arc<Object>| {
-        prefix
-            .strip_suffix(&*set.key.name)
-            .is_some_and(|rest| rest.len() > 1 && rest.ends_with('-'))
-    };
     view.list(StatefulSet::RESOURCE, Some(&claim.key.namespace))
-        .filter(named)
+        .filter(|set| is_prefix_for(prefix, &set.key.name))
         .map(|set| set.key.clone())
         .collect()
+}
+
+/// Whether `prefix` has the form `<template>-<set>`.
+fn is_prefix_for(prefix: &str, set: &str) -> bool {
+    prefix.strip_suffix(set).is_some_and(|rest| rest.len() > 1 && rest.ends_with('-'))
 }

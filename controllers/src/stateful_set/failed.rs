@@ -5,7 +5,7 @@ use api::unstructured::annotation;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Counts by ordinal, as JSON.
+/// The annotation of the set with the failure count of each ordinal, as a JSON object.
 const ANNOTATION: &str = "rutter.dev/failed-pods";
 
 fn counts(set: StatefulSet<'_>) -> BTreeMap<u64, u32> {

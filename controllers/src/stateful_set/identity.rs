@@ -19,7 +19,7 @@ pub(super) const REVISION: &str = "controller-revision-hash";
 /// The maximum length of a label value.
 pub(super) const LABEL_BYTES_MAX: usize = 63;
 
-/// The set and the ordinal in a pod's name.
+/// Splits a pod's name, such as `web-2`, into the set's name and the ordinal. `web-02` has none.
 pub(super) fn parse(name: &str) -> Option<(&str, u64)> {
     let (set, digits) = name.rsplit_once('-')?;
     let ordinal: u64 = digits.parse().ok()?;

@@ -44,6 +44,7 @@ pub(super) fn is_exempt(controller: &str) -> bool {
     EXEMPT.contains(&controller)
 }
 
+/// Returns the user as which webhooks and policies see the controller's writes.
 pub(super) fn user(controller: &str) -> UserInfo {
     match ACCOUNTS.iter().find(|(name, _)| *name == controller) {
         Some((_, account)) => UserInfo::new(

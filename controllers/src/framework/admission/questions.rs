@@ -22,7 +22,7 @@ use std::borrow::Cow;
 use store::context::Context;
 use store::view::View;
 
-/// Controllers write these without admission.
+/// The resources that controllers write without admission.
 const EXEMPT: [&str; 3] = [Event::RESOURCE, Lease::RESOURCE, IPAddress::RESOURCE];
 
 /// The owners of the pods that controllers create. All have their template in the same field.
@@ -37,8 +37,9 @@ const POD_OWNERS: [&str; 5] = [
 /// A question that a decision needs the answer to.
 #[derive(Clone, Debug)]
 pub struct OpenQuestion {
+    /// The write, in the form in which the API server reviews it.
     pub question: Question,
-    /// See `Admitted::digest`.
+    /// A hash of all that the answer depends on. The answer holds only for this digest.
     pub digest: String,
 }
 
@@ -67,24 +68,28 @@ pub(crate) fn pods_max(context: Context<'_>, usual: usize) -> usize {
     if reviews_pods(context) { usual.min(REVIEWED_PODS_MAX) } else { usual }
 }
 
+/// Whether a webhook or a policy may apply to the creation of a pod with the labels of the template
+/// of the workload at `key`.
 pub(super) fn template_matches(configuration: &Configuration, view: &View, key: &Key) -> bool {
     if configuration.is_empty() || !POD_OWNERS.contains(&&*key.resource) {
         return false;
     }
     let kind = builtin(Pod::RESOURCE).expect("Pod is built in");
     let action = matching::Action { operation: Operation::Create, kind, subresource: "" };
-    let owner = view.get_key(key).filter(|_| configuration.could_apply_to_action(action));
-    owner.is_some_and(|owner| {
-        let metadata = ReplicaSet::FIELD.spec().template().metadata().decode(owner);
-        let pod = serde_json::json!({"metadata": metadata});
-        let labels = Labels::Object(&pod);
-        let old_labels = Labels::None;
-        let target = Target { action, namespace: &key.namespace, name: "", labels, old_labels };
-        configuration.could_apply(&target, view)
-    })
+    let Some(owner) = view.get_key(key) else { return false };
+    if !configuration.could_apply_to_action(action) {
+        return false;
+    }
+
+    let metadata = ReplicaSet::FIELD.spec().template().metadata().decode(owner);
+    let pod = serde_json::json!({"metadata": metadata});
+    let labels = Labels::Object(&pod);
+    let old_labels = Labels::None;
+    let target = Target { action, namespace: &key.namespace, name: "", labels, old_labels };
+    configuration.could_apply(&target, view)
 }
 
-/// Returns `None` if the write needs no answer.
+/// Returns the question about a write, or `None` if the write needs no answer.
 pub(super) fn of_write(
     configuration: &Configuration,
     context: Context<'_>,
@@ -98,6 +103,9 @@ pub(super) fn of_write(
     }
     let old = view.get_key(key);
     let (action, new) = action(author, write, old.map(AsRef::as_ref))?;
+
+    // `objects::admit` has run only the mutating plug-ins on such a pod. The review does the rest,
+    // so the pod is a question even if no webhook matches it.
     let is_unfinished =
         action == Action::Create && &*key.resource == Pod::RESOURCE && reviews_pods(context);
 
@@ -111,6 +119,7 @@ pub(super) fn of_write(
     if is_unfinished || (action == Action::Create && reviews_pods(context) && has_quota()) {
         return Some(question());
     }
+
     let kind = kind(view, key, old.map(AsRef::as_ref))?;
     let target = target(&kind, key, action, old.map(AsRef::as_ref), new);
     let question = configuration.could_apply(&target, view).then(question)?;
@@ -121,25 +130,26 @@ pub(super) fn of_write(
 /// changes often, and a slow webhook could never answer in time.
 pub(super) fn digest(configuration_hash: u128, view: &View, question: &Question) -> String {
     let mut hasher = blake3::Hasher::new();
-    let mut add = |part: &[u8]| {
-        hasher.update(&(part.len() as u64).to_le_bytes());
-        hasher.update(part);
-    };
     let namespace = view.get(Namespace::RESOURCE, "", &question.key.namespace);
-    add(&configuration_hash.to_le_bytes());
-    add(&namespace.map_or(0, |namespace| namespace.hash).to_le_bytes());
-    add(question.action.verb().as_bytes());
+    hash_part(&mut hasher, &configuration_hash.to_le_bytes());
+    hash_part(&mut hasher, &namespace.map_or(0, |namespace| namespace.hash).to_le_bytes());
+    hash_part(&mut hasher, question.action.verb().as_bytes());
 
-    match &question.old {
-        None => question.new.iter().for_each(|new| add(&new.text)),
-        Some(old) => {
-            add(&old.uid.0.to_le_bytes());
-            for body in std::iter::once(&old.body()).chain(&question.new) {
-                add(without_status(body).to_string().as_bytes());
-            }
+    if let Some(old) = &question.old {
+        hash_part(&mut hasher, &old.uid.0.to_le_bytes());
+        for body in std::iter::once(&old.body()).chain(&question.new) {
+            hash_part(&mut hasher, without_status(body).to_string().as_bytes());
         }
+    } else if let Some(new) = &question.new {
+        hash_part(&mut hasher, &new.text);
     }
     hasher.finalize().to_hex()[..32].to_owned()
+}
+
+/// Hashes `part` after its length, so that the parts `ab`, `c` differ from the parts `a`, `bc`.
+fn hash_part(hasher: &mut blake3::Hasher, part: &[u8]) {
+    hasher.update(&(part.len() as u64).to_le_bytes());
+    hasher.update(part);
 }
 
 pub(super) fn decode(body: &Body) -> Value {
@@ -184,8 +194,8 @@ fn builtin(resource: &str) -> Option<&'static Kind> {
     api::kinds::builtin().iter().find(|kind| &*kind.resource == resource)
 }
 
+/// Returns the kind of the object at `key`, or `None` for a resource that the API does not serve.
 /// For a custom kind, only the names and the scope are right, which is all that rules look at.
-/// Returns `None` for a resource that the API does not serve.
 fn kind(view: &View, key: &Key, old: Option<&Object>) -> Option<Cow<'static, Kind>> {
     if let Some(kind) = builtin(&key.resource) {
         return Some(Cow::Borrowed(kind));
@@ -204,6 +214,7 @@ fn kind(view: &View, key: &Key, old: Option<&Object>) -> Option<Cow<'static, Kin
     }))
 }
 
+/// Describes the write as the API request that the rules of webhooks and policies are matched with.
 fn target<'a>(
     kind: &'a Kind,
     key: &'a Key,

@@ -23,6 +23,7 @@ pub fn record(
 ) {
     answers.began.get_or_insert(view.revision());
     let mut created = quota::Created::default();
+    // The resources of which a create was refused in this round.
     let mut stopped = Vec::new();
 
     for (OpenQuestion { question, digest }, review) in reviews {
@@ -31,8 +32,13 @@ pub fn record(
         if action == Action::Create && stopped.contains(&key.resource) {
             continue;
         }
+
+        // The quota is checked last, on the final object, because a webhook can change what the
+        // object uses, for example by adding a container.
         let admitted = review.and_then(|Review { mut object, changed_by }| {
-            object.iter_mut().for_each(|object| keep_template(&question, object));
+            if let Some(object) = &mut object {
+                keep_template(&question, object);
+            }
             let body = object.as_ref().map(|object| encode(view, &question, object, &changed_by));
             let body = body.transpose()?;
             if action == Action::Create {
@@ -49,15 +55,17 @@ pub fn record(
                 answers.admitted.insert(key.clone(), admitted);
             }
             Err(message) => {
-                stopped.extend((action == Action::Create).then(|| key.resource.clone()));
+                if action == Action::Create {
+                    stopped.push(key.resource.clone());
+                }
                 answers.refused.insert((key.clone(), action), stable(&question, message));
             }
         }
     }
 }
 
-/// An existing ReplicaSet keeps the template by which its Deployment knows it. Its pods pass
-/// admission themselves.
+/// Undoes the changes of admission to the template of an existing ReplicaSet that has a controller,
+/// because its Deployment knows it by that template. Its pods pass admission themselves.
 fn keep_template(question: &Question, admitted: &mut Value) {
     let is_owned = question.old.as_ref().is_some_and(|old| old.facet.controller().is_some());
     if is_owned && &*question.key.resource == ReplicaSet::RESOURCE {
@@ -73,6 +81,8 @@ fn stable(question: &Question, message: String) -> String {
     shortened(without_generated_name(AnyObject::new(&question.new_value()), &message))
 }
 
+/// Encodes an admitted object. The error is the message of a refusal: the object cannot be stored,
+/// or has lost a part that its controller depends on.
 fn encode(
     view: &View,
     question: &Question,
@@ -85,9 +95,11 @@ fn encode(
     if question.action == Action::Create {
         body.identity = Identity::read(admitted).or_else(|| question.new.as_ref()?.identity);
     }
-    let Some(decided) = question.new.as_ref().filter(|_| !changed_by.is_empty()) else {
+
+    if changed_by.is_empty() {
         return Ok(body);
-    };
+    }
+    let Some(decided) = &question.new else { return Ok(body) };
     match lost_part(view, question, (&decided.facet, &body.facet), admitted) {
         Some(part) => Err(changed(&format!("{part}, which the controller depends on"))),
         None => Ok(body),
@@ -96,6 +108,10 @@ fn encode(
 
 /// Names a part that the admitted object has lost, and without which its controller would not
 /// recognize it. The controller would then create or change objects without end.
+///
+/// Suppose that a webhook removes the label `app` from each new pod of a ReplicaSet that selects
+/// it. The ReplicaSet would release each such pod and create another, so the pod is refused
+/// instead. `decided` is the object as the controller built it.
 fn lost_part(
     view: &View,
     question: &Question,
@@ -105,12 +121,19 @@ fn lost_part(
     if facet.controller() != decided_facet.controller() {
         return Some("the owner reference".into());
     }
+
+    // A controller needs its finalizer to see an object before it is removed, as a Job does to
+    // count a pod.
     let decided = question.new_value();
     let finalizers = |object| AnyObject::new(object).metadata().finalizers();
-    if let Some(lost) = finalizers(&decided).iter().find(|one| !finalizers(admitted).contains(one))
+    if let Some(lost) =
+        finalizers(&decided).iter().find(|name| !finalizers(admitted).contains(name))
     {
         return Some(format!("the finalizer {lost}"));
     }
+
+    // The other checks concern only objects that have a controller. A Deployment finds its
+    // ReplicaSet by comparing templates.
     let owner = decided_facet.controller()?;
     let template = ReplicaSet::FIELD.spec().template();
     if &*question.key.resource == ReplicaSet::RESOURCE
@@ -119,15 +142,20 @@ fn lost_part(
         return Some("spec.template".into());
     }
 
-    // The labels of a workload's template belong to its user, unless its selector needs them.
+    // The owner's selector must still match. The facet lacks the owner's API group, so the lookup
+    // uses the reference in the JSON.
     let reference = AnyObject::new(&decided).metadata().owner_references();
     let reference = reference.iter().find(|reference| reference.controller() == Some(true))?;
     let key = crate::framework::owner_lookup::key(view, &question.key.namespace, reference)?;
     let owner = view.get_key(&key).filter(|found| found.uid.0 == owner.uid)?;
     let selector = selectors::of_workload(owner).or_else(|| selectors::of_label_map(owner));
-    if selector.is_some_and(|one| one.matches(decided_facet) && !one.matches(facet)) {
+    if selector.is_some_and(|selector| selector.matches(decided_facet) && !selector.matches(facet))
+    {
         return Some(format!("the labels that {} selects", owner.key));
     }
+
+    // A label from the owner's template or from the owner itself belongs to the user, and may
+    // change. Any other label was added for the controller, such as `controller-revision-hash`.
     let from_template = template.metadata().labels().decode(owner);
     let is_lost = |(name, value): &&(Box<str>, Box<str>)| {
         facet.label(name) != Some(value)
