@@ -44,6 +44,7 @@ test-build:    ## build the tests, and the programs that they start
 	@cargo build --locked --workspace --bins --tests
 
 test: test-build ## run all but the slow tests, or with T=name any test whose name contains it
+	@$(if $(T),,tools/scripts/rocksdb-signatures $(TARGET)/debug/rutter)
 	@tools/scripts/test $(T)
 
 test-all:      ## run `make test`, then the slow tests and those with servers that it installs

@@ -1,4 +1,7 @@
 //! Finds the system's RocksDB for the linker (`docs/internals/building.md`).
+//!
+//! The bindings are those of a newer RocksDB. `tools/scripts/rocksdb-signatures` checks that each
+//! function that Rutter calls has the same signature in both versions.
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -27,7 +30,8 @@ fn main() {
     };
 
     // Versions before 8 lack one function that the crate refers to and Rutter never calls. A linker
-    // script with the library's name defines it.
+    // script with the library's name defines it. The address 0 is never reached: the function frees
+    // a write buffer manager, and a program that creates one does not link with these versions.
     let script = format!(
         "INPUT({})\nPROVIDE(rocksdb_write_buffer_manager_destroy = 0);\n",
         library.display()

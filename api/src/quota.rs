@@ -249,6 +249,7 @@ pub fn recount(quotas: &[Arc<Object>], list: ListObjects<'_>) -> Vec<Write> {
         let mut value = object.value();
         let counted = Quota::read(&value).compute_usage(list);
         set_status(&mut value, &counted);
+        // A quota that cannot be written keeps its old usage, and `charge` reports the error.
         crate::writes::update_if_changed(object, &value).ok()?
     };
     quotas.iter().filter_map(one).collect()

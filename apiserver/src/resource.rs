@@ -28,6 +28,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use store::view::View;
 
+/// A request that has passed all filters, with its body and its kind.
 pub struct ResourceRequest {
     pub state: Arc<ServerState>,
     pub http: Request,
@@ -42,7 +43,7 @@ pub struct ResourceRequest {
     /// The view selected by `/asof/`, which is exact only for `scopes::of_request`. Such a request
     /// is read-only.
     pub past: Option<Arc<View>>,
-    /// Recorded in the log with each write.
+    /// The source and the authorization that the log records with each write.
     pub origin: RequestOrigin,
     /// Set if the request is a part of a transaction. It then reads and writes only the draft.
     pub(crate) draft: Option<Arc<Draft>>,
@@ -60,7 +61,7 @@ impl ResourceRequest {
         self.state.member().view()
     }
 
-    /// As `view`, or the view of the draft.
+    /// Returns the view on which a write is first attempted: the member's, or that of the draft.
     ///
     /// # Errors
     /// 503 if the request has waited for a webhook, and a follower cannot catch up with that time.
@@ -101,7 +102,7 @@ impl ResourceRequest {
         self.state.turns.pace(self.flow_holder())
     }
 
-    /// As `RequestContext::flow_holder`.
+    /// Returns the client whose share of the turns the request uses, after impersonation.
     pub(crate) fn flow_holder(&self) -> Holder {
         Holder::of(Some(&self.user), self.http.from)
     }

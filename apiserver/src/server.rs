@@ -13,6 +13,14 @@
 //!
 //! `serve_aggregated` replaces steps 3 to 5 if an APIService names another server. The console's
 //! files pass none of the steps.
+//!
+//! The order keeps these rules true:
+//!
+//! - The view is confirmed before authentication, because tokens and roles are read from it.
+//! - A request is authorized for the handler that then runs, which `Permit` carries.
+//! - A body is read, and a past view is rebuilt, only for an authorized request. So a client
+//!   without rights cannot make the server do this expensive work.
+//! - Errors and panics return through `handle_on` too, so they are counted and audited.
 use crate::authentication::agent::Agent;
 use crate::authentication::cluster_keys::ClusterKeys;
 use crate::authorization::permit::Permit;
@@ -64,6 +72,36 @@ use store::view::View;
 use tracing::Instrument as _;
 
 /// A handle to the API server. Clones share their state.
+///
+/// The server needs no socket. The HTTPS listener passes requests to it, and so can any code in the
+/// same process:
+///
+/// ```
+/// use api::user::{MASTERS, UserInfo};
+/// use apiserver::http::request::Request;
+/// use apiserver::server::ApiServer;
+/// use apiserver::state::ServerConfig;
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() {
+/// let server = ApiServer::new(ServerConfig::new(consensus::Member::standalone()));
+/// apiserver::bootstrap::bootstrap(&server, 6443).await.expect("a cluster is founded");
+///
+/// let request = Request {
+///     method: hyper::Method::GET,
+///     uri: hyper::Uri::from_static("/api/v1/namespaces/default"),
+///     headers: Default::default(),
+///     body: Default::default(),
+///     // Over HTTPS, the client's certificate names this user.
+///     user: Some(UserInfo::new("alice", &[MASTERS])),
+///     from: None,
+/// };
+/// assert_eq!(server.handle(request.clone()).await.code.as_u16(), 200);
+///
+/// let anonymous = Request { user: None, ..request };
+/// assert_eq!(server.handle(anonymous).await.code.as_u16(), 401);
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct ApiServer {
     state: Arc<ServerState>,
@@ -90,17 +128,21 @@ impl ApiServer {
         self.handle_on(None, request, PendingBody::in_process(body))
     }
 
-    /// As `handle_with`. If the request authenticates, `connection` then counts for its user.
+    /// Serves a request, and does what every response needs, whether it is a success, an error or a
+    /// panic. If the request authenticates, `connection` then counts for its user. A request from
+    /// this process has no connection.
     pub(crate) fn handle_on<'a>(
         &'a self,
         connection: Option<&'a Slot<Holder>>,
         request: Request,
         body: PendingBody<'a>,
     ) -> BoxFuture<'a, Response> {
+        // Anyone may load the console's files, so they pass no filter.
         if let Some(response) = serve_console(&self.state, &request) {
             return ready(response).boxed();
         }
         Box::pin(async move {
+            // 1. Run the chain. It consumes the request, so what the response needs is read first.
             let state = &self.state;
             let mut context = RequestContext::new(&request);
             let accept = request.headers.get(ACCEPT).cloned();
@@ -112,6 +154,8 @@ impl ApiServer {
             let serving = serve(state, &mut context, connection, request, body).instrument(span);
             // A panic must not abort the other requests on the connection.
             let result = AssertUnwindSafe(serving).catch_unwind().await;
+            // Watches, streams, fixed documents and the responses of other servers are never
+            // indented, but this server's errors about them may be.
             preferences.indent =
                 preferences.indent && (matches!(result, Ok(Err(_))) || can_indent(&context));
             let mut response = match result {
@@ -126,6 +170,9 @@ impl ApiServer {
                     Status::internal("the request handler panicked; see the server's log").into()
                 }
             };
+
+            // 2. Restrict the response. A node's watch or stream ends when its certificate no
+            //    longer counts. A page from a pod must not be able to read the console's token.
             if let Some(agent) = context.user.as_ref().and_then(Agent::of)
                 && context.long_running()
             {
@@ -134,6 +181,10 @@ impl ApiServer {
             if has_console && is_from_other_server(&context) {
                 console::isolate(&mut response.headers);
             }
+
+            // 3. Indent a small response now. A large one is indented and compressed while it is
+            //    sent, in turns with others, so that it does not occupy a thread. A `delegated`
+            //    response, which comes from an aggregated API server, is passed on as it is.
             let is_large = connection.is_some()
                 && large_response::applies(&response)
                 && !context.long_running()
@@ -143,9 +194,11 @@ impl ApiServer {
                 response = pretty::indent(response);
             }
 
+            // 4. Count the request, add the common headers, and write the audit event.
             let code = response.code.as_u16();
             tracing::debug!(parent: &context.span, code, "request served");
             state.metrics.count_request(&context, code, rt::now().since(context.began));
+            // Drop the series of deleted kinds and webhooks, so that they do not pile up.
             if state.metrics.has_many_new_series() {
                 crate::handlers::metrics_page::forget_deleted(state);
             }
@@ -156,6 +209,9 @@ impl ApiServer {
             };
             let response = state.flows.add_headers(state.member(), &context, response);
             let mut response = audit::record_response(state, context, response);
+
+            // 5. Charge the unsent bytes to the connection, so that a client that does not read
+            //    cannot hold unlimited memory.
             if let Some(connection) = connection {
                 response = unsent::charge(response, connection, state.config.buffered_bytes_max);
             }
@@ -256,6 +312,10 @@ async fn serve(
     serve_once(state, context, connection, http, body).await
 }
 
+/// Leads a request once through the chain, between the two halves of its confirmation.
+///
+/// Even a 401 or a 404 rests on the member's view, which may be old. So the confirmation begins
+/// before authentication, and ends after the handler.
 async fn serve_once(
     state: &Arc<ServerState>,
     context: &mut RequestContext,
@@ -265,7 +325,9 @@ async fn serve_once(
 ) -> Result<Response, Status> {
     let full_path = http.uri.path().to_owned();
     let (as_of, path) = info::split_as_of(&full_path)?;
-    // An error of these two is reported only to a client that has authenticated.
+
+    // Path and query decide how new the view must be, so they are parsed first. Their errors are
+    // reported only to a client that has authenticated.
     let route = info::parse(path);
     let query = Parameters::parse(http.uri.query());
 
@@ -283,6 +345,7 @@ async fn serve_once(
     };
     context.unconfirmed = confirmation.unconfirmed_write();
 
+    // Inside this block, `?` ends only the block, so an error is confirmed like any other answer.
     let answer = async {
         let user = identify(state, context, connection, &http, path).await?;
         if let Some(response) = impersonation::reject_without_user(&http) {
@@ -326,6 +389,7 @@ fn no_path(path: &str) -> Status {
     Status::new(404, Reason::NotFound, format!("no such path: {path}"))
 }
 
+/// Chooses the chain for an aggregated API server, for a resource or for another URL.
 async fn serve_route(
     state: &Arc<ServerState>,
     context: &mut RequestContext,
@@ -349,6 +413,7 @@ async fn serve_route(
     }
 }
 
+/// Chooses the handler, and runs the filters and the handler under the request's timeout.
 async fn serve_resource(
     state: &Arc<ServerState>,
     context: &mut RequestContext,
@@ -368,6 +433,8 @@ async fn serve_resource(
         let (mut request, permit) =
             timeout::within(limit, pin!(filter(state, context, request, handler, target, body)))
                 .await?;
+
+        // A stream gives up its seat here. A watch keeps it while it selects its first objects.
         if handler != Handler::Watch {
             request.seat = Arc::default();
         }
@@ -383,8 +450,13 @@ async fn serve_resource(
     timeout::within(limit, pin!(serving)).await
 }
 
-/// Runs the filters. The expensive steps, rebuilding a past view and reading the body, come after
-/// authorization.
+/// Turns an authenticated request into the input of its handler, with the permit to run it.
+///
+/// The expensive steps, rebuilding a past view and reading the body, come after authorization and
+/// after the wait for a seat. So a client without rights cannot cause them, and priority and
+/// fairness limits how many run at once.
+///
+/// `target` has the parts of the URL, and `as_of` is the moment that a path under `/asof/` names.
 async fn filter(
     state: &Arc<ServerState>,
     context: &mut RequestContext,
@@ -400,9 +472,12 @@ async fn filter(
     if let Some(reason) = state.member().unhealthy_reason() {
         return Err(Status::unavailable(reason));
     }
+
+    // This is noted early, so that the metrics of a refused request also name its kind.
     context.kind_served = resolve::kind_in(state, &state.member().view(), &target)
         .is_some_and(|kind| is_served(&kind, &target));
 
+    // 1. Authorize the handler. Reading the past needs a further permission.
     let fields = attributes::required_fields(query.get("fieldSelector"));
     let permit = Permit::obtain(state, &user, handler, &target, &fields).await?;
     context.rule = Some(permit.rule());
@@ -413,6 +488,7 @@ async fn filter(
         history::authorize(state, &user, &attributes).await?;
     }
 
+    // 2. Wait for a seat, and then do the expensive steps.
     let seat = take_seat(state, context, path, &query, reads_history).await?;
 
     let past = match &as_of {
@@ -427,10 +503,14 @@ async fn filter(
         http.body = seat.receive(body.read(bytes_max)).await?;
         context.body = http.body.clone();
     }
+
+    // 3. Find the kind, which under `/asof/` is that of the past view. The possible formats and
+    //    paths depend on it.
     let kind = resolve::kind(state, &target, past.as_deref()).await?;
     context.kind_served = is_served(&kind, &target);
     let format = resolve::response_format(&http, &query, &kind, &target, context.verb)?;
     resolve::check_path(&kind, &target, context.verb)?;
+
     let origin = context.origin();
     let holder = context.holder();
     let state = state.clone();
@@ -480,7 +560,8 @@ async fn take_seat(
 ) -> Result<Seat, Status> {
     let is_stream = context.long_running() && context.verb != "watch";
     // Health checks are exempt, so that an overloaded server is not reported as dead.
-    let seat = if is_stream && !reads_history || public_paths::allows_anonymous(path) {
+    let is_exempt = (is_stream && !reads_history) || public_paths::allows_anonymous(path);
+    let seat = if is_exempt {
         Seat::default()
     } else {
         let objects = listed_objects(state, context, query).unwrap_or(1);
@@ -498,14 +579,18 @@ fn listed_objects(
     context: &RequestContext,
     query: &Parameters,
 ) -> Option<usize> {
-    let target = context.target.as_ref().filter(|_| context.verb == "list")?;
+    if context.verb != "list" {
+        return None;
+    }
+    let target = context.target.as_ref()?;
     let view = state.member().view();
     let kind = resolve::kind_in(state, &view, target)?;
     let namespace = Some(target.namespace.as_str()).filter(|namespace| !namespace.is_empty());
     let options = list_options(query, false).ok()?;
     let selects = !options.labels.is_empty() || !options.fields.is_empty();
-    let limit =
-        options.limit.filter(|_| !selects && options.freshness != ResourceVersionMatch::Any);
+    // A selector may examine all objects to fill one page, and `resourceVersion=0` has no pages.
+    let may_read_all = selects || options.freshness == ResourceVersionMatch::Any;
+    let limit = if may_read_all { None } else { options.limit };
     Some(view.count(&kind.resource, namespace).min(limit.unwrap_or(usize::MAX)))
 }
 
@@ -556,7 +641,10 @@ fn remote_api(state: &ServerState, route: &Route) -> Option<Arc<RemoteApi>> {
     }
 }
 
-/// The chain of a request for an aggregated API server, which does its own admission.
+/// Forwards a request to an aggregated API server, such as metrics-server.
+///
+/// The request is audited, authorized and seated in the same order as in `filter`. The other server
+/// knows the kind and does its own admission, so those steps are missing here.
 async fn serve_aggregated(
     state: &Arc<ServerState>,
     context: &mut RequestContext,
@@ -570,12 +658,14 @@ async fn serve_aggregated(
     if let Route::Resource(target) = route {
         context.choose(Handler::of_aggregated(&http.method, &target, &query), Arc::new(target));
     }
+    // This is the time limit for the call to the other server.
     let limit = if context.long_running() { REQUEST_MAX } else { timeout::of(&query)? };
     audit::request_received(state, context);
     if let Some(reason) = state.member().unhealthy_reason() {
         return Err(Status::unavailable(reason));
     }
 
+    // A resource is authorized by its handler, and a discovery document by its URL.
     forward::check_path(path, context.target.as_deref())?;
     context.rule = Some(match context.handler.zip(context.target.as_ref()) {
         Some((handler, target)) => {
@@ -584,6 +674,8 @@ async fn serve_aggregated(
         }
         None => non_resource::authorize(state, &user, &http.method, path).await?.rule,
     });
+
+    // These refusals follow authorization, so a client without the permission gets 403 instead.
     match context.handler {
         Some(Handler::NotFound(_)) => return Err(no_resource()),
         Some(Handler::NotAllowed(_)) => return Err(not_allowed()),
@@ -594,13 +686,16 @@ async fn serve_aggregated(
         return Err(Status::bad_request(message));
     }
 
+    // `false` says that the request rebuilds no past view.
     let seat = take_seat(state, context, path, &query, false).await?;
     // Without a handler, the request is for a discovery document.
     if context.handler.is_some_and(Handler::uses_body) {
         http.body = seat.receive(body.read(REQUEST_BYTES_MAX)).await?;
         context.body = http.body.clone();
     }
-    // Each aggregated server has its own limit of open requests.
+
+    // A slow aggregated server must not hold this server's seats. Each one has its own limit of
+    // open requests.
     drop(seat);
     forward::forward(state, &api, Forwarded { http, user: &user, context, limit }).await
 }

@@ -1,4 +1,8 @@
 //! The state that all requests share: the member, the served kinds, caches and the open watches.
+//!
+//! The objects themselves are only in the member's view. The kinds, routes and roles here are
+//! caches that are derived from a view, so a restart loses nothing, and members need not share
+//! them.
 pub(crate) mod consistency;
 pub(crate) mod scopes;
 pub(crate) mod worker_threads;
@@ -112,9 +116,11 @@ impl ServerConfig {
     }
 }
 
+/// The state behind all clones of one `ApiServer`.
 pub(crate) struct ServerState {
     pub config: ServerConfig,
-    /// They begin as those of `config`.
+    /// The keys from the cluster's CA. They begin as those of `config`, and a rotation replaces
+    /// them.
     pub keys: SharedKeys,
     pub authenticators: TokenAuthenticators,
     served: KindCache,
@@ -147,9 +153,12 @@ pub(crate) struct ServerState {
 }
 
 impl ServerState {
+    /// Creates the state with empty caches, which requests fill from the view as they need them.
     #[must_use]
     pub fn new(config: ServerConfig) -> Self {
         let ServerConfig { member, authentication, front_proxy, .. } = &config;
+
+        // The authenticators share these keys, so that `set_keys` reaches them after a rotation.
         let keys = SharedKeys::new(ClusterKeys {
             signer: authentication.signer.clone(),
             previous_signer: None,
@@ -157,16 +166,21 @@ impl ServerState {
             front_proxy: front_proxy.clone(),
             withdrawn: Vec::new(),
         });
+
+        // The monitor counts the blocked watches whenever it is asked, for as long as `_metrics`
+        // exists. The webhooks' metrics are declared, so that they are listed before any call.
         let watches = OpenWatches::with_hasher_and_shard_amount(Default::default(), WATCH_SHARDS);
         let watches = Arc::new(watches);
         let open = watches.clone();
         let _metrics = config.member.monitor().register(move |report| {
+            // A watch is blocked while its flag `is_sending` is set: it waits for its client.
             let blocked = open.iter().filter(|watch| watch.1.load(Ordering::Relaxed));
             report.count(&monitored::WATCHES_BLOCKED, &[], blocked.count() as u64);
             report.declare(&monitored::WEBHOOK_DURATION);
             report.declare(&monitored::WEBHOOK_FAILED_OPEN);
             report.declare(&monitored::WEBHOOK_REJECTIONS);
         });
+
         Self {
             authenticators: TokenAuthenticators::new(
                 member,
@@ -197,6 +211,7 @@ impl ServerState {
             metrics: Metrics::default(),
             turns: Turns::new(TURN),
             pages: Mutex::default(),
+            // Only one forecast runs at a time, both in total and in each queue.
             forecasts: worker_threads::SharedLimit::new(1, 1),
             debugger_queues: Mutex::default(),
         }
@@ -262,6 +277,7 @@ impl ServerState {
         }
     }
 
+    /// Returns the view of `revision`, if `keep_page` has kept it.
     #[must_use]
     pub(crate) fn page(&self, revision: Revision) -> Option<Arc<View>> {
         let mut pages = self.pages.lock();

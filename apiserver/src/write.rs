@@ -95,6 +95,8 @@ async fn create_object(
     }
     let identity = metadata::new_identity(request, view.time());
     identity.write_to(&mut object);
+    // `withheld` names what the server has added, but neither admission nor the creator may see:
+    // the token of a service account's Secret.
     let withheld = preparation::prepare(&attempt, &mut object)?;
 
     // 6. Validate.
@@ -115,7 +117,8 @@ async fn create_object(
         let warnings = admission.validate(&withheld.hide_from_admission(&object)).await?;
 
         // 9. Commit. The namespace may have been deleted, or have got a quota, while a webhook for
-        // conversion or admission answered. So the view is read again in that case.
+        // conversion or admission answered. So the view is read again in that case. `converted` is
+        // `None` if the object can be stored in the version that it has.
         let converted = conversion::to_storage(request, &object).await?;
         let may_have_waited = converted.is_some()
             || (admission.is_dynamic() && request.origin.admission.webhook_called());
@@ -152,7 +155,10 @@ async fn create_object(
 /// `conditional` update fails instead, because its client has named a `resourceVersion`.
 ///
 /// # Errors
-/// 404, the error of `change`, 403 from admission, 422 from validation, 409 for a conflict.
+/// 404, the error of `change`, a rejection by admission, a quota or the check for escalation, and
+/// 422 from validation. 409 for a conflict, for too many attempts, or if the kind's definition has
+/// changed. Decryption and conversion can fail too, and so can the log (see `submit`): after its
+/// 504, the write may have happened.
 pub async fn guaranteed_update(
     request: &ResourceRequest,
     options: &WriteOptions,
@@ -163,6 +169,8 @@ pub async fn guaranteed_update(
     let mut number = 0;
     loop {
         number += 1;
+        // Each attempt calls the webhooks again, so this limits the attempts of a request that has
+        // called one.
         admission::check_attempt(request, number)?;
 
         // 1. Read the object as the client knows it: decrypted, and in the request's version.
@@ -170,6 +178,8 @@ pub async fn guaranteed_update(
         request.check_definition(&view)?;
         let current =
             conversion::object(request, request.state.config.keys.open(&current)?).await?;
+        // An update of a pod's status can often do with an excerpt, which is cheaper to decode.
+        // `remainder` then has the rest of the stored pod.
         let (mut old, remainder) = match read_excerpt(request, &view, options, reads, &current) {
             Some((excerpt, remainder)) => (excerpt, Some(remainder)),
             None => (object::value(request, &current), None),
@@ -238,6 +248,7 @@ async fn before_update(
     // needs a copy of the object from before such a change.
     let needs_copy = !options.applies && admission.is_dynamic();
     let mut before_mutation = needs_copy.then(|| new.clone());
+    // The result names the policies and webhooks that have changed the object.
     if admission.mutate(new).await?.is_empty() {
         before_mutation = None;
     }
@@ -246,6 +257,7 @@ async fn before_update(
     escalation::update(request, view, old, new)?;
 
     // 5. Prepare. The generation follows, because the preparation may still change the spec.
+    // `withheld` names what step 8 must not see: a token that the server has put into a Secret.
     let withheld =
         if is_main_resource { preparation::prepare(&attempt, new)? } else { Withheld::Nothing };
     metadata::update_generation(kind, old, new);
@@ -257,6 +269,7 @@ async fn before_update(
     } else if let Some(fields) = applied_fields {
         new["metadata"]["managedFields"] = fields;
     }
+    // With a conversion webhook, a field can have another path in another manager's version.
     if managed_fields::must_update_other_versions(request, options) {
         Box::pin(managed_fields::update_other_versions(request, old, new, options)).await;
     }

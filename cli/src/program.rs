@@ -54,6 +54,8 @@ pub fn run(
 
 /// Cancels all tasks. tokio ends one on a blocking thread with a panic when it next uses a timer.
 /// That is no failure, so it is not printed.
+///
+/// Only its text identifies that panic. If tokio changes the text, the test below fails.
 fn shut_down(runtime: tokio::runtime::Runtime) {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

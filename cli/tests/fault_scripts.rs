@@ -50,3 +50,10 @@ fn each_stream_delivers_all_bytes_or_fails_whichever_hop_breaks() {
         run("broken_streams.py", &["1"]);
     }
 }
+
+#[test]
+fn a_toleration_begins_anew_after_each_kind_of_outage_of_the_members() {
+    if require(&[Need::Networks, Need::Program("python3")]) {
+        run("returning_members.py", &[]);
+    }
+}

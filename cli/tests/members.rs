@@ -175,6 +175,8 @@ fn check_lost_log(cluster: &mut Cluster) {
         assert_eq!(replay["revision"], revision, "{member}: {replay}");
         assert_eq!(replay["hash"], hash, "{member}: {replay}");
     }
+    let single = format!("up --dir {home}/members/m1 --api-port {} --nodes 0", cluster.port);
+    assert_fails(cluster, &single, 1, "the directory of a single member");
     std::fs::remove_dir_all(members).expect("the path exists");
     let up = format!("up --dir {home} --api-port {} --nodes 0", cluster.port);
     assert_fails(cluster, &up, 1, "no member is left");

@@ -60,6 +60,10 @@ fn assert_metrics_exist(page: &str) {
     let words = all.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let prefixes = ["rutter_", "apiserver_", "workqueue_", "process_"];
     for word in words.filter(|word| prefixes.iter().any(|prefix| word.starts_with(prefix))) {
+        // A command on the page may search for a bare prefix.
+        if prefixes.contains(&word) {
+            continue;
+        }
         let family = word.strip_suffix("_bucket").unwrap_or(word);
         assert!(page.contains(&format!("# TYPE {family} ")), "no member serves {word}");
     }

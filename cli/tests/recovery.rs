@@ -401,7 +401,8 @@ fn a_copy_of_a_backup_that_lacks_its_end_is_reported() {
     for (path, bytes) in earlier {
         std::fs::write(path, bytes).expect("writes");
     }
-    assert_eq!(json(dir, "recover --from backup --to m2 --dry-run")["truncatedFrom"], reached);
+    let reason = format!("it is not intact: it once had revision {reached}");
+    refuses(dir, "recover --from backup --to m2 --dry-run", &reason, &["backup"]);
 }
 
 #[test]

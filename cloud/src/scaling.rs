@@ -282,7 +282,9 @@ impl Scaler {
         };
         let mut config_map = settings.value();
         ConfigMap::FIELD.metadata().annotations().insert(&mut config_map, LAST_ADDED, &*names[0]);
-        writes.extend(replace(&settings, &config_map).ok().flatten());
+        writes.extend(
+            replace(&settings, &config_map).unwrap_or_else(|error| error.warning(view, now)),
+        );
         Decision::one(writes, format!("pods fit on no node; adding {}", names.join(", ")))
     }
 
@@ -391,8 +393,10 @@ impl Scaler {
         }
         let event = events::write(view, &node, event("Draining", "The idle node is drained"), now);
         drain::begin(&mut node, now);
-        let write = replace(object, &node).ok().flatten();
-        (write.into_iter().chain(event).collect(), true)
+        match replace(object, &node) {
+            Ok(write) => (write.into_iter().chain(event).collect(), true),
+            Err(error) => (Vec::from_iter(error.warning(view, now)), false),
+        }
     }
 
     /// Checks that the scheduler would find other nodes for all pods of this one.

@@ -1,5 +1,9 @@
 //! Detects members whose state has diverged. The leader collects the state hashes at one log index,
 //! and notifies each member that differs from the majority. That member stops; nothing is repaired.
+//!
+//! Raft makes the logs equal, but cannot notice a bug or faulty memory that gives equal logs
+//! different states. A member is marked as diverged only if a majority of all voters agrees on
+//! another hash.
 pub(crate) mod marker;
 pub(crate) mod state_hashes;
 
@@ -30,6 +34,9 @@ pub(crate) async fn run(me: u64, shared: Arc<MemberState>, raft: Raft, peers: Pe
     }
 }
 
+/// Compares the leader's hash `own` with the hashes of all other members after the entry `index`,
+/// and stops each member that differs from a majority of the voters. If the hashes differ and none
+/// has a majority, only the leader stops.
 async fn round(
     me: u64,
     shared: &MemberState,
@@ -38,6 +45,8 @@ async fn round(
     index: u64,
     own: StateHash,
 ) {
+    // Ask all members at once. One that does not answer, or has no hash for this index, is left
+    // out: its silence is no difference.
     let membership = raft.metrics().borrow_watched().membership_config.clone();
     let others: Vec<u64> = membership.nodes().map(|(id, _)| *id).filter(|id| *id != me).collect();
     let asked = others.into_iter().map(|id| {
@@ -53,9 +62,12 @@ async fn round(
     if hashes.values().all(|hash| *hash == own) {
         return;
     }
+
     let voters: Vec<u64> = membership.voter_ids().collect();
     match majority(&hashes, &voters) {
         Some(right) => {
+            // Each differing member gets the majority's hash, and stops itself. The leader tells
+            // the others before it stops, if it is wrong too.
             for (id, hash) in &hashes {
                 if *hash != right && *id != me {
                     tracing::error!(
@@ -78,6 +90,8 @@ async fn round(
             }
         }
         None => {
+            // It is unknown which state is right. So the leader stops without the marker that would
+            // keep it from starting again.
             let error = format!("the members have {hashes:?} and no majority agrees");
             shared.mark_unhealthy(Health::Disputed { index, reason: error });
         }

@@ -1,6 +1,9 @@
 //! Reads the past: views at an old revision or time, and watches that start before the events in
 //! memory. It reads the log on blocking threads, and only up to the applied index, because later
 //! entries may still be truncated.
+//!
+//! A watch must deliver each matching event once and in order, from whichever source. So it has one
+//! cursor, and keeps it when it changes between the events in memory and those from the log.
 pub(crate) mod entries;
 pub(crate) mod fetch;
 pub(crate) mod indexing;
@@ -64,6 +67,7 @@ async fn rebuild<T: Send + 'static>(
     read(history, work).await
 }
 
+/// Calls `read` with the history on a blocking thread, once a permit for a rebuild is free.
 pub(crate) async fn read_history<T: Send + 'static>(
     shared: &MemberState,
     read: impl FnOnce(&History) -> T + Send + 'static,
@@ -73,6 +77,8 @@ pub(crate) async fn read_history<T: Send + 'static>(
     rebuild(shared, history, move |history| Ok(read(history))).await?.ok_or_else(missing)
 }
 
+/// Returns the view at `point`, or `None` if that is in the future or cannot be read any more. The
+/// present needs neither the log nor a permit.
 pub(crate) async fn scoped_view(
     shared: &MemberState,
     point: Point,
@@ -138,7 +144,7 @@ pub(crate) async fn lines(
 struct Replayed {
     events: Vec<Arc<WatchEvent>>,
     through: Revision,
-    /// `None` if the events are from the index.
+    /// The replay that yields the next events, or `None` if these came from the index.
     replay: Option<Box<LogReplay>>,
 }
 
@@ -159,26 +165,7 @@ fn start_replay(
     replay: Option<Box<LogReplay>>,
 ) -> oneshot::Receiver<Replayed> {
     let (mut sender, receiver) = oneshot::channel();
-    let work = Box::pin(async move {
-        let Some(history) = shared.history() else { return Ok(None) };
-        let (Some(mut replay), Ok(())) = (replay, check_replay(&shared, cursor)) else {
-            let member = shared.clone();
-            return rebuild(&shared, history, move |history| {
-                // The state may have left the memory while this task waited for its permit.
-                let Err(RevisionTooOld { oldest }) = check_replay(&member, cursor) else {
-                    return Replayed::next(history.replay_after(cursor)?.into());
-                };
-                let WatchFilter { resource, namespace, name, .. } = (*filter).clone();
-                let batch = history.indexed_events(&Scope { resource, namespace, name }, cursor);
-                let Batch { events, through } =
-                    batch.ok_or(HistoryError::NotRetained { oldest })?;
-                Ok(Replayed { events, through, replay: None })
-            })
-            .await;
-        };
-        replay.extend(history.applied());
-        read(history, move |_| Replayed::next(replay)).await
-    });
+    let work = Box::pin(next_events(shared, filter, cursor, replay));
     rt::spawn("watch replay", async move {
         let cancelled = async {
             sender.closed().await;
@@ -200,10 +187,43 @@ fn start_replay(
     receiver
 }
 
+/// Reads one batch of the events after `cursor`. Returns `None` if they are no longer available.
+///
+/// It continues `replay` if there is one, and otherwise starts a replay. If a replay would hold a
+/// second copy of a large state, the events come from the history index instead.
+async fn next_events(
+    shared: Arc<MemberState>,
+    filter: Arc<WatchFilter>,
+    cursor: Revision,
+    replay: Option<Box<LogReplay>>,
+) -> Result<Option<Replayed>, Unavailable> {
+    let Some(history) = shared.history() else { return Ok(None) };
+    let (Some(mut replay), Ok(())) = (replay, check_replay(&shared, cursor)) else {
+        let member = shared.clone();
+        return rebuild(&shared, history, move |history| {
+            // The state may have left the memory while this task waited for its permit.
+            let Err(RevisionTooOld { oldest }) = check_replay(&member, cursor) else {
+                return Replayed::next(history.replay_after(cursor)?.into());
+            };
+            let WatchFilter { resource, namespace, name, .. } = (*filter).clone();
+            let batch = history.indexed_events(&Scope { resource, namespace, name }, cursor);
+            let Batch { events, through } = batch.ok_or(HistoryError::NotRetained { oldest })?;
+            Ok(Replayed { events, through, replay: None })
+        })
+        .await;
+    };
+
+    // This replay has its state already, so it needs no permit for a rebuild.
+    replay.extend(history.applied());
+    read(history, move |_| Replayed::next(replay)).await
+}
+
 /// Refuses a replay that would hold a second copy of a large state.
 fn check_replay(shared: &MemberState, cursor: Revision) -> Result<(), RevisionTooOld> {
-    let is_large = shared.sizes.total_bytes() > REPLAY_STATE_BYTES_MAX;
-    match shared.history().filter(|_| is_large).map(History::oldest_in_memory) {
+    if shared.sizes.total_bytes() <= REPLAY_STATE_BYTES_MAX {
+        return Ok(());
+    }
+    match shared.history().map(History::oldest_in_memory) {
         Some(oldest) if cursor < oldest => Err(RevisionTooOld { oldest }),
         _ => Ok(()),
     }
@@ -252,8 +272,13 @@ impl Watch {
     /// `RevisionTooOld` if retention has passed the cursor, if the log cannot be read, or if a
     /// large state would have to be rebuilt.
     pub async fn next(&mut self) -> Result<Batch, RevisionTooOld> {
+        // All progress is kept in `self.source` and not in this future, which makes it safe to
+        // cancel.
         loop {
             match &mut self.source {
+                // The usual case. A watch that has fallen behind the events in memory continues
+                // from the log, so that its client need not list again. The replay is `None` until
+                // the first read creates it.
                 EventSource::Live(watcher) => {
                     let next = std::future::poll_fn(|context| {
                         watcher.poll(context, WATCH_BATCH_EVENTS_MAX)
@@ -265,11 +290,13 @@ impl Watch {
                         Err(_) => self.source = EventSource::Past(watcher.cursor(), None),
                     }
                 }
+                // Before each batch from the log, try to return to the events in memory.
                 EventSource::Past(cursor, replay) => {
                     self.source = match self.shared.hub.watch((*self.filter).clone(), *cursor) {
                         Ok(watcher) => EventSource::Live(watcher),
                         Err(_) => {
-                            // For all resources, reading the newest view is cheaper.
+                            // In a large state, a watch of all resources ends here, because its
+                            // caller reads the newest view faster than all changes from the index.
                             if self.filter.resource.is_none() {
                                 check_replay(&self.shared, *cursor)?;
                             }
@@ -280,6 +307,8 @@ impl Watch {
                         }
                     };
                 }
+                // A batch from the log is not filtered yet. The cursor advances even if no event of
+                // it matches.
                 EventSource::Replaying(cursor, replayed) => {
                     let Ok(Replayed { mut events, through, replay }) = replayed.await else {
                         self.source = EventSource::Past(*cursor, None);
@@ -296,7 +325,7 @@ impl Watch {
         }
     }
 
-    /// Watches with equal filters share one.
+    /// Returns the filter, which the watches of one topic share.
     #[must_use]
     pub fn filter(&self) -> &Arc<WatchFilter> {
         &self.filter

@@ -2,6 +2,11 @@
 //! order. `Member` is the entry point.
 //!
 //! This crate does not interpret commands, and exposes no type of openraft.
+//!
+//! To follow a write, read `submit.rs`, which batches commands into entries, then
+//! `raft/log_storage.rs` and `raft/network.rs`, which store and send them, and then
+//! `raft/state_machine.rs`, which applies them. `read_index.rs` has the consistent reads, and
+//! `member/start.rs` connects all parts.
 #![warn(missing_docs)]
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod backup;

@@ -13,10 +13,13 @@ pub(crate) const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub(crate) const BATCH_BYTES_LARGE: usize = 256 * 1024;
 /// Large entries (or forwarded batches) in flight at once. Small ones go one at a time.
 pub(crate) const LARGE_BATCHES_IN_FLIGHT_MAX: usize = 2;
-/// After a burst of entries, the leader's own commands wait until this long after the last entry,
-/// unless they have this many writes or a client's command joins them.
+/// The entries that a leader may propose in a burst, before it delays commands that no client waits
+/// for.
 pub(crate) const PACED_ENTRIES_BURST: u32 = 16;
+/// After such a burst, those commands wait until this long after the last entry, unless a client's
+/// command joins them.
 pub(crate) const PACED_ENTRY_INTERVAL: Duration = Duration::from_millis(10);
+/// The number of writes at which delayed commands stop waiting.
 pub(crate) const PACED_WRITES_MAX: usize = 64;
 /// How long `submit` tries again with the same id before it gives up.
 pub(crate) const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,18 +53,22 @@ pub(crate) const HEARTBEAT_REPEATS_MAX: u32 = 6;
 /// A leader accepts writes for at least this long after it has sent a request that a majority
 /// answered. Then it sends nothing for twice as long, so that the others can elect a leader.
 pub(crate) const LEADER_LEASE_MIN: Duration = Duration::from_millis(1_200);
-/// The range of the random part of the election timeout, after one and after many split votes.
+/// The range of the random part of the election timeout after one split vote.
 pub(crate) const SPLIT_VOTE_SPREAD_MIN: Duration = Duration::from_millis(400);
+/// The limit of that range, which doubles with each further split vote.
 pub(crate) const SPLIT_VOTE_SPREAD_MAX: Duration = Duration::from_millis(1_600);
-/// How often a member tries a consistent read, and how long the leader trusts its success.
+/// How often a member tries a consistent read.
 pub(crate) const SERVICE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// How long the leader trusts a member's report of that read.
 pub(crate) const SERVICE_REPORT_DURATION: Duration = Duration::from_secs(15);
 /// How long a view counts as recent after its confirmation. With one interval of the check, that is
 /// less than the ten seconds after which a member without a majority must refuse its clients.
 pub(crate) const UNCONFIRMED_MAX: Duration = Duration::from_secs(9);
+/// How often a member checks whether its view has become stale.
 pub(crate) const FRESHNESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The same time in election timeouts, if that is longer. An election begins up to 3.6 timeouts
-/// after the last heartbeat, and a split vote adds 1.8.
+/// A view also counts as recent for this many election timeouts, if that is longer than
+/// `UNCONFIRMED_MAX`. An election begins up to 3.6 timeouts after the last heartbeat, and a split
+/// vote adds 1.8.
 pub(crate) const UNCONFIRMED_ELECTIONS_MAX: u32 = 6;
 /// How long a member's requests fail, or a leader is not heard, before it counts as down.
 pub(crate) const PEER_SILENCE: Duration = Duration::from_secs(2);
@@ -156,7 +163,8 @@ pub(crate) const FETCH_PAUSE_ROUNDS_MAX: u64 = 256;
 /// many parts of the disk, and at most `BASE_SPACE_BYTES_MAX`.
 pub(crate) const BASE_SPACE_PARTS: u64 = 64;
 pub(crate) const BASE_SPACE_BYTES_MAX: u64 = 192 * 1024 * 1024;
-/// It also needs space for one entry, but at most one of this many parts of the disk.
+/// A disk also counts as full without space for one entry. That space is at most one of this many
+/// parts of the disk.
 pub(crate) const ENTRY_SPACE_PARTS: u64 = 7;
 /// How often a member with a full disk measures it again and tells the others.
 pub(crate) const ALARM_INTERVAL: Duration = Duration::from_secs(1);
@@ -181,7 +189,8 @@ pub(crate) const UPKEEP_PARTS: u64 = 4;
 pub(crate) const NOTICE_PARTS: u64 = 8;
 /// A node may grow an object's status, and its other fields, to this size at any limit.
 pub(crate) const NODE_REPORT_BYTES_MAX: usize = 32 * 1024;
-/// Beyond that, it may add one of this many parts of the state's limit in a day.
+/// Beyond `NODE_REPORT_BYTES_MAX`, a node may add one of this many parts of the state's limit in a
+/// day.
 pub(crate) const NODE_PARTS: u64 = 16;
 /// Bytes by which one step of a deletion may grow an object at a limit.
 pub(crate) const DELETION_GROWTH_BYTES_MAX: usize = 4 * 1024;
@@ -195,9 +204,10 @@ pub(crate) const BACKUP_BASE_BYTES_MIN: u64 = 256 * 1024 * 1024;
 pub(crate) const BACKUP_BASE_FACTOR: u64 = 4;
 /// How often a backup reads each of its files again. Members verify theirs as often.
 pub(crate) const BACKUP_VERIFY_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
-/// How often it reads its last segment, in which damage would cost the newest writes.
+/// How often a backup reads its last segment, in which damage would cost the newest writes.
 pub(crate) const BACKUP_VERIFY_LAST_EVERY: Duration = Duration::from_secs(20);
-/// How often it repeats a repair that has failed. A member with the entries may have returned.
+/// How often a backup repeats a repair that has failed. A member with the entries may have
+/// returned.
 pub(crate) const BACKUP_REPAIR_EVERY: Duration = Duration::from_secs(10 * 60);
 /// State hashes remembered for comparison, one per entry.
 pub(crate) const HASHES_KEPT: usize = 4_096;

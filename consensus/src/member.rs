@@ -1,4 +1,8 @@
 //! `Member` is the handle through which other crates submit commands, read views and watch changes.
+//!
+//! Any member takes writes, and returns an outcome only when its own view has the write. There are
+//! two ways to read. `view` costs nothing, but may lag behind the leader. `linearizable` asks a
+//! majority, and then has every write that any member acknowledged before the call.
 mod disk_alarm;
 mod freshness_check;
 mod leader;
@@ -39,6 +43,37 @@ use store::view::{StateHash, View};
 use store::watch::{RevisionTooOld, WatchFilter};
 
 /// One member of the quorum. Cloning it clones the handle.
+///
+/// # Examples
+/// ```
+/// use consensus::Member;
+/// use model::command::{Change, Condition, Outcome, Write};
+/// use model::object::{Body, facet::Facet, key::Key};
+/// use store::testing::command;
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let member = Member::standalone();
+/// let json = serde_json::json!({
+///     "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "settings"},
+/// });
+/// let create = vec![Write {
+///     key: Key::new("configmaps", "default", "settings"),
+///     condition: Condition::Absent,
+///     change: Change::Put(Body::new(&json, Facet::default()).expect("the object is valid")),
+/// }];
+/// member.submit(command(1, create.clone())).await?;
+/// assert!(member.view().get("configmaps", "default", "settings").is_some());
+///
+/// // A retry has the same id, so it gets the first outcome.
+/// let retry = member.submit(command(1, create.clone())).await?;
+/// assert!(matches!(retry, Outcome::Done { .. }));
+/// // Another command is refused, because the object exists now.
+/// let other = member.submit(command(2, create)).await?;
+/// assert!(matches!(other, Outcome::Refused { .. }));
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct Member {
     shared: Arc<MemberState>,
@@ -79,15 +114,15 @@ impl Member {
         Ok(Self { shared: Arc::new(shared), kind: Backend::Standalone(Arc::new(standalone)) })
     }
 
-    /// Whether it is stopped, a fork or a recording. Its objects then name the servers of another
-    /// cluster, which must not be called.
+    /// Whether the member serves a stopped log, a fork or a recording. Its objects then name the
+    /// servers of another cluster, which must not be called.
     #[must_use]
     pub fn is_copy(&self) -> bool {
         let has = |name| self.view().cluster_object(name).is_some();
         self.shared.is_stopped || has(model::cluster::FORK) || has(model::recording::NAME)
     }
 
-    /// Whether it has no Raft, and writes only to memory.
+    /// Whether the member has no Raft, and writes only to memory.
     #[must_use]
     pub fn is_standalone(&self) -> bool {
         matches!(self.kind, Backend::Standalone(_))
@@ -176,7 +211,7 @@ impl Member {
         self.node()?.change(MembershipChange::TransferLeader(to)).await.map(|_| ())
     }
 
-    /// The members as this one knows them, by id.
+    /// Returns the members as this member knows them, ordered by id.
     #[must_use]
     pub fn members(&self) -> Vec<MembershipEntry> {
         self.node().map_or_else(|_| Vec::new(), |node| node.members())
@@ -192,7 +227,7 @@ impl Member {
         std::future::pending().await
     }
 
-    /// An id that no member ever had, as far as this one knows.
+    /// Returns an id that no member ever had, as far as this member knows.
     #[must_use]
     pub fn free_id(&self) -> u64 {
         let known = self.members().iter().map(|entry| entry.info.id).max().unwrap_or(0);

@@ -1,6 +1,10 @@
 //! Membership changes (Raft dissertation, chapter 4): add, remove or replace a member, record its
 //! addresses, and transfer leadership. The leader runs them. A new member is a learner until it has
 //! caught up. A member id is never used twice.
+//!
+//! A change may need several entries, and the leader may fail between them. So each change can be
+//! repeated, and continues from the membership that it finds. Each proposal is conditional on the
+//! membership that was checked, so two concurrent changes cannot bypass each other's checks.
 use crate::limits::{MEMBERSHIP_RETRY_PAUSE, MEMBERSHIP_WAIT_MAX};
 use crate::raft::state_machine::Raft;
 use crate::raft::types::{MemberInfo, Membership, StoredMembership};
@@ -89,6 +93,7 @@ impl From<ChangeError> for ChangeBlocked {
     }
 }
 
+/// Makes one attempt at a change, from the current membership.
 async fn try_change(
     raft: &Raft,
     shared: &MemberState,
@@ -157,6 +162,8 @@ async fn add_learner(
     leaving: &BTreeSet<u64>,
 ) -> Result<(), ChangeBlocked> {
     let membership = current(raft);
+
+    // Names are unique, except while a member replaces its predecessor of the same name.
     let namesake = |id: u64, other: &MemberInfo| {
         id != info.id && !leaving.contains(&id) && other.name == info.name
     };
@@ -165,6 +172,8 @@ async fn add_learner(
         let error = format!("the name {name} belongs to member {id}: remove that member first");
         return Err(ChangeError::Refused(error).into());
     }
+
+    // The id must be new, or belong to this same member.
     match membership.nodes().find(|(id, _)| **id == info.id) {
         Some((_, there)) if there.name != info.name => {
             let error = format!("id {} belongs to member {}: use a free id", info.id, there.name);
@@ -187,6 +196,8 @@ async fn add_learner(
         }
         None => {}
     }
+
+    // A learner receives the log but does not count for the majority, so it delays no commit.
     propose(raft, &membership, ChangeMembers::AddNodes(BTreeMap::from([(info.id, info.clone())])))
         .await?;
     Ok(wait_until_caught_up(raft, info.id).await?)
@@ -211,6 +222,7 @@ async fn wait_until_caught_up(raft: &Raft, id: u64) -> Result<(), ChangeError> {
     }
 }
 
+/// Adds a member as a learner, and makes it a voter when it has caught up.
 async fn add(raft: &Raft, shared: &MemberState, info: &MemberInfo) -> Result<u64, ChangeBlocked> {
     // A voter with an empty log would raise the quorum without helping to reach it.
     add_learner(raft, shared, info, &BTreeSet::new()).await?;
@@ -235,6 +247,7 @@ async fn update(raft: &Raft, info: &MemberInfo) -> Result<u64, ChangeBlocked> {
     Ok(info.id)
 }
 
+/// Removes a voter or a learner, unless it is the only voter.
 async fn remove(raft: &Raft, id: u64) -> Result<u64, ChangeBlocked> {
     let membership = current(raft);
     // The caller may repeat a removal whose answer was lost.
@@ -258,6 +271,7 @@ async fn remove(raft: &Raft, id: u64) -> Result<u64, ChangeBlocked> {
     Ok(id)
 }
 
+/// Lets `new` catch up as a learner, and then gives it the vote of `old`.
 async fn replace(
     raft: &Raft,
     shared: &MemberState,
@@ -281,6 +295,7 @@ async fn replace(
     if !without_vote.is_empty() {
         propose(raft, &membership, ChangeMembers::RemoveNodes(without_vote)).await?;
     }
+
     add_learner(raft, shared, new, &leaving).await?;
     let membership = current(raft);
     // One joint change exchanges both, so the cluster never tolerates fewer failures than before.
@@ -291,6 +306,8 @@ async fn replace(
     Ok(new.id)
 }
 
+/// Asks Raft to make `to` the leader, or else another voter. Returns the chosen id, without waiting
+/// for its election.
 pub(crate) async fn transfer_leadership(raft: &Raft, to: Option<u64>) -> Result<u64, ChangeError> {
     let membership = current(raft);
     let me = *raft.node_id();

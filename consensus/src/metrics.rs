@@ -66,6 +66,7 @@ impl Metrics {
         self.sync_began.store(NO_SYNC, Relaxed);
     }
 
+    /// Returns how long the running sync has taken, or zero if none runs.
     pub(crate) fn sync_running(&self) -> Duration {
         rt::now().since(rt::Instant(self.sync_began.load(Relaxed)))
     }

@@ -1,6 +1,10 @@
 //! Linearizable reads by read index (Raft dissertation, section 6.4). The leader confirms its
 //! leadership with a majority, and a follower asks the leader. Leases are not used, because the
 //! clock of a suspended machine stops.
+//!
+//! A *read index* is a log index at or before which all acknowledged writes lie. A read obtains
+//! one, waits until its own member has applied that entry, and then takes the newest view. Many
+//! reads share one round of messages, but a read must never use a round that began before it.
 use crate::limits::{READ_ROUND_INTERVAL_MAX, READ_ROUND_MAX, READ_TIMEOUT, RETRY_PAUSE};
 use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
@@ -43,7 +47,10 @@ impl ReadIndexClient {
         Self { shared, queue, freshness }
     }
 
-    /// The newest view, once it holds everything that was acknowledged before the call.
+    /// Returns a view that has every write that was acknowledged before the call.
+    ///
+    /// It obtains a read index from the leader, and waits until this member has applied that entry.
+    /// The first step fails during an election, so it is repeated. All steps share one deadline.
     pub(crate) async fn linearizable(&self) -> Result<Arc<View>, Unavailable> {
         if injected(Bug::ReadIndexSkipped) {
             return Ok(self.shared.published.view());
@@ -62,22 +69,18 @@ impl ReadIndexClient {
                 Some(Err(error)) => error,
                 Some(Ok(index)) => {
                     // The entry is committed, but this member may not have applied it yet.
-                    return match rt::timeout(
-                        deadline.since(rt::now()),
-                        self.shared.applied.wait(index),
-                    )
-                    .await
-                    {
-                        Some(()) => {
-                            self.freshness.confirm(asked);
-                            Ok(self.shared.published.view())
-                        }
-                        None => Err(Unavailable(format!(
+                    let applied = self.shared.applied.wait(index);
+                    if rt::timeout(deadline.since(rt::now()), applied).await.is_none() {
+                        return Err(Unavailable(format!(
                             "this member has not reached log index {index}"
-                        ))),
-                    };
+                        )));
+                    }
+                    // The index proves nothing about writes after the moment of the question.
+                    self.freshness.confirm(asked);
+                    return Ok(self.shared.published.view());
                 }
             };
+
             let left = deadline.since(rt::now());
             if left.is_zero() {
                 return Err(Unavailable(error));
@@ -86,7 +89,8 @@ impl ReadIndexClient {
         }
     }
 
-    /// A log index that covers everything acknowledged before the call.
+    /// Waits for the next round, and returns a log index that covers every write that was
+    /// acknowledged before the call.
     pub(crate) async fn index(&self) -> Result<u64, String> {
         let (sender, receiver) = oneshot::channel();
         let stopped = || "this member is stopping".to_owned();
@@ -95,6 +99,7 @@ impl ReadIndexClient {
     }
 }
 
+/// Starts one round for all waiting reads, again and again, until the queue is closed.
 async fn rounds(
     me: u64,
     shared: Arc<MemberState>,
@@ -126,6 +131,7 @@ async fn rounds(
     }
 }
 
+/// Obtains one read index: from a majority if this member leads, and otherwise from the leader.
 async fn round(me: u64, shared: &MemberState, raft: &Raft, peers: &Peers) -> Result<u64, String> {
     let lead = shared.leadership();
     match lead.leader {

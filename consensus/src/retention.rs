@@ -1,5 +1,10 @@
 //! Log retention. A background task writes a base snapshot and then deletes the log segments before
 //! it. It never deletes entries that Raft, a live follower or a restart still needs.
+//!
+//! Each member decides for its own disk, and a deletion may take three rounds. The first requests a
+//! checkpoint that covers the old entries, the second asks Raft to purge them, and the third
+//! deletes their segments. The history that remains must have a base snapshot from which a replay
+//! can start.
 mod elapsed_time;
 
 use crate::config::RetentionPolicy;
@@ -24,6 +29,7 @@ use store::disk::DiskSpace;
 use store::history::History;
 use store::log::{Log, Retention};
 
+/// The task that keeps a member's log within its limits of age and size.
 pub(crate) struct RetentionTask {
     pub(crate) shared: Arc<MemberState>,
     pub(crate) raft: Raft,
@@ -71,6 +77,8 @@ impl RetentionTask {
             if let Err(error) = self.round(bytes_max, self.since(&mut elapsed)).await {
                 tracing::warn!(%error, "log retention failed, will retry: old segments are kept");
             }
+
+            // Fetch missing history, but only for one interval, so that retention is not held up.
             let until = rt::now().after(self.keep.every);
             while rt::now() < until && self.shared.unhealthy_reason().is_none() {
                 match maintenance.fetch(bytes_max).await {
@@ -109,16 +117,27 @@ impl RetentionTask {
         Some(bytes_on_disk(disk, usable).min(self.keep.bytes.unwrap_or(u64::MAX)))
     }
 
+    /// Deletes old segments while the log exceeds `bytes_max`, and those from before `since`.
+    ///
+    /// Only entries that Raft has purged may be deleted, and Raft purges in the background. So a
+    /// round asks for the purge of all that exceeds the limits, and deletes only what is purged
+    /// already. Later rounds delete the rest.
     async fn round(&self, bytes_max: Option<u64>, since: Option<Millis>) -> io::Result<()> {
+        // Find where the log would begin if only the limits counted.
         let wish = Retention { needed_from: u64::MAX, bytes_max, since };
         let Some((end, _)) = self.log.surplus(&wish) else { return Ok(()) };
-        let free = self.log.purged().map_or(0, |purged| purged.index + 1);
+        let first_unpurged = self.log.purged().map_or(0, |purged| purged.index + 1);
         if let Some(upto) = end.checked_sub(1)
-            && end > free
+            && end > first_unpurged
         {
             self.release(upto).await?;
         }
-        let Some((cut, bytes)) = self.log.surplus(&Retention { needed_from: free, ..wish }) else {
+
+        // Find where it can begin now. The deletion rebuilds and saves the state there, so it runs
+        // on a blocking thread.
+        let Some((cut, bytes)) =
+            self.log.surplus(&Retention { needed_from: first_unpurged, ..wish })
+        else {
             return Ok(());
         };
         let log = self.log.clone();
@@ -140,6 +159,7 @@ impl RetentionTask {
         let deleted = retired
             .await
             .map_err(|_| io::Error::other("the task that deletes old segments was stopped"))??;
+
         if deleted > 0 {
             let first = self.history.oldest();
             tracing::info!(
@@ -159,11 +179,12 @@ impl RetentionTask {
             let last = metrics.last_log_index.unwrap_or(0);
             let matched = metrics.replication.iter().flatten().map(|(_, matched)| matched.as_ref());
             let matched = matched.map(|matched| matched.map_or(0, |matched| matched.index));
-            let there =
+            // A follower that lags further gets a snapshot, so it cannot hold retention back.
+            let near =
                 matched.filter(|matched| matched.saturating_add(self.entries_behind) >= last);
             (
                 metrics.snapshot.is_some_and(|made| made.index >= upto),
-                there.min().unwrap_or(u64::MAX),
+                near.min().unwrap_or(u64::MAX),
             )
         };
         if covered {

@@ -1,5 +1,8 @@
 //! The state that all tasks of a member share: the newest view, the waiting callers, the leader and
 //! the member's health.
+//!
+//! The health changes only once: an unhealthy member stays so until it is started again, and
+//! no longer counts as the leader.
 pub(crate) mod clock;
 pub(crate) mod disk_alarms;
 pub(crate) mod freshness;
@@ -71,7 +74,7 @@ pub enum Health {
     Removed,
     /// The cluster was recovered without this member, which may have the only copy of some writes.
     Superseded {
-        /// That of the recovered cluster.
+        /// The generation of the recovered cluster.
         generation: u64,
     },
     /// The member was asked to stop, or Raft had a fatal error.
@@ -98,6 +101,7 @@ struct MemberIds {
     members: BTreeSet<u64>,
 }
 
+/// All that the tasks of one member share.
 pub(crate) struct MemberState {
     pub(crate) published: Published,
     pub(crate) hub: Hub,

@@ -1,6 +1,14 @@
 //! Submits commands to the log. Any member accepts them and batches them; the leader proposes the
 //! batch, and a follower forwards it. While an outcome is unknown, the command is retried with the
 //! same id. A command that may have been applied is never reported as refused.
+//!
+//! A caller registers for its command's outcome, and puts the command into a queue. One task, the
+//! `Batcher`, turns all waiting commands into one entry. The outcome never comes from the leader's
+//! answer, but from this member's own state machine. So when `submit` returns an outcome, this
+//! member's view has the write.
+//!
+//! Retries are safe because the fold applies each id once. A command that depends on what only a
+//! leader knows names its term (`Proposer`), and is never forwarded to a later leader.
 mod pace;
 pub(crate) mod pending;
 pub(crate) mod timestamps;
@@ -79,10 +87,10 @@ impl Proposer {
 #[derive(Clone, Debug)]
 pub(crate) enum ProposalResult {
     /// The leader has applied the commands, at or before log index `index`.
-    Applied {
-        index: u64,
-    },
+    Applied { index: u64 },
+    /// This attempt has not put the commands into the log, and never will.
     NotAccepted(String),
+    /// This attempt may have put the commands into the log.
     Unknown(String),
 }
 
@@ -100,7 +108,7 @@ impl QueuedCommands {
     /// Whether the commands are the leader's own or reports of nodes, so that no client waits.
     fn can_wait(&self) -> bool {
         matches!(self.proposer, Proposer::PacedInTerm(_))
-            || self.commands.iter().all(|one| one.actor.starts_with(NODE_ACTOR))
+            || self.commands.iter().all(|command| command.actor.starts_with(NODE_ACTOR))
     }
 
     /// Why member `me` can neither propose nor forward these commands under `lead`.
@@ -168,6 +176,8 @@ impl Submitter {
             .collect()
     }
 
+    /// Submits commands that fit into one entry, and returns their results in order. It waits only
+    /// for the last one, because the others are applied before it.
     async fn submit_group(
         &self,
         group: &[Command],
@@ -194,7 +204,15 @@ impl Submitter {
         results
     }
 
-    /// Like `submit`, and puts the commands `earlier` into the same entry before it.
+    /// Submits `command`, with the commands `earlier` before it in the same entry, and waits until
+    /// this member has applied it. `earlier` are independent commands that only share the entry:
+    /// each succeeds or is refused on its own, and the caller collects their outcomes. `proposer`
+    /// says whether any leader may log them, or only this member in one term.
+    ///
+    /// It repeats the attempt until the deadline, for example during an election. That is safe
+    /// because the fold applies each id once. If it gives up, the error is `Unavailable` only if no
+    /// attempt can have reached the log, and otherwise `Unknown`. If any command exceeds a limit,
+    /// the error is `TooLarge`, and none is submitted.
     async fn submit_after(
         &self,
         earlier: &[Command],
@@ -220,7 +238,12 @@ impl Submitter {
             if proposer.has_lost_term(lead) {
                 return Err(give_up(unknown, "this member no longer leads in that term".into()));
             }
+
+            // Make one attempt. The outcome may arrive before the leader's answer, or although that
+            // answer is lost, so the two are awaited together.
             if lead.leader.is_some() {
+                // `false` says that no other member has forwarded these commands, so this member
+                // may still forward them to the leader.
                 let result = self.enqueue(stored.clone(), bytes, proposer, false);
                 let outcome = (&mut waiter.outcome).map(Progress::Outcome);
                 let result = rt::race(outcome, result.map(Progress::Proposal));
@@ -249,6 +272,7 @@ impl Submitter {
                     None => unknown = Some("no answer in time".into()),
                 }
             }
+
             let left = deadline.since(rt::now());
             if left.is_zero() {
                 return Err(give_up(unknown, refusal));
@@ -287,6 +311,8 @@ impl Submitter {
         self.enqueue(commands, bytes, proposer, true).await
     }
 
+    /// Passes commands to the submit task, and returns the result of that one attempt. A full queue
+    /// refuses them at once.
     fn enqueue(
         &self,
         commands: Vec<Command>,
@@ -340,6 +366,8 @@ enum Progress {
     Proposal(ProposalResult),
 }
 
+/// Returns the error of a command without an outcome. One attempt with an unknown result outweighs
+/// all refusals.
 fn give_up(unknown: Option<String>, refusal: String) -> SubmitError {
     match unknown {
         Some(error) => SubmitError::Unknown(error),
@@ -380,6 +408,8 @@ struct Batcher {
 }
 
 impl Batcher {
+    /// Sends batch after batch until the queue is closed. Commands that arrive while a batch is in
+    /// flight form the next one, so batches grow with the load.
     async fn run(mut self) {
         let mut in_flight: FuturesUnordered<InFlightBatch> = FuturesUnordered::new();
         loop {
@@ -490,6 +520,11 @@ impl Batcher {
     }
 
     /// Adds the timestamp and proposes the commands to Raft as one entry.
+    ///
+    /// It returns as soon as Raft has received the entry, so entries keep the order of their
+    /// timestamps. The returned future waits until the entry is applied, and then tells the
+    /// callers. The result is `None` if Raft has not taken the entry, and the callers know that
+    /// already.
     async fn propose(
         &mut self,
         term: u64,
@@ -509,6 +544,7 @@ impl Batcher {
             notify(callers, &ProposalResult::Unknown(error.to_string()));
             return None;
         }
+
         let flight = async move {
             let result = match receiver.await {
                 Ok(Ok(done)) => ProposalResult::Applied { index: done.log_id.index },
@@ -530,7 +566,8 @@ impl Batcher {
         Some(flight.boxed())
     }
 
-    /// A follower sends the commands to the leader, as one record.
+    /// Sends a follower's commands to the leader as one record, and returns a future that tells the
+    /// callers the result. The record has no time and no term, because the leader sets both.
     fn forward(
         &self,
         lead: Leadership,

@@ -42,6 +42,7 @@ pub(crate) async fn renew_copy(
     recorded.map(|_| certificate).map_err(|error| Status::unavailable(error.to_string()))
 }
 
+/// The writer of the file `admin.kubeconfig`.
 pub(crate) struct AdminKubeconfig {
     directory: Directory,
     cluster: Arc<str>,
@@ -50,7 +51,8 @@ pub(crate) struct AdminKubeconfig {
 }
 
 impl AdminKubeconfig {
-    /// `address` is the address to which the API server is bound.
+    /// Chooses the server address that the file will name. `address` is the address to which the
+    /// API server is bound.
     pub(crate) fn new(
         directory: &Directory,
         cluster: &Arc<str>,
@@ -83,7 +85,7 @@ impl AdminKubeconfig {
         }))
     }
 
-    /// Writes the file unless it is up to date.
+    /// Writes the file unless it is up to date. Returns the validity of its certificate.
     pub(crate) fn ensure(
         &self,
         authority: &Authority,

@@ -47,6 +47,7 @@ pub(crate) fn cluster_keys(authority: &Authority) -> Result<ClusterKeys, Control
     })
 }
 
+/// Combines the cluster's keys with the operator's authenticators, `others`.
 pub(crate) fn of(keys: &ClusterKeys, others: Vec<Arc<dyn Authenticator>>) -> AuthenticationConfig {
     let signer = keys.signer.clone();
     let authority_pem = keys.authority_pem.clone();
@@ -62,7 +63,7 @@ pub(crate) fn others(config: &Config) -> Result<Vec<Arc<dyn Authenticator>>, Con
     let read = |path: &Path| std::fs::read_to_string(path);
     if let Some(path) = &config.issuers {
         let text = read(path).map_err(|error| wrong(path, error))?;
-        all.extend(config::issuers(&text, &roots()).map_err(|error| wrong(path, error))?);
+        all.extend(config::issuers(&text, &roots()?).map_err(|error| wrong(path, error))?);
     }
     if let Some(path) = &config.webhook {
         let text = read(path).map_err(|error| wrong(path, error))?;
@@ -70,7 +71,7 @@ pub(crate) fn others(config: &Config) -> Result<Vec<Arc<dyn Authenticator>>, Con
         let base = path.parent().unwrap_or(Path::new("."));
         let beside =
             |name: &str| read(&base.join(name)).map_err(|error| format!("{name}: {error}"));
-        all.push(config::webhook(&text, &roots(), &beside).map_err(|error| wrong(path, error))?);
+        all.push(config::webhook(&text, &roots()?, &beside).map_err(|error| wrong(path, error))?);
     }
     Ok(all)
 }
@@ -79,6 +80,13 @@ fn wrong(path: &Path, cause: impl Into<Cause>) -> ControlError {
     ControlError::Trust(PathError::new(path, cause))
 }
 
-fn roots() -> Vec<u8> {
-    ROOTS.iter().find_map(|path| std::fs::read(path).ok()).unwrap_or_default()
+/// Returns the machine's CA bundle, or nothing if none of the usual files exists.
+fn roots() -> Result<Vec<u8>, ControlError> {
+    for path in ROOTS.iter().map(Path::new) {
+        match std::fs::read(path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            result => return result.map_err(|error| wrong(path, error)),
+        }
+    }
+    Ok(Vec::new())
 }

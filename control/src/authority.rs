@@ -3,6 +3,14 @@
 //! The log holds the CA's public parts, and the new key encrypted for each member (`record`). The
 //! operator writes each step of a rotation in one command (`rotation`), and each member follows
 //! (`keeper`).
+//!
+//! A rotation has two steps. After the first, members trust both CAs, and nodes renew their
+//! certificates. The second ends the trust in the old CA. Two rules hold throughout:
+//!
+//! - A member saves a CA before it uses it, and reports it only then. So a restart never takes a
+//!   member back behind the step that the operator has seen.
+//! - The new key goes to no new member or backup while the old CA is trusted, because a stolen old
+//!   key would otherwise obtain the new one (`CurrentAuthority::exportable`).
 pub(crate) mod csr_signer;
 pub(crate) mod keeper;
 pub(crate) mod record;
@@ -95,12 +103,14 @@ impl CurrentAuthority {
         (held.authority.clone(), held.signer.clone())
     }
 
-    /// The CA, for a request that leads to its key: a member's token, a join, a backup.
+    /// Returns the CA for a request that leads to its key: a member's token, a join or a backup.
     ///
     /// # Errors
     /// During a rotation, because the request may come from a holder of the old key.
     pub fn exportable(&self) -> Result<Arc<Authority>, RotationInProgress> {
         let held = self.held();
+
+        // Just after a rotation, a request that the old CA has authenticated may still run.
         let is_recent = held.changed.is_some_and(|at| rt::now().since(at) < OLD_REQUESTS_GRACE);
         if held.authority.previous().is_some() || is_recent {
             return Err(RotationInProgress);

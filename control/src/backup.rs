@@ -117,7 +117,7 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
-    /// Returns `None` for a missing or empty directory.
+    /// Opens the backup at `path`. Returns `None` for a missing or empty directory.
     pub(crate) fn read(path: &Path, access: Access) -> Result<Option<Self>, BackupError> {
         let directory = Directory::at(path);
         let foreign = || BackupError::NotABackup(path.to_owned());
@@ -137,7 +137,8 @@ impl Stored {
         Ok(Some(Self { description, disk, keys: Self::keys(path)? }))
     }
 
-    /// Returns `None` for a backup without keys, and for any other directory.
+    /// Reads the sealed keys. Returns `None` for a backup without keys, and for any other
+    /// directory.
     pub(crate) fn keys(path: &Path) -> Result<Option<SealedKeys>, BackupError> {
         let keys = Directory::at(path).read(KEYS)?.map(|text| serde_json::from_str(&text));
         keys.transpose().map_err(|_| BackupError::Passphrase)
@@ -190,8 +191,12 @@ impl Backup {
     /// Reads an existing backup, or prepares a new one. Without a passphrase it has no keys.
     ///
     /// # Errors
-    /// If the directory is no backup, or does not fit the passphrase.
+    /// If the directory is no backup, is in use, or cannot be read. If the backup has keys, also if
+    /// the passphrase is missing or wrong.
     pub fn open(path: &Path, passphrase: Option<&str>) -> Result<Self, BackupError> {
+        // Find the end of the stored log, where the next request continues. The log is only read
+        // here, because the server may turn out to belong to another cluster. Damage is no error
+        // yet, because a member may be able to repair it.
         let mut description = None;
         let mut end = LogEnd::default();
         let mut sealed = None;
@@ -210,6 +215,9 @@ impl Backup {
             description = Some(stored.description);
             sealed = stored.keys;
         }
+
+        // Open the keys now, so that a wrong passphrase fails before anything is copied. A backup
+        // with keys cannot continue without them, because they would stop fitting its log.
         let keys_text = sealed.as_ref().map(json);
         let (sealing_key, stored_keys) = match (passphrase, sealed) {
             (None, None) => (None, None),
@@ -220,6 +228,7 @@ impl Backup {
                 (Some(key), Some((keys::digest(&files), files)))
             }
         };
+
         Ok(Self {
             path: path.to_owned(),
             description,
@@ -312,9 +321,14 @@ impl Backup {
     /// Stores entries durably. Returns whether the backup now has all that the cluster had
     /// acknowledged before the request, and its keys.
     ///
+    /// A recovery needs a log and keys that fit together, also after a crash at any point here. So
+    /// the entries are appended first, then new keys are stored, and the entries are marked as
+    /// committed last.
+    ///
     /// # Errors
     /// If they are invalid, or the disk fails.
     pub fn store_entries(&mut self, header: &Header, entries: Bytes) -> Result<bool, BackupError> {
+        // A damaged log gets one attempt at a repair. After that, its damage is an error.
         let has_tried_repair = self.verifier.is_some();
         let log = match self.writable(header) {
             // The verification finds this damage again, and logs it.
@@ -329,6 +343,7 @@ impl Backup {
         log.append(entries)?;
         self.end = log.end();
 
+        // The member's keys fit its newest state, so they wait until the log has reached it.
         let caught_up = header.current && self.end.next > header.applied;
         if caught_up {
             self.store_keys(header)?;
@@ -339,11 +354,15 @@ impl Backup {
             self.saving = None;
         }
         let log = self.log.as_mut().expect("the log was opened above");
+
+        // These entries may need keys that the backup lacks, so they are saved but not committed.
         if !keys_fit {
             log.flush()?;
             return Ok(false);
         }
         log.commit()?;
+
+        // A snapshot only makes a recovery faster. One at a time is written, on another thread.
         if !is_saving && let Some(save) = log.snapshot_due() {
             self.saving = Some(rt::blocking("backup snapshot", move || {
                 if let Err(error) = save() {
@@ -439,7 +458,7 @@ impl Backup {
         Ok(false)
     }
 
-    /// `None` before the first response.
+    /// Returns how far the backup has come, or `None` before the first response.
     #[must_use]
     pub fn progress(&self) -> Option<Progress> {
         let (log, description) = self.log.as_ref().zip(self.description.as_ref())?;

@@ -1,5 +1,8 @@
 //! The leader's bootstrap task: creates missing default objects and roles, publishes the CA
 //! certificate, and keeps the endpoints of the Service `kubernetes` in line with the members.
+//!
+//! Each round compares the view with what should exist, and writes the difference, so a failed
+//! write or a change of leader needs no repair.
 mod api_addresses;
 pub(crate) mod network;
 pub(crate) mod parts;
@@ -49,6 +52,7 @@ pub(crate) async fn withdraw(member: &Member) {
     rt::timeout(WITHDRAWAL_TIMEOUT, removed).await;
 }
 
+/// Returns the ids of the members that the Service `kubernetes` lists as ready.
 fn serving_members(view: &View) -> BTreeSet<u64> {
     let endpoints = view.get(Endpoints::RESOURCE, NAMESPACE, API).map(|object| object.value());
     let endpoints = endpoints.unwrap_or_default();
@@ -92,6 +96,7 @@ impl ClusterBootstrap {
         }
     }
 
+    /// Creates the objects of a new cluster and publishes its CA, unless they exist.
     async fn create_initial_objects(&self) {
         let view = self.member.view();
         let exists = |resource: &str, namespace: &str, name: &str| {
@@ -144,19 +149,26 @@ impl ClusterBootstrap {
     }
 
     /// Updates the EndpointSlices and Endpoints of the Service `kubernetes` from the membership.
-    /// Only the members that serve are ready.
+    /// Only the members that serve are ready. `elected` is the time at which this member began to
+    /// lead.
     async fn update_endpoints(
         &self,
         leader: &Leader,
         elected: rt::Instant,
         resolver: &mut Resolver,
     ) {
+        // 1. Find the members that serve. A new leader has not heard from the others yet, so at
+        //    first it believes the stored list, instead of taking them all out of the Service.
         let is_new = rt::now().since(elected) < SERVICE_REPORTS_WAIT;
         let assumed = if is_new { serving_members(&leader.view()) } else { BTreeSet::new() };
         let mut serving = leader.serving_members(assumed);
         let members = self.member.members();
         // Raft still sends heartbeats to a member whose removal is not committed.
         serving.retain(|id| members.iter().any(|entry| entry.info.id == *id));
+
+        // 2. Resolve the members' addresses, because an endpoint needs an IP address and a real
+        //    port. A member that was configured with port 0 knows only its own bound port: `own` is
+        //    this member's id and bound address.
         let mut addresses = Vec::new();
         for entry in &members {
             for mut address in resolver.addresses(&entry.info).await {
@@ -166,6 +178,9 @@ impl ClusterBootstrap {
                 addresses.push((address, serving.contains(&entry.info.id)));
             }
         }
+
+        // 3. Compute the writes. Controllers and nodes cannot read Raft's membership, so
+        //    annotations carry the link ports and addresses.
         let view = self.member.view();
         let link_ports: BTreeSet<&str> =
             members.iter().filter_map(|entry| Some(entry.info.link.rsplit_once(':')?.1)).collect();
@@ -174,12 +189,15 @@ impl ClusterBootstrap {
             SERVING_MEMBERS: Vec::from_iter(serving.iter().map(u64::to_string)).join(","),
         });
         let links: Vec<&str> = members.iter().map(|entry| entry.info.link.as_str()).collect();
+        // A pod in a container has its own loopback interface, so `for_pods` replaces 127.0.0.1.
         let addresses =
             addresses.into_iter().map(|(address, ready)| (for_pods(&view, address), ready));
         let writes = reconcile(&view, &slices(addresses, &links.join(",")), &annotations);
         if writes.is_empty() {
             return;
         }
+
+        // 4. Submit them in this leader's term, because only the leader knows which members serve.
         let command = Command {
             id: CommandId(rt::unique()),
             actor: MEMBER_ACTOR.into(),
@@ -201,17 +219,19 @@ impl ClusterBootstrap {
 /// The address at which pods reach a member. A pod has a loopback interface of its own, unless it
 /// runs as a plain process.
 fn for_pods(view: &View, address: SocketAddr) -> SocketAddr {
-    let runs_containers = || {
-        let runtime = Node::FIELD.status().node_info().container_runtime_version();
-        view.list(Node::RESOURCE, None).any(|node| {
-            runtime.decode(node).as_str().is_some_and(|name| !name.starts_with("process://"))
-        })
-    };
-    if address.ip() == Ipv4Addr::LOCALHOST && runs_containers() {
+    if address.ip() == Ipv4Addr::LOCALHOST && runs_containers(view) {
         SocketAddr::new(MEMBER_LOOPBACK.into(), address.port())
     } else {
         address
     }
+}
+
+/// Whether any node runs its pods as containers, and not as plain processes.
+fn runs_containers(view: &View) -> bool {
+    let runtime = Node::FIELD.status().node_info().container_runtime_version();
+    view.list(Node::RESOURCE, None).any(|node| {
+        runtime.decode(node).as_str().is_some_and(|name| !name.starts_with("process://"))
+    })
 }
 
 /// One EndpointSlice for each address family and port. The first has the Service's name. `links` is
@@ -236,12 +256,6 @@ fn slices(
         } else {
             format!("{API}-{}-{port}", family.to_lowercase())
         };
-        let endpoint = |(address, ready): (IpAddr, bool)| {
-            json!({
-                "addresses": [address.to_string()],
-                "conditions": {"ready": ready},
-            })
-        };
         let slice = json!({
             "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": family,
             "metadata": {"name": name, "namespace": NAMESPACE,
@@ -255,29 +269,36 @@ fn slices(
     slices
 }
 
+/// Builds one endpoint of an EndpointSlice.
+fn endpoint((address, ready): (IpAddr, bool)) -> Value {
+    json!({"addresses": [address.to_string()], "conditions": {"ready": ready}})
+}
+
 /// The equivalent Endpoints object, for clients that do not read EndpointSlices.
 fn endpoints(slices: &BTreeMap<String, Value>, annotations: &Value) -> Value {
-    let subset = |slice: &Value| {
-        let slice = EndpointSlice::new(slice);
-        let mut subset = json!({"ports": slice.ports().json()});
-        for (field, ready) in [("addresses", true), ("notReadyAddresses", false)] {
-            let endpoints = slice.endpoints().iter();
-            let addresses: Vec<Value> = endpoints
-                .filter(|endpoint| endpoint.conditions().ready() == Some(ready))
-                .map(|endpoint| json!({"ip": endpoint.addresses().first()}))
-                .collect();
-            if !addresses.is_empty() {
-                subset[field] = addresses.into();
-            }
-        }
-        subset
-    };
     json!({
         "apiVersion": "v1", "kind": "Endpoints",
         "metadata": {"name": API, "namespace": NAMESPACE, "labels": {SKIP_MIRROR: "true"},
             "annotations": annotations},
         "subsets": slices.values().map(subset).collect::<Vec<_>>(),
     })
+}
+
+/// Converts an EndpointSlice to a subset of an Endpoints object.
+fn subset(slice: &Value) -> Value {
+    let slice = EndpointSlice::new(slice);
+    let mut subset = json!({"ports": slice.ports().json()});
+    for (field, ready) in [("addresses", true), ("notReadyAddresses", false)] {
+        let endpoints = slice.endpoints().iter();
+        let addresses: Vec<Value> = endpoints
+            .filter(|endpoint| endpoint.conditions().ready() == Some(ready))
+            .map(|endpoint| json!({"ip": endpoint.addresses().first()}))
+            .collect();
+        if !addresses.is_empty() {
+            subset[field] = addresses.into();
+        }
+    }
+    subset
 }
 
 /// The writes that update the slices and the Endpoints. If no address is known, nothing changes.

@@ -105,6 +105,7 @@ impl CloudManager {
                 is_outdated = !Self::submit(leader, OBSERVER_AGENT, &view, decision).await;
             }
 
+            // Calls run concurrently, and each round records those that have finished.
             let due = observer.due_calls(&leader.view(), rt::now());
             calls.start(rt::now(), wanted.iter().chain(&due), |call| {
                 self.clone().call(call).boxed()
@@ -169,7 +170,7 @@ impl CloudManager {
                         message: &message,
                     };
                     let about = api::cloud::settings(view).map(|settings| settings.value());
-                    let event = about.and_then(|one| write_once(view, &one, event, now));
+                    let event = about.and_then(|settings| write_once(view, &settings, event, now));
                     return Decision::one(event.into_iter().collect(), "");
                 }
             }
@@ -177,10 +178,12 @@ impl CloudManager {
         decision
     }
 
-    /// Returns whether all commands took effect.
+    /// Submits at most `CLOUD_COMMANDS_MAX` commands of a decision. Returns whether the whole
+    /// decision took effect.
     async fn submit(leader: &Leader, agent: &str, view: &View, decision: Decision) -> bool {
         let is_whole = decision.commands.len() <= CLOUD_COMMANDS_MAX;
-        let one = |ProposedCommand { writes, note }| {
+        let commands = decision.commands.into_iter().take(CLOUD_COMMANDS_MAX);
+        let submissions = commands.map(|ProposedCommand { writes, note }| {
             let command = Command {
                 id: CommandId(rt::unique()),
                 actor: MEMBER_ACTOR.into(),
@@ -192,17 +195,21 @@ impl CloudManager {
                 writes,
             };
             leader.submit(command)
-        };
-        let commands = decision.commands.into_iter().take(CLOUD_COMMANDS_MAX);
-        let outcomes = futures::future::join_all(commands.map(one)).await;
+        });
+        let outcomes = futures::future::join_all(submissions).await;
         is_whole && outcomes.iter().all(|outcome| matches!(outcome, Ok(Outcome::Done { .. })))
     }
 
+    /// Makes one call, and gives up after `CLOUD_CALL_TIMEOUT`.
     async fn call(self, call: Call) -> Result<Answer, CallError> {
         let late = || CloudError::Failed(format!("no reply within {CLOUD_CALL_TIMEOUT:?}"));
         rt::timeout(CLOUD_CALL_TIMEOUT, self.call_without_limit(call)).await.ok_or_else(late)?
     }
 
+    /// Makes one call that the observer has planned. `call` adds the timeout.
+    ///
+    /// The provider is another program, and its answers end up in the log. So its description, a
+    /// new machine and a load balancer are checked here, and an invalid one fails the call.
     async fn call_without_limit(&self, call: Call) -> Result<Answer, CallError> {
         let provider = &self.provider;
         let cluster = &*self.cluster;
@@ -214,6 +221,7 @@ impl CloudManager {
             }
             Call::ListInstances => Answer::Instances(provider.list_instances(cluster).await?),
             Call::CreateInstance { node, group } => {
+                // The machine gets a join token that admits only this node's name.
                 let new = self.new_instance(&node, group).await?;
                 let instance = provider.create_instance(cluster, new).await?;
                 instances::check(&instance, &node)?;
@@ -236,6 +244,7 @@ impl CloudManager {
                 provider.delete_load_balancer(cluster, &uid).await?;
                 Answer::Done
             }
+            // A drain's evictions go to this member's API server, and not to the provider.
             Call::Evict { pod, .. } => {
                 self.evict(&pod).await?;
                 Answer::Done
@@ -243,6 +252,7 @@ impl CloudManager {
         })
     }
 
+    /// Returns what a new machine needs to join as `node`: a token and the members' addresses.
     async fn new_instance(&self, node: &str, group: String) -> Result<NewInstance, CallError> {
         let by = Actor { actor: MEMBER_ACTOR, agent: SCALER_AGENT };
         let valid_millis = NODE_PROVISION_MAX.as_secs() * 1_000;

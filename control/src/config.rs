@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// The settings from which `member::start` starts a member.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// A DNS label that is unique among the members.
@@ -75,12 +76,10 @@ pub struct AuditFile {
 /// How a member with an empty directory starts. A member with existing data always resumes from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StartMode {
+    /// The member creates a new cluster.
     Found,
-    /// Link addresses of members, tried in this order, and a join token.
-    Join {
-        addresses: Vec<String>,
-        token: String,
-    },
-    /// Start only from existing data.
+    /// The member joins with a token, and tries these link addresses of members in their order.
+    Join { addresses: Vec<String>, token: String },
+    /// The member starts only from existing data.
     Resume,
 }

@@ -2,6 +2,20 @@
 //!
 //! It turns watch events into queued keys, asks for a decision on each key, and submits the
 //! resulting commands. The controllers choose all keys, writes and timers.
+//!
+//! One loop (`run_term`) owns the queue, and does not wait for a decision's commands or for
+//! webhooks. Tasks do that, and send the loop a `Completion`. Suppose that a pod of the ReplicaSet
+//! `web` is deleted. The event queues the key `web`, the loop calls the controller with the newest
+//! view, and a task submits the new pod. Further events only mark the key, until the task reports
+//! the outcome.
+//!
+//! These rules must stay true:
+//!
+//! - At most one decision for each controller and key is in flight, so a controller sees its own
+//!   earlier writes. Otherwise `web` would get two new pods. `WorkQueue::start` asserts this.
+//! - No change is missed. A term begins with all keys of one view, and watches from exactly that
+//!   view's revision. If the watch falls behind, the loop begins again.
+//! - A controller's clock is the time of the log, so its decision can be computed again.
 pub(crate) mod autoscaler_metrics;
 mod limit_events;
 mod lost_node_keys;
@@ -15,12 +29,12 @@ mod work_queue;
 
 use crate::leader::{panic_message, tick, while_leading};
 use crate::limits::{
-    CLOCK_POLL, DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX, EVENTS_BEFORE_TERM_AGE,
-    EVENTS_BEFORE_TERM_MAX, SLOW_WORK,
+    CLOCK_POLL, CONTROLLER_PAUSE_MAX, DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX,
+    EVENTS_BEFORE_TERM_AGE, EVENTS_BEFORE_TERM_MAX, SLOW_WORK,
 };
 use crate::stop::Stop;
 use apiserver::server::ApiServer;
-use consensus::{Leader, Member, SubmitError, Watch};
+use consensus::{Freshness, Leader, Member, SubmitError, Watch};
 use controllers::framework::admission::OpenQuestion;
 use futures::FutureExt;
 use limit_events::Notice;
@@ -74,7 +88,8 @@ pub async fn run(
     futures::future::join_all(tasks).await;
 }
 
-/// Runs reconcilers that share one queue. `name` is for log messages.
+/// Runs reconcilers that share one queue, in each term of this member. Between its terms, it keeps
+/// the scheduler's cache up to date. `name` is for log messages.
 async fn run_group(
     name: &str,
     member: Member,
@@ -92,7 +107,7 @@ async fn run_group(
         if let [Reconciler::Scheduler(cache)] = &mut reconcilers[..] {
             **cache = standby.take().await;
         }
-        let reason = run_term(&leader, &api, reconcilers, &timings, &metrics).await;
+        let reason = run_term(&member, &leader, &api, reconcilers, &timings, &metrics).await;
         tracing::info!(term, reason, "stopped the {name} until this member leads again");
         metrics.depth.set(0);
     };
@@ -161,7 +176,11 @@ struct Manager<'a> {
 }
 
 /// Runs the controllers until the term ends. Returns the reason for stopping.
+///
+/// It also returns when its queue or timers can no longer be trusted. The caller then starts it
+/// again, and the first pass over all keys makes up for whatever was lost.
 async fn run_term(
+    member: &Member,
     leader: &Leader,
     api: &ApiServer,
     reconcilers: Vec<Reconciler>,
@@ -171,11 +190,15 @@ async fn run_term(
     // The timestamp of the newest entry is the controllers' clock, so a new leader first advances
     // it.
     tick(leader).await;
+
+    // The first pass covers this view and the watch covers all later changes, without a gap.
     let Some(view) = leader.confirm().await else { return "no quorum" };
     let Ok(mut watch) = leader.watch(WatchFilter::default(), view.revision()) else {
         return "the watch fell behind the log";
     };
     let began = view.time();
+    // The previous leader may not have acted on the last changes. The first pass covers them too,
+    // but takes many seconds in a large cluster, so their keys are queued separately.
     let unhandled = events_before_term(leader, &view);
     let (completions, mut completed) = mpsc::unbounded_channel();
     // Reading a large cluster can take longer than an election timeout, so it must not occupy a
@@ -194,27 +217,48 @@ async fn run_term(
         completions,
     };
     manager.enqueue_affected(unhandled);
+
     let mut leadership = leader.leadership();
-    let mut before = (leader.now(), began);
+    let mut previous_now = leader.now();
+    let mut previous_log_time = began;
+    let mut previous_round = rt::now();
     loop {
         if !leader.is_current() {
             return "leadership was lost";
         }
-        // Timers that were set at a later time would not fire.
+
+        // If a clock has gone back, the timers lie too far in the future and must be set again.
         let now = leader.now();
         let log_time = leader.view().time();
-        if now + CLOCK_TOLERANCE < before.0 || log_time < before.1 {
+        if now + CLOCK_TOLERANCE < previous_now || log_time < previous_log_time {
             return "the time was set back";
         }
-        before = (now, log_time);
+        previous_now = now;
+        previous_log_time = log_time;
+
+        // 1. Fire the timers. A controller sees only the log's time, so if that is still before a
+        //    due timer, an empty entry advances it first.
         if manager.queue.next_wake().is_some_and(|at| at <= now && at > log_time) {
             tick(leader).await;
         }
         manager.queue.wake(now);
+
+        // A leader can outlast an outage within its term, if it was paused or the others were down.
+        // No node could report meanwhile, so it must be as patient with them as a new leader. This
+        // follows the tick, which may have waited for the end of the outage.
+        let was_paused = rt::now().since(previous_round) > CONTROLLER_PAUSE_MAX;
+        if was_paused || matches!(member.freshness(), Freshness::Stale(_)) {
+            manager.reviews.leading_since = leader.now();
+        }
+        previous_round = rt::now();
+
+        // 2. Decide a limited number of keys, so that new events are read in between.
         manager.decide_batch();
         manager.start_slow_work();
         // Let other tasks run, even if the queue is never empty.
         tokio::task::yield_now().await;
+
+        // 3. Take in events and completions. The loop sleeps only if it can decide nothing.
         let busy = manager.queue.has_ready() && manager.queue.in_flight() < DECISIONS_IN_FLIGHT_MAX;
         let pause = rt::timeout(pause(&manager.queue, now), leadership.changed());
         match wait(&mut watch, &mut completed, busy, pause).await {
@@ -295,6 +339,8 @@ impl Manager<'_> {
         Ok(())
     }
 
+    /// Queues the keys that the events affect. The event of a slow namespace goes to its lane
+    /// instead, because even finding its keys may be expensive.
     fn enqueue_affected(&mut self, batch: Batch) {
         // A view is published before its events, so this view includes all of them.
         let view = if self.reviews.has_keys() { self.view() } else { self.leader.view() };
@@ -314,6 +360,8 @@ impl Manager<'_> {
         }
     }
 
+    /// Queues the keys of one event. Those that a lost node causes get their own queue, so that
+    /// other changes do not wait behind them.
     fn enqueue_keys(&mut self, event: &WatchEvent, keys: Vec<ControllerKey>) {
         let is_for_controllers = keys.iter().any(|item| !self.reconcilers[item.0].is_scheduler());
         let is_loss = is_for_controllers && controllers::shows_lost_node(&event.object);
@@ -358,14 +406,7 @@ impl Manager<'_> {
         while let Some(work) = self.queue.slow.next() {
             let reconcilers = self.reconcilers.clone();
             let view = self.view();
-            let start = |work: Work| match &work {
-                Work::Decide(item) => {
-                    let inputs = self.reviews.inputs(item, &view, self.leader.now());
-                    (Some((self.queue.start(item), inputs)), work)
-                }
-                Work::FindKeys(_) => (None, work),
-            };
-            let work = work.into_iter().map(start).collect();
+            let work = work.into_iter().map(|piece| self.start_piece(piece, &view)).collect();
             let completions = self.completions.clone();
             rt::blocking("slow namespace", move || {
                 completions
@@ -375,6 +416,19 @@ impl Manager<'_> {
         }
     }
 
+    /// Prepares one piece of work for `run_turn`. A key is put in flight and gets its inputs here,
+    /// because the other thread cannot reach the queue.
+    fn start_piece(&mut self, work: Work, view: &Arc<View>) -> (Option<(Revision, Inputs)>, Work) {
+        match &work {
+            Work::Decide(item) => {
+                let inputs = self.reviews.inputs(item, view, self.leader.now());
+                (Some((self.queue.start(item), inputs)), work)
+            }
+            Work::FindKeys(_) => (None, work),
+        }
+    }
+
+    /// Applies the result of a background task to the queue.
     fn complete(&mut self, completion: Completion) {
         let now = self.leader.now();
         let turn = match completion {
@@ -428,7 +482,12 @@ impl Manager<'_> {
         });
     }
 
-    /// Submits the commands of a decision in the background, or asks its questions.
+    /// Submits the commands of a decision in the background, or asks admission webhooks its
+    /// questions. The key stays in flight until the task reports back, so the loop goes on with
+    /// other keys and never decides this one twice at once.
+    ///
+    /// `item` is the index of a controller with one of its keys, and `cause` is the revision that
+    /// has queued the key.
     fn submit(&mut self, decided: Decided, now: Millis) {
         let Decided { item, cause, inputs, decision, took, span } = decided;
         let Some((Decision { commands, wake_at }, questions)) = decision else {
@@ -438,6 +497,9 @@ impl Manager<'_> {
         if !questions.is_empty() && commands.is_empty() {
             return self.ask(item, inputs, questions);
         }
+
+        // Concurrent charges of one quota would conflict, so their keys take turns. If another key
+        // has the turn, this decision is dropped, and made again when the turn comes.
         let writes = || commands.iter().flat_map(|command| &command.writes);
         let charges = writes().any(|write| {
             &*write.key.resource == api::quota::RESOURCE && write.key.namespace == item.1.namespace
@@ -445,7 +507,11 @@ impl Manager<'_> {
         if charges && !self.queue.take_quota_turn(&item) {
             return;
         }
+
+        // Under load a controller's key rests, so that its next decision covers many changes.
         if !self.reconcilers[item.0].is_scheduler() {
+            // Decisions about lost nodes share a limit on their writes in flight, so that other
+            // changes do not wait behind them.
             self.queue.lost.count_writes(&item, writes().count());
             let rest = self.pacing.rest(writes().count(), took, now);
             if !rest.is_zero() {
@@ -453,12 +519,15 @@ impl Manager<'_> {
             }
         }
 
+        // A decision on an old view, or with open questions, has left work for another one.
         if inputs.is_behind || !questions.is_empty() {
             self.queue.enqueue(item.clone(), cause);
         }
         if commands.is_empty() {
             return self.finish(&item, wake_at, SubmitResult::Applied, now);
         }
+
+        // Each command records its cause and the view that was read, so the log can explain it.
         let read = inputs.view.revision();
         let read_index = inputs.view.index();
         assert!(read_index <= self.leader.view().index(), "a decision reads only applied entries");
@@ -509,6 +578,7 @@ fn run_turn(
     Turn { first, took: rt::now().since(began), decisions, affected, left }
 }
 
+/// Asks each reconciler which of its keys the event affects.
 fn affected_keys(
     reconcilers: &[Reconciler],
     event: &WatchEvent,
@@ -526,6 +596,7 @@ fn affected_keys(
     all
 }
 
+/// Calls one reconciler for one key, and measures how long it takes.
 fn decide(
     reconciler: &mut Reconciler,
     item: ControllerKey,
@@ -572,27 +643,27 @@ fn catch_panic<T>(
 }
 
 /// Submits the independent commands of a decision together. They take their author and cause from
-/// `origin`. If a limit refuses one, the object `about` gets an Event.
+/// `origin`. If one is refused for lack of space, the object `about` gets an Event.
+///
+/// Returns the worst result of the commands, from which the queue chooses when to retry: a failure
+/// counts before a conflict, and a conflict before success.
 async fn submit_all(
     leader: &Leader,
     origin: &Command,
     about: &Key,
     drafts: Vec<ProposedCommand>,
 ) -> SubmitResult {
+    // Submitting consumes the commands, so what is needed afterwards is noted first. `identified`
+    // says of each command whether it has an object whose uid was chosen before the log, as for
+    // admission.
     let unused_id = CommandId(origin.id.0.wrapping_add(drafts.len() as u128));
-    let has_identity = |draft: &ProposedCommand| {
-        draft
-            .writes
-            .iter()
-            .filter_map(|write| write.change.body())
-            .any(|body| body.identity.is_some())
-    };
     let mut identified = drafts.iter().map(has_identity).collect::<Vec<_>>().into_iter();
     let mut has_used_identity = false;
     // Consecutive ids need only one random number, and their outcomes are stored side by side.
     let commands = (origin.id.0..).zip(drafts).map(|(id, ProposedCommand { writes, note })| {
         Command { id: CommandId(id), note: note.into(), writes, ..origin.clone() }
     });
+
     let agent = &origin.agent;
     let mut result = SubmitResult::Applied;
     let mut no_space = None;
@@ -608,9 +679,11 @@ async fn submit_all(
                     %agent, ?refusal,
                     "the object changed since the controller read it; deciding again"
                 );
-                result =
-                    if result == SubmitResult::Failed { result } else { SubmitResult::Conflict };
+                if result != SubmitResult::Failed {
+                    result = SubmitResult::Conflict;
+                }
             }
+            // Only the first failure of a decision is logged.
             Err(_) if result == SubmitResult::Failed => {}
             Err(error) => {
                 tracing::warn!(
@@ -620,7 +693,9 @@ async fn submit_all(
             }
         }
     }
-    // Answers outlive a conflict, but a uid in them must not be used twice.
+
+    // After a conflict, the next decision uses the webhooks' answers again. They contain the uids
+    // of new objects, and no uid may be used twice, so a failure is reported, which drops them.
     if has_used_identity && result == SubmitResult::Conflict {
         result = SubmitResult::Failed;
     }
@@ -633,6 +708,13 @@ async fn submit_all(
     result
 }
 
+/// Whether the command writes an object whose uid was chosen before the log, as for one that
+/// admission has reviewed.
+fn has_identity(command: &ProposedCommand) -> bool {
+    let mut bodies = command.writes.iter().filter_map(|write| write.change.body());
+    bodies.any(|body| body.identity.is_some())
+}
+
 /// Returns how long the loop may sleep: until the next timer, end of a rest or look at the clock.
 fn pause(queue: &WorkQueue, now: Millis) -> Duration {
     let next = queue.next_wake().into_iter().chain(queue.next_rest_end()).min();
@@ -640,6 +722,8 @@ fn pause(queue: &WorkQueue, now: Millis) -> Duration {
     CLOCK_POLL.min(Duration::from_millis(timer))
 }
 
+/// Waits for events, a completion or the end of `pause`. If the loop is `busy`, it only takes what
+/// is ready.
 async fn wait(
     watch: &mut Watch,
     completed: &mut mpsc::UnboundedReceiver<Completion>,

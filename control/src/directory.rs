@@ -23,7 +23,7 @@ pub struct MemberIdentity {
     pub cluster: String,
     pub name: String,
     pub id: u64,
-    /// It founded the cluster.
+    /// This member has founded the cluster.
     pub founder: bool,
     /// Link addresses of other members.
     pub members: Vec<String>,
@@ -38,7 +38,7 @@ pub struct MemberIdentity {
     pub entered: bool,
 }
 
-/// A text counts as true; see `Directory::write_identity`.
+/// Reads the field `entered`, in which any text also counts as true.
 fn is_entered<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
     Value::deserialize(deserializer).map(|value| value == true || value.is_string())
 }
@@ -78,6 +78,10 @@ impl Credentials {
 }
 
 impl JoinCredentials {
+    /// Reads the identity and credentials of the member `name`. Returns `None` for a new directory.
+    ///
+    /// A member that started from the wrong directory would vote as another one, or in another
+    /// cluster. So files that do not fit together are an error, and never count as a new directory.
     #[must_use]
     pub fn identity(&self) -> Identity {
         Identity {
@@ -88,6 +92,7 @@ impl JoinCredentials {
     }
 }
 
+/// The path of a member's directory, with access to its files. It holds no lock.
 #[derive(Clone)]
 pub struct Directory {
     path: PathBuf,
@@ -147,10 +152,11 @@ impl Directory {
         self.path.join("index")
     }
 
-    /// Reads the identity and credentials; `None` for a new directory.
+    /// Reads the identity and credentials of the member `name`. Returns `None` for a new directory.
     ///
     /// # Errors
-    /// If the directory belongs to another member or is corrupt, or the member was removed.
+    /// If the directory cannot be read, is corrupt, belongs to another member, or has a format that
+    /// is too new for this program, or if the member was removed.
     pub fn identity(
         &self,
         name: &str,
@@ -162,6 +168,8 @@ impl Directory {
             }
             return Ok(None);
         };
+
+        // This program and this member must be allowed to use the directory.
         let format = self.format()?;
         let known = Format::MAX;
         if format > known {
@@ -178,6 +186,8 @@ impl Directory {
         if identity.removed {
             return Err(ControlError::Removed { name: identity.name, cluster: identity.cluster });
         }
+
+        // The CA must be that of the identity's cluster.
         let certificate = self.read(AUTHORITY)?;
         let key = self.read(AUTHORITY_KEY)?;
         let joining = self.joining()?;
@@ -191,6 +201,9 @@ impl Directory {
                 identity.cluster
             )));
         }
+
+        // The newest form of the credentials counts: a rotated CA, else the first CA, else the
+        // certificate of an unfinished join. A crash can leave an older form beside a newer one.
         if let Some(text) = self.read(AUTHORITIES)? {
             let damaged = |_| foreign(format!("{AUTHORITIES} is damaged"));
             let authority = Authority::from_json(&text).map_err(damaged)?;
@@ -209,11 +222,11 @@ impl Directory {
     }
 
     fn joining(&self) -> Result<Option<JoinCredentials>, ControlError> {
-        let damaged = |why| ControlError::Foreign {
+        let Some(text) = self.read(JOINING)? else { return Ok(None) };
+        serde_json::from_str(&text).map(Some).map_err(|why| ControlError::Foreign {
             path: self.path.join(JOINING),
             why: format!("it cannot be read ({why}): delete it and join again with a new token"),
-        };
-        self.read(JOINING)?.map(|text| serde_json::from_str(&text).map_err(damaged)).transpose()
+        })
     }
 
     /// The key with which a new member joins. It stays the same across attempts.
@@ -236,7 +249,8 @@ impl Directory {
         self.write(JOINING, &serde_json::to_string_pretty(joining).unwrap_or_default())
     }
 
-    /// Saves the identity and credentials.
+    /// Saves the identity and credentials. The credentials of a join are removed last, so that a
+    /// crash never leaves an identity without credentials.
     ///
     /// # Errors
     /// If a file cannot be written.
@@ -270,9 +284,10 @@ impl Directory {
         self.remove_folder("log")?;
         self.remove_folder("state")?;
         self.remove_folder("index")?;
-        [AUTHORITIES, AUTHORITY, AUTHORITY_KEY, KEY_FILE, NETWORK, IDENTITY]
-            .into_iter()
-            .try_for_each(|name| self.remove(name))
+        for name in [AUTHORITIES, AUTHORITY, AUTHORITY_KEY, KEY_FILE, NETWORK, IDENTITY] {
+            self.remove(name)?;
+        }
+        Ok(())
     }
 
     /// Records that the cluster has removed this member.
@@ -376,11 +391,11 @@ impl AuthorityStore for Directory {
     }
 
     fn member_keys(&self) -> Result<Option<MemberKeys>, ControlError> {
-        let damaged = |why| ControlError::Foreign {
+        let Some(text) = self.read(MEMBER_KEYS)? else { return Ok(None) };
+        serde_json::from_str(&text).map(Some).map_err(|why| ControlError::Foreign {
             path: self.path.join(MEMBER_KEYS),
             why: format!("it cannot be read ({why})"),
-        };
-        self.read(MEMBER_KEYS)?.map(|text| serde_json::from_str(&text).map_err(damaged)).transpose()
+        })
     }
 
     fn save_member_keys(&self, keys: &MemberKeys) -> Result<(), ControlError> {

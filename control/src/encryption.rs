@@ -3,6 +3,14 @@
 //! The log names the keys (`EncryptionState`), and members send them to each other outside the log.
 //! A key becomes active only when a majority has it on disk, so it is as durable as the Secrets
 //! that it seals. Each step can be repeated, and any leader continues the work of the last.
+//!
+//! A rotation therefore goes in this order:
+//!
+//! 1. A member sends a new key to all members, which save it (`operations`).
+//! 2. It names the key in the log, and new Secrets are sealed with it.
+//! 3. The leader seals the other Secrets again (`reconcile`).
+//! 4. The operator may make the members forget the older keys. That is refused while a present
+//!    Secret needs one of them.
 pub mod key_store;
 mod operations;
 mod reconcile;
@@ -38,7 +46,7 @@ pub(crate) enum EncryptionError {
     Unfinished(usize),
 }
 
-/// Clones share their state.
+/// One member's part in managing the keys. Clones share their state.
 #[derive(Clone)]
 pub struct Encryption {
     pub store: KeyStore,
@@ -86,6 +94,7 @@ impl Encryption {
         Ok(())
     }
 
+    /// Saves the offered keys, and only then tells which keys this member has.
     async fn answer(&self, request: &KeyRequest) -> Result<KeyResponse, EncryptionError> {
         self.store.add(parse(&request.add)).await?;
         let held = self.store.held();
@@ -116,11 +125,11 @@ impl Encryption {
 
     /// Asks all members, including this one.
     async fn ask_all(&self, request: &KeyRequest) -> Vec<Answer> {
-        let ask = |entry: MembershipEntry| async move {
+        let asking = self.member.members().into_iter().map(|entry: MembershipEntry| async move {
             let response = self.ask(&entry.info, request).await;
             (entry, response)
-        };
-        join_all(self.member.members().into_iter().map(ask)).await
+        });
+        join_all(asking).await
     }
 }
 

@@ -19,6 +19,7 @@ impl PathError {
     }
 }
 
+/// The reason why a member cannot start or go on.
 #[derive(Debug, thiserror::Error)]
 pub enum ControlError {
     /// A file of the member's directory cannot be read or written.
@@ -98,9 +99,11 @@ pub enum ControlError {
 }
 
 impl ControlError {
-    /// The operator's next step for the member `name`.
+    /// Returns the operator's next step for the member `name`. The message of an error says what is
+    /// wrong, and this text says what to do about it.
     #[must_use]
     pub fn next(&self, name: &str) -> String {
+        // No remedy deletes a directory, because it may hold the only copy of some writes.
         match self {
             Self::Lost(_) => format!(
                 "replace this member: move this directory away and keep it for diagnosis, then use \

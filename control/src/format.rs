@@ -101,20 +101,22 @@ pub(crate) async fn raise(member: &Member, by: Actor<'_>, view: &View) -> Result
 
 /// Returns what keeps the cluster from `format`, with one item for each voter or learner.
 pub(crate) fn obstacles(answers: &[Answer<'_>], format: Format) -> Vec<String> {
-    let obstacle = |(entry, status): &Answer<'_>| {
-        let name = &entry.info.name;
-        match status {
-            Err(_) => Some(format!("{name} does not answer")),
-            Ok(status) if status.format_max < format => {
-                Some(format!("{name} reads only format {}", status.format_max))
-            }
-            Ok(status) if status.health != MemberHealth::Healthy => {
-                Some(format!("{name} is not healthy"))
-            }
-            Ok(_) => None,
+    answers.iter().filter_map(|answer| obstacle(answer, format)).collect()
+}
+
+/// Returns why one member is not known to be ready for `format`, or `None` if it is.
+fn obstacle((entry, status): &Answer<'_>, format: Format) -> Option<String> {
+    let name = &entry.info.name;
+    match status {
+        Err(_) => Some(format!("{name} does not answer")),
+        Ok(status) if status.format_max < format => {
+            Some(format!("{name} reads only format {}", status.format_max))
         }
-    };
-    answers.iter().filter_map(obstacle).collect()
+        Ok(status) if status.health != MemberHealth::Healthy => {
+            Some(format!("{name} is not healthy"))
+        }
+        Ok(_) => None,
+    }
 }
 
 /// Tells the operator whether the format can be raised; `None` if it is the highest.

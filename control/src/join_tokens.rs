@@ -1,11 +1,17 @@
 //! Join tokens, each valid for one machine. They are stored as Secrets with the type and name of
 //! Kubernetes' bootstrap tokens, but with a keyed hash instead of the secret.
+//!
+//! The Secret also records how far its token is used. `redeem` binds it to the name and the key of
+//! the first machine, and `mark_registered` notes that this machine has its Node. Both writes
+//! depend on the Secret's revision, so only one of two machines can succeed, even at different
+//! members.
 use api::status::Status;
 use api::typed::core_v1::{Node, Secret};
 use apiserver::authentication::agent::AgentCertificate;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consensus::Member;
+use feed::rejection::Rejection;
 use link::error::LinkError;
 use model::command::{Outcome, Write};
 use model::object::key::Key;
@@ -100,6 +106,7 @@ pub(crate) async fn create(
     }
 }
 
+/// Builds the Secret of a new token.
 fn object(token: &Token, kept: &StoredToken) -> Value {
     let data = |text: &str| STANDARD.encode(text);
     let mut object = json!({
@@ -145,26 +152,29 @@ pub(crate) async fn redeem(
     name: &str,
     public_pem: &str,
 ) -> Result<(), LinkError> {
-    let used = |by: &str| {
-        LinkError::Pki(PkiError::Token(format!(
-            "it was used by {by}; make a new one with `rutter token`"
-        )))
-    };
     let key = key(&token.id);
     let secret = view.get_key(&key).ok_or_else(|| used("another machine"))?;
     let mut value = secret.value();
     let fingerprint = blake3::hash(public_pem.as_bytes()).to_hex().to_string();
+
+    // A used token allows only a retry: with the same name and key, and before the machine has
+    // registered its Node. Later, a deleted node could come back with it.
     if let Some(by) = decoded(Secret::new(&value), USED_BY) {
-        let same =
+        let is_same_machine =
             by == name && decoded(Secret::new(&value), USED_KEY).as_deref() == Some(&fingerprint);
-        let same = same && is_registered(view, &token.id) != Some(true);
-        return if same { Ok(()) } else { Err(used(&by)) };
+        let is_retry = is_same_machine && is_registered(view, &token.id) != Some(true);
+        return if is_retry { Ok(()) } else { Err(used(&by)) };
     }
+
+    // If the machine takes an existing Node, the token notes from which join. `check_node` then
+    // refuses a retry after a third machine has taken that Node.
     if let Some(join) = last_join(view, name) {
         Secret::FIELD.data().insert(&mut value, PREDECESSOR, STANDARD.encode(join));
     }
     Secret::FIELD.data().insert(&mut value, USED_BY, STANDARD.encode(name));
     Secret::FIELD.data().insert(&mut value, USED_KEY, STANDARD.encode(fingerprint));
+
+    // The update depends on the Secret's revision, so of two concurrent machines one is refused.
     let write = api::writes::update(secret, &value);
     let writes = vec![write.map_err(|error| LinkError::Refused(error.to_string()))?];
     let actor = format!("system:bootstrap:{}", token.id);
@@ -179,7 +189,14 @@ pub(crate) async fn redeem(
     }
 }
 
-/// `None` if there is no such Node.
+/// Returns the refusal of a token that the machine `by` has used.
+fn used(by: &str) -> LinkError {
+    LinkError::Pki(PkiError::Token(format!(
+        "it was used by {by}; make a new one with `rutter token`"
+    )))
+}
+
+/// Returns the join through which the Node's present machine came, or `None` without a Node.
 fn last_join(view: &View, name: &str) -> Option<String> {
     let node = view.get(Node::RESOURCE, "", name)?;
     Some(AgentCertificate::for_node(node).join.unwrap_or_else(|| "none".into()))
@@ -221,14 +238,15 @@ fn is_registered(view: &View, id: &str) -> Option<bool> {
 
 /// The write after which the token and its certificate cannot create a Node again; `None` if none
 /// is needed.
-pub(crate) fn mark_registered(view: &View, id: &str) -> Option<Write> {
-    if is_registered(view, id)? {
-        return None;
-    }
-    let secret = view.get_key(&key(id))?;
+pub(crate) fn mark_registered(view: &View, id: &str) -> Result<Option<Write>, Rejection> {
+    let (Some(false), Some(secret)) = (is_registered(view, id), view.get_key(&key(id))) else {
+        return Ok(None);
+    };
     let mut value = secret.value();
     Secret::FIELD.data().insert(&mut value, REGISTERED, STANDARD.encode("true"));
-    api::writes::update(secret, &value).ok()
+    api::writes::update(secret, &value)
+        .map(Some)
+        .map_err(|source| Rejection::UnstorableUpdate { key: secret.key.clone(), source })
 }
 
 /// Lists the stored tokens without their hashes.
@@ -236,15 +254,17 @@ pub(crate) fn list(view: &View) -> Vec<Value> {
     let names = view
         .list(Secret::RESOURCE, Some(NAMESPACE))
         .filter_map(|secret| secret.key.name.strip_prefix(JOIN_TOKEN_PREFIX));
-    let shown = |id: &str| {
-        let kept = kept(view, id)?;
-        let used = decoded(Secret::new(&view.get_key(&key(id))?.value()), USED_BY);
-        Some(json!({
-            "id": id, "role": kept.role.text(), "expires": kept.expires.rfc3339(),
-            "usedBy": used,
-        }))
-    };
-    names.filter_map(shown).collect()
+    names.filter_map(|id| describe(view, id)).collect()
+}
+
+/// Describes one token for the operator. Returns `None` if the Secret is not that of a join token.
+fn describe(view: &View, id: &str) -> Option<Value> {
+    let kept = kept(view, id)?;
+    let used = decoded(Secret::new(&view.get_key(&key(id))?.value()), USED_BY);
+    Some(json!({
+        "id": id, "role": kept.role.text(), "expires": kept.expires.rfc3339(),
+        "usedBy": used,
+    }))
 }
 
 #[cfg(test)]

@@ -31,11 +31,13 @@ pub(crate) fn with_members(text: &str, members: &[String]) -> String {
 /// The client certificate and its key (PEM) in a kubeconfig that `kubeconfig` wrote.
 #[must_use]
 pub fn certificate(text: &str) -> Option<(String, String)> {
-    let member = |name: &str| {
-        let data = text.lines().find_map(|line| line.trim_start().strip_prefix(name))?;
-        String::from_utf8(STANDARD.decode(data.trim()).ok()?).ok()
-    };
-    Some((member("client-certificate-data:")?, member("client-key-data:")?))
+    Some((decoded(text, "client-certificate-data:")?, decoded(text, "client-key-data:")?))
+}
+
+/// Decodes the Base64 value of the first line that begins with `name`.
+fn decoded(text: &str, name: &str) -> Option<String> {
+    let data = text.lines().find_map(|line| line.trim_start().strip_prefix(name))?;
+    String::from_utf8(STANDARD.decode(data.trim()).ok()?).ok()
 }
 
 #[cfg(test)]

@@ -1,5 +1,9 @@
 //! The loop in which all work of the leader runs: controllers, scheduler, node liveness, bootstrap,
 //! certificates, encryption, metrics for autoscalers, and the cloud.
+//!
+//! A task receives a `Leader`, whose commands enter the log only in that term. A plain
+//! `Member::submit` would forward them to the next leader, although they rest on what the old one
+//! knew, such as which nodes were silent.
 use crate::limits::RESTART_PAUSE;
 use crate::submit::Actor;
 use consensus::{Leader, Member};

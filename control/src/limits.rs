@@ -8,6 +8,9 @@ pub const AUDIT_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const AUDIT_BATCH_WAIT: Duration = Duration::from_millis(20);
 /// How often idle controllers read the wall clock, which may have jumped past a timer.
 pub const CLOCK_POLL: Duration = Duration::from_secs(1);
+/// The controllers' loop makes a round at least every `CLOCK_POLL`. A round that takes longer than
+/// this shows that the member was paused, or has waited for its majority.
+pub const CONTROLLER_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// How often a member reads the other voters' clocks.
 pub const CLOCK_READ_INTERVAL: Duration = Duration::from_secs(5);
 /// A reading of a clock that takes longer is not used.
@@ -24,17 +27,19 @@ pub const DECISIONS_IN_FLIGHT_MAX: usize = 256;
 pub(crate) const LIMIT_EVENTS_MAX: usize = 8;
 /// A namespace with at most this many keys that wait for a decision does not wait for busier ones.
 pub(crate) const QUIET_KEYS_MAX: usize = 32;
-/// The keys that lost nodes have affected wait while so many of their writes are in flight. One of
-/// them is decided after so many other keys.
+/// The keys that lost nodes have affected wait while this many of their writes are in flight.
 pub(crate) const LOST_NODE_WRITES_MAX: usize = 128;
+/// The number of other keys between two keys of lost nodes, which so get every eighth decision.
 pub(crate) const KEYS_PER_LOST_NODE_KEY: usize = 7;
 /// Decisions in a row before the task yields.
 pub const DECISIONS_BURST: usize = 32;
 /// The time for decisions and for finding the keys of events, within `SLOW_WINDOW`, that makes a
 /// namespace slow. It also ends a turn of a slow lane.
 pub const SLOW_WORK: Duration = Duration::from_millis(100);
+/// The period over which the work of a namespace is added up.
 pub const SLOW_WINDOW: Duration = Duration::from_secs(1);
-/// Shorter work does not count, because it costs about as much as the write that caused it.
+/// The shortest work that counts towards `SLOW_WORK` or a rest. Shorter work costs about as much as
+/// the write that caused it.
 pub const COUNTED_WORK_MIN: Duration = Duration::from_millis(2);
 /// How long a namespace stays slow.
 pub const SLOW_FOR: Duration = Duration::from_secs(300);
@@ -75,9 +80,10 @@ pub const NODE_GRACE: Duration = Duration::from_secs(10);
 /// each of them, because all of them reconnect at once.
 pub(crate) const RECONNECT_MIN: Duration = Duration::from_secs(2);
 pub(crate) const RECONNECT_PER_NODE: Duration = Duration::from_millis(8);
-/// The duration of a kubelet's Lease if it names none, and the longest that counts. Its node stops
-/// being Ready `NODE_GRACE` later.
+/// The duration of a kubelet's Lease if it names none, which is the kubelet's own default. Its node
+/// stops being Ready `NODE_GRACE` later.
 pub const NODE_LEASE_DEFAULT: Duration = Duration::from_secs(40);
+/// The longest duration of a Lease that counts.
 pub const NODE_LEASE_MAX: Duration = Duration::from_secs(600);
 /// How long a member may be without a majority before it closes its nodes' sessions: at least this
 /// time, and at least this many election timeouts.
@@ -85,18 +91,20 @@ pub(crate) const MAJORITY_GRACE: Duration = Duration::from_secs(4);
 pub(crate) const MAJORITY_GRACE_ELECTIONS: u32 = 6;
 /// How long a new session waits for a linearizable read, before its node tries another member.
 pub(crate) const WELCOME_READ_MAX: Duration = Duration::from_secs(3);
-/// The shortest and the longest pause between two reports of presence, and the nodes in one.
+/// The shortest and the longest pause between two reports of presence.
 pub(crate) const PRESENCE_PAUSE_MIN: Duration = Duration::from_millis(20);
 pub(crate) const PRESENCE_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The most nodes that one report of presence names.
 pub(crate) const PRESENCE_NODES_MAX: usize = 10_000;
 /// How long a member's last report is recent, and after how long its sessions count as lost.
 pub(crate) const PRESENCE_RECENT: Duration = Duration::from_secs(2);
 pub(crate) const PRESENCE_SILENCE_MAX: Duration = Duration::from_secs(4);
 /// How long the end of a session is remembered at least.
 pub(crate) const SESSION_END_KEPT: Duration = Duration::from_secs(60);
-/// The interval at which a node checks that it hears its member: for each node of the cluster, the
-/// shortest and the longest.
+/// The interval at which a node checks that it hears its member grows by this much for each node of
+/// the cluster, because the members must answer all these checks.
 pub(crate) const CHECK_PER_NODE_MS: u64 = 4;
+/// The bounds of that interval, which clusters of 100 and of 350 nodes reach.
 pub(crate) const CHECK_MS_MIN: u64 = 400;
 pub(crate) const CHECK_MS_MAX: u64 = 1_400;
 /// How often a session adapts that interval to the size of the cluster.
@@ -105,7 +113,7 @@ pub(crate) const CHECK_ADAPTED_EVERY: Duration = Duration::from_secs(60);
 pub(crate) const FIRST_SYNCS_MAX: usize = 4;
 /// Sessions move for balance only to a member that has accepted them for this long.
 pub(crate) const MOVE_TARGET_AGE: Duration = Duration::from_secs(10);
-/// A member keeps sessions beyond its share, up to one in this many.
+/// A member may exceed its share of the sessions by one in this many before it moves nodes.
 pub(crate) const SHARE_TOLERANCE_PARTS: usize = 20;
 /// Nodes that a member asks at once to move, and how long each has been without a report.
 pub(crate) const MOVES_AT_ONCE: usize = 50;
@@ -113,9 +121,11 @@ pub(crate) const MOVE_QUIET_MIN: Duration = Duration::from_secs(2);
 /// How long new streams wait after a node was asked to move, and when it is asked again.
 pub(crate) const MOVE_WAIT: Duration = messages::limits::MOVE_MAX.saturating_add(NODE_POLL);
 pub(crate) const MOVE_AGAIN: Duration = Duration::from_secs(120);
-/// A member that stops: its pause between moves, how long it waits for open streams, and in all.
+/// The pause between two groups of nodes that a stopping member asks to move.
 pub(crate) const DRAIN_PAUSE: Duration = Duration::from_millis(100);
+/// How long a stopping member waits for a node's open streams before it asks the node to move.
 pub(crate) const DRAIN_STREAMS_WAIT: Duration = Duration::from_secs(5);
+/// How long a stopping member waits for all its nodes to move.
 pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(20);
 /// A node's connection for streams stays open this long after its last stream, so that a series of
 /// requests needs one handshake.
@@ -125,10 +135,11 @@ pub(crate) const STREAM_CONNECTION_IDLE: Duration = Duration::from_secs(30);
 pub(crate) const STREAM_CONNECTION_CHECK_MAX: Duration = Duration::from_secs(2);
 /// After a node could not connect, its streams are relayed for this long without another attempt.
 pub(crate) const STREAM_CONNECTION_RETRY: Duration = Duration::from_secs(60);
-/// A stream waits for a node's next session: after the node was last heard, in all, and between two
-/// attempts.
+/// A new stream waits for a node's next session until the node has not been heard for this long.
 pub(crate) const SESSION_GAP_MAX: Duration = Duration::from_secs(3);
+/// The longest time for which a new stream waits for a session.
 pub(crate) const SESSION_WAIT_MAX: Duration = Duration::from_secs(20);
+/// The pause between two attempts to open such a stream.
 pub(crate) const SESSION_WAIT_POLL: Duration = Duration::from_millis(50);
 /// The writes of one session that are remembered until its node has received their revisions.
 pub(crate) const OWN_WRITES_KEPT: usize = 256;
@@ -192,7 +203,8 @@ pub const THROUGH_EVERY: Duration = Duration::from_secs(10);
 pub const COPY_WAIT: Duration = Duration::from_secs(3);
 /// How long a member that has moved waits for an address at which no member may be any more.
 pub const SEARCH_WAIT: Duration = Duration::from_secs(1);
-/// The first and the longest pause before it asks again that its addresses be recorded.
+/// The first and the longest pause before a member that has moved asks again that its addresses be
+/// recorded.
 pub const MOVE_RETRY_PAUSES: (Duration, Duration) =
     (Duration::from_millis(100), Duration::from_secs(10));
 /// How often the leader resolves the host names of members, and how long it waits for one.
@@ -284,7 +296,7 @@ pub const FORMER_MEMBER_ROUNDS_MIN: u32 = 6;
 /// Further keys are decided again after a growing pause.
 pub const WAITING_KEYS_MAX: usize = 1_024;
 pub const WAITING_KEYS_PER_NAMESPACE_MAX: usize = 64;
-/// Bytes of the objects that those keys ask about.
+/// Bytes of the objects that the waiting keys ask about: in all, and in one namespace.
 pub const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const WAITING_BYTES_PER_NAMESPACE_MAX: usize = 8 * 1024 * 1024;
 /// Questions that one key asks in one round, and those of one resource that it asks at once.

@@ -1,5 +1,12 @@
 //! Accepts link sessions and dispatches them by peer type: members, nodes, and machines that join
 //! with a token.
+//!
+//! The peer's certificate decides what a session may do. A peer without one can only present a join
+//! token, and a node is passed to `Nodes`. A member opens streams, whose first frame says whether
+//! they carry Raft's messages or a `MemberRequest`.
+//!
+//! A new member therefore joins in two sessions. In the first, `admit` exchanges its token for a
+//! certificate. In the second, `add_member` makes it a voter, and only then sends it the CA's key.
 mod log_rate;
 
 use crate::authority::CurrentAuthority;
@@ -93,8 +100,8 @@ fn is_open_to_all(request: &MemberRequest) -> bool {
     )
 }
 
-/// A node may rejoin after losing its directory, but not while a Ready node has its name: the two
-/// would close each other's sessions.
+/// Checks that a joining node may take `name`. A node may rejoin after losing its directory, but
+/// not while a Ready node has its name: the two would close each other's sessions.
 fn check_node_name(view: &View, name: &str) -> Result<(), LinkError> {
     let Some(node) = view.get(Node::RESOURCE, "", name) else { return Ok(()) };
     if node.facet.deleting.is_some() {
@@ -177,13 +184,14 @@ impl LinkServer {
         }
     }
 
-    /// Serves a session until it ends.
+    /// Serves a session until it ends, in the way that the peer's certificate allows.
     pub async fn serve(&self, session: Session) {
         match session.peer().clone() {
             Peer::Node(_) => match self.node_services() {
                 Ok(node_services) => node_services.nodes.serve(session).await,
                 Err(error) => session.close(&error.to_string()),
             },
+            // Each stream gets its own task, so that a slow request does not delay Raft's messages.
             Peer::Member(name) => {
                 let token = session.certificate().and_then(token_of);
                 while let Some((sender, receiver)) =
@@ -203,6 +211,8 @@ impl LinkServer {
                     });
                 }
             }
+            // Anyone can open such a session. So it has a time limit, and needs one of the slots
+            // that all addresses share fairly, which it can also lose to another address.
             Peer::Anonymous => {
                 let remote: Option<SocketAddr> = session.remote().parse().ok();
                 let holder = remote.map(|remote| address_holder(remote.ip()));
@@ -251,7 +261,8 @@ impl LinkServer {
         }
     }
 
-    /// Serves one stream from the member `from`.
+    /// Serves one stream from the member `from`. Raft's messages stay on the caller's runtime.
+    /// Other requests move to the general one, so that they cannot delay a heartbeat.
     async fn serve_member_stream(
         &self,
         from: &str,
@@ -285,6 +296,7 @@ impl LinkServer {
         sender.finish().await
     }
 
+    /// Answers a message of Raft, unless it is meant for another member that had this address.
     async fn answer_raft(&self, from: u64, to: u64, request: Bytes) -> Bytes {
         // A member from before a recovery learns here that it is removed.
         if to == self.member.id() || self.member.was_removed(from) {
@@ -294,7 +306,8 @@ impl LinkServer {
         }
     }
 
-    /// Serves a stream whose `first` frame is a `MemberRequest`.
+    /// Serves a stream whose `first` frame is a `MemberRequest`. `from` is the name in the peer's
+    /// certificate. Most requests get one response, which ends the stream.
     async fn serve_member_request(
         &self,
         from: &str,
@@ -304,11 +317,16 @@ impl LinkServer {
     ) -> Result<(), LinkError> {
         let request: MemberRequest =
             serde_json::from_slice(first).map_err(|why| FrameError::Malformed(why.to_string()))?;
+
+        // A certificate does not prove membership: its holder may be joining, or may be removed.
+        // Such a peer may still join, ask for the status or the clock, report a recovery, and send
+        // requests about keys.
         let is_member = self.member.members().iter().any(|entry| entry.info.name == from);
         let response = match request {
             _ if !is_member && !is_open_to_all(&request) => MemberResponse::Refused {
                 why: format!("{from} is not a member of cluster {}", self.cluster),
             },
+            // These two requests take over the stream, and keep it open.
             MemberRequest::NodeStream { node, stream, reach } => {
                 let nodes = &self.node_services()?.nodes;
                 return nodes.relay(&node, stream, reach, (sender, receiver)).await;
@@ -328,10 +346,13 @@ impl LinkServer {
                 MemberResponse::Usage(self.node_services()?.nodes.own_samples(&subjects))
             }
             MemberRequest::State { index } => MemberResponse::State(self.state_at(index)),
+            // The join token was checked only for the name in the certificate.
             MemberRequest::Join { name, .. } if name != from => MemberResponse::Refused {
                 why: format!("member {from} cannot join under the name {name}"),
             },
             MemberRequest::Join { id, name, link, api, replaces, format_max, network } => {
+                // `add_reader` adds the member only if it can read the cluster's format.
+                // `format_max` is the newest format that it knows.
                 let info = MemberInfo { id, name, link, api };
                 match self.check_network(&NetworkChoice::from_json(&network)).await {
                     Ok(()) => self.add_reader(info, replaces, format_max).await,
@@ -358,15 +379,24 @@ impl LinkServer {
         replaces: Option<u64>,
         format_max: Format,
     ) -> MemberResponse {
-        let refusal = async || match format::refusal(&self.member, &info, format_max).await {
-            Ok(refusal) => refusal.map(|why| MemberResponse::Refused { why }),
-            Err(error) => Some(MemberResponse::Retry { why: error.to_string() }),
-        };
+        let refusal = || self.format_refusal(&info, format_max);
         if let Some(response) = refusal().await {
             return response;
         }
         let response = self.add_member(info.clone(), replaces).await;
         refusal().await.unwrap_or(response)
+    }
+
+    /// Returns the response for a joining member that is not known to read the cluster's format.
+    async fn format_refusal(
+        &self,
+        info: &MemberInfo,
+        format_max: Format,
+    ) -> Option<MemberResponse> {
+        match format::refusal(&self.member, info, format_max).await {
+            Ok(refusal) => refusal.map(|why| MemberResponse::Refused { why }),
+            Err(error) => Some(MemberResponse::Retry { why: error.to_string() }),
+        }
     }
 
     /// Compares the flags of a joining member with the cluster's ranges and domain.
@@ -383,6 +413,11 @@ impl LinkServer {
         choice.check_against(&network).map_err(refused)
     }
 
+    /// Makes a joining member a voter, perhaps in place of the member `replaces`, and answers with
+    /// the CA's key.
+    ///
+    /// The joining member repeats its request after `Retry` or a lost response, so each step must
+    /// be safe to repeat. `Refused` is final.
     async fn add_member(&self, info: MemberInfo, replaces: Option<u64>) -> MemberResponse {
         // The membership refuses this id too, but only after the encryption keys were sent.
         if self.member.was_removed(info.id) {
@@ -390,6 +425,10 @@ impl LinkServer {
             let why = format!("id {} was used before; the next free one is {free}", info.id);
             return MemberResponse::Refused { why };
         }
+
+        // 1. Choose the CA for the response. During a rotation no new member is added, because its
+        //    request may come from a holder of the old key. `exportable` fails then, and shortly
+        //    afterwards.
         let authority = match self.node_services() {
             Ok(node_services) => &node_services.authority,
             Err(why) => return MemberResponse::Retry { why: why.to_string() },
@@ -397,7 +436,8 @@ impl LinkServer {
         let is_added = self.member.members().iter().any(|entry| entry.info.id == info.id);
         let authority = match (authority.exportable(), authority.get().previous()) {
             (Ok(authority), _) => authority,
-            // Its join began earlier. If the log holds the new key for it, it follows.
+            // This member was added already, and repeats its request. It gets the old CA, and
+            // changes to the new one if the log holds that key for it.
             (Err(_), Some(old)) if is_added => old.clone(),
             (Err(why), _) => return MemberResponse::Retry { why: why.to_string() },
         };
@@ -407,12 +447,16 @@ impl LinkServer {
             link = info.link,
             "received a request to add a member"
         );
+
+        // 2. Refuse a copy of a member that still runs, because both could vote in one term.
         let membership = self.member.members();
         if let Some(old) = addresses::running_copy(&self.peers, &membership, &info).await {
             let why = format!("another member {} is running at {old}", info.name);
             return MemberResponse::Refused { why };
         }
-        // A retry is already recorded in the log.
+
+        // 3. Record who joins, because Raft's own entry has no author. A retry is already recorded
+        //    in the log.
         if !membership.iter().any(|entry| entry.info.id == info.id) {
             let named = |id| membership.iter().find(|entry| Some(entry.info.id) == id);
             let replacing = named(replaces)
@@ -433,11 +477,16 @@ impl LinkServer {
                 return MemberResponse::Retry { why: why.to_string() };
             }
         }
+
+        // 4. Send the keys of Secrets before the vote: the new member may replace the only one that
+        //    has them.
         if let Err(why) = self.encryption.hand_over(&info).await {
             return MemberResponse::Retry {
                 why: format!("cannot send the encryption keys: {why}"),
             };
         }
+
+        // 5. Change the membership. The CA's key is sent only if that has succeeded.
         let change = async {
             match replaces {
                 Some(replaced) => self.member.replace(replaced, info).await,
@@ -522,7 +571,13 @@ impl LinkServer {
         }
     }
 
+    /// Exchanges a join token for the certificate of a new node or member.
+    ///
+    /// A token admits one machine. So it is marked as used only after all checks and the signing
+    /// have succeeded, and the certificate is returned only after that mark is committed.
     async fn admit(&self, request: &JoinRequest) -> Result<JoinResponse, LinkError> {
+        // 1. Find the CA for which the token was made. A member's token leads to the CA's key, so
+        //    it is refused during a rotation.
         let current = &self.node_services()?.authority;
         let token = Token::parse(&request.token)?;
         let authority = match token.role {
@@ -531,18 +586,24 @@ impl LinkServer {
                 current.exportable().map_err(|why| LinkError::Refused(why.to_string()))?
             }
         };
-        let Some(issuer) = authority.trusted().find(|one| one.pin() == Ok(token.pin)) else {
+        let Some(issuer) = authority.trusted().find(|issuer| issuer.pin() == Ok(token.pin)) else {
             return Err(LinkError::Pki(PkiError::Token(match authority.knows(&token.pin) {
                 true => "its authority was replaced; make a new one with `rutter token`".into(),
                 false => format!("it is for another cluster, not for {}", self.cluster),
             })));
         };
+
+        // 2. Check the token on a linearizable view, because it may just have been created or
+        //    deleted at another member.
         let unavailable =
             |_| LinkError::Refused("the cluster has no leader at the moment; try again".into());
         let view = self.member.linearizable().await.map_err(unavailable)?;
         let now = self.member.now();
+        // This is the cluster's stored record of the token, if it has one.
         let kept = join_tokens::kept(&view, &token.id);
         token.check(kept.as_ref(), &issuer.token_key(), token.role, now)?;
+
+        // 3. Check that the machine may have the name that it asks for.
         let membership = self.member.members();
         let name = request.name.clone();
         let mut replaces = None;
@@ -554,10 +615,14 @@ impl LinkServer {
             }
             Role::Member => {
                 replaces = self.replaced_member(&name, kept.and_then(|kept| kept.replaces))?;
+                // With this secret, the member resets the QUIC sessions from before a restart.
                 let secret = authority.reset_secret(&name).text();
                 (CertificateSubject::Member { name }, Some(secret), Some(self.member.free_id()))
             }
         };
+
+        // 4. Sign, and use up the token. The certificate names this join. An existing Node is made
+        //    to name it too, which shuts out the machine that had the Node before.
         let join = format!("{}@{}", token.id, now.0 / 1_000);
         let uris =
             AgentCertificate { join: Some(join.clone()), ..AgentCertificate::default() }.uris();
@@ -588,13 +653,13 @@ impl LinkServer {
     /// replaces, if any.
     fn replaced_member(&self, name: &str, replaces: Option<u64>) -> Result<Option<u64>, LinkError> {
         let membership = self.member.members();
-        let named = |replaced: u64| {
+        let replaced_name = replaces.map(|replaced| {
             membership
                 .iter()
                 .find(|entry| entry.info.id == replaced)
                 .map(|replaced| &*replaced.info.name)
-        };
-        match replaces.map(named) {
+        });
+        match replaced_name {
             Some(Some(replaced)) if replaced == name => Ok(replaces),
             Some(Some(replaced)) => Err(LinkError::Refused(format!(
                 "the token is for a new member {replaced}, not for {name}: use that name"

@@ -53,10 +53,17 @@ pub struct RunningMember {
 
 /// Starts a member: founds a cluster, joins one, or resumes from the directory.
 ///
+/// This function opens everything that belongs to the real machine. `wire` builds the rest, so that
+/// the simulator can run the same code with simulated disks and sessions.
+///
 /// # Errors
-/// If the directory or a port cannot be used, or the join fails.
+/// If the name, the settings or a configuration file is invalid, if the directory, its log or a
+/// port cannot be used, or if `wire` fails. A member is also refused if it was removed, has lost
+/// its log, or was superseded by a recovery, and while a recovery of its directory is unfinished.
 pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlError>> {
     Box::pin(async move {
+        // 1. Find out which member this is. The identity comes first, because the link port needs
+        //    its certificate, and the log needs the cluster's name.
         pki::subject::check_name(&config.name)?;
         let directory = Directory::open(&config.dir)?;
         directory.check_not_recovering()?;
@@ -70,8 +77,12 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             }
             None => first_start(config, &directory).await?,
         };
+        // These are the configured OIDC and webhook authenticators.
         let others = crate::authentication::others(config)?;
         let cluster: Arc<str> = identity.cluster.as_str().into();
+
+        // 2. Take the link port and the log. A previous process that was killed may hold both for a
+        //    moment longer. Raft gets its own thread, so that load causes no election.
         let raft = rt::PriorityThread::start("raft", api::expressions::STACK_BYTES);
         let (endpoint, for_members) = open_link(config, &identity, &credentials, &raft).await?;
         let link = endpoint.local_address()?;
@@ -82,9 +93,14 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         directory.check_not_recovered_since(&identity)?;
         let log = open_log(&directory, disk.clone(), &cluster, config.keep.bytes)?;
         let is_empty = log.reader().last().is_none() && log.purged().is_none();
+
+        // A member that has lost its log has forgotten its votes, and must not vote again.
+        // `entered` says that it has once completed its join, and so has had a log.
         if identity.entered && is_empty {
             return Err(lost_log(&directory));
         }
+
+        // 3. Assemble the member, and found or join the cluster.
         let info = advertised(config, &identity, link);
         let parts = MemberParts {
             pid: std::process::id(),
@@ -121,6 +137,9 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             }
             wired => wired?,
         };
+
+        // 4. Save what the next start must know even without a quorum: the cluster's ranges, the
+        //    completed join with the CA, and the format of the log.
         let authority = wired.authority.get();
         let network = network::load(config, &directory, &wired.member).await?;
         if !identity.entered {
@@ -128,6 +147,8 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         }
         let marking = crate::format::mark(&directory, &wired.member, &wired.stop)?;
         wired.tasks.push(marking);
+
+        // 5. Serve clients, now that the directory has the key files that a backup copies.
         wired.operator.backups.open(&directory, wired.authority.clone());
         let server = serve_api(config, &directory, &info, &network, &mut wired).await?;
         tracing::info!(
@@ -174,6 +195,10 @@ impl RunningMember {
     }
 
     /// Waits until the member can no longer serve, and returns the reason.
+    ///
+    /// Each kind of failure becomes the `ControlError` whose `next` tells the operator the right
+    /// remedy. For example, a disk that refuses writes needs a restart, but a damaged log needs a
+    /// replacement of the member.
     pub async fn failed(&self) -> ControlError {
         loop {
             match self.wired.member.status().health {
@@ -198,6 +223,8 @@ impl RunningMember {
                     ));
                 }
                 Health::Ahead { index } => return ControlError::Ahead { index },
+                // In these two cases the cluster goes on without this member. The directory records
+                // that, so that a restart is refused even if no other member answers.
                 Health::Superseded { generation } => {
                     let time = Millis(generation).rfc3339();
                     if let Err(error) = self.directory.mark_superseded(&time) {
@@ -226,6 +253,7 @@ impl RunningMember {
     /// Shuts down gracefully: background tasks, then the API, then the log. Acknowledged writes are
     /// on disk.
     pub async fn stop(self) {
+        // Clients and nodes are sent away first, while the member can still serve them.
         self.wired.withdraw().await;
         let WiredMember { member, stop, tasks, .. } = self.wired;
         stop.stop();
@@ -237,6 +265,8 @@ impl RunningMember {
         for task in tasks {
             task.await.ignore_error("a task that panicked has already ended");
         }
+
+        // The last checkpoint only makes the next start faster, so the wait for it is limited.
         if member.unhealthy_reason().is_none()
             && !matches!(
                 rt::timeout(STOP_CHECKPOINT_TIMEOUT, member.checkpoint()).await,
@@ -251,8 +281,8 @@ impl RunningMember {
     }
 }
 
-/// Acknowledged entries are lost, so the member must not vote, or found a second cluster of the
-/// same name.
+/// Returns the error for a member whose log has disappeared. Acknowledged entries are lost, so the
+/// member must not vote, or found a second cluster of the same name.
 fn lost_log(directory: &Directory) -> ControlError {
     let path = directory.log().display().to_string();
     ControlError::Lost(format!("{path}: the log of this member is missing or empty").into())
@@ -335,46 +365,52 @@ fn link_identity(
         )),
         Credentials::Joining(joining) => {
             let secret = ResetSecret::parse(&joining.reset_secret);
-            let damaged = || {
+            let secret = secret.ok_or_else(|| {
                 LinkError::Pki(PkiError::Certificate(
                     "the reset secret in joining.json is damaged".into(),
                 ))
-            };
-            Ok((joining.identity(), secret.ok_or_else(damaged)?))
+            })?;
+            Ok((joining.identity(), secret))
         }
     }
 }
 
-/// A member's first start: creates the CA, or exchanges the join token for a certificate.
+/// Gives an empty directory its identity and credentials. A founder creates the CA, and a new
+/// member exchanges its join token for a certificate. Neither changes Raft's membership yet; `wire`
+/// does that afterwards.
+///
+/// `entered` therefore starts as false. `members` are the link addresses of the other members, so a
+/// founder has none.
 async fn first_start(
     config: &Config,
     directory: &Directory,
 ) -> Result<(MemberIdentity, Credentials), ControlError> {
     let now = rt::wall();
     let name = config.name.clone();
-    let begun = match &config.begin {
+    let (identity, credentials) = match &config.begin {
         StartMode::Resume => return Err(ControlError::Nothing { path: config.dir.clone() }),
         StartMode::Found => {
             network::check_new(config)?;
             let cluster = format!("rutter-{:08x}", rt::random() >> 32);
             let authority = Authority::generate(&cluster, now)?;
             let members = Vec::new();
-            (
-                MemberIdentity {
-                    cluster,
-                    name,
-                    id: 1,
-                    founder: true,
-                    members,
-                    replaces: None,
-                    removed: false,
-                    entered: false,
-                },
-                Credentials::Authority(Arc::new(authority)),
-            )
+            let identity = MemberIdentity {
+                cluster,
+                name,
+                id: 1,
+                founder: true,
+                members,
+                replaces: None,
+                removed: false,
+                entered: false,
+            };
+            (identity, Credentials::Authority(Arc::new(authority)))
         }
         StartMode::Join { addresses, token } => {
             let token = Token::parse(token)?;
+
+            // A token admits only one key, so the key is saved before the token is used. A retry
+            // after a crash then presents the same key.
             let key = directory.joining_key()?;
             let joined = link::join::join(addresses, &token, Role::Member, &name, &key).await?;
             let (Some(reset_secret), Some(id)) = (joined.reset_secret, joined.member_id) else {
@@ -382,6 +418,9 @@ async fn first_start(
                     "the contacted member runs an incompatible version".into(),
                 ));
             };
+
+            // This certificate is enough to ask for the membership. The CA's key arrives only when
+            // the member has become a voter.
             let own = joined.identity;
             let key = own.key_pem;
             let certificate = own.certificate_pem;
@@ -391,23 +430,21 @@ async fn first_start(
                 if joined.members.is_empty() { addresses.clone() } else { joined.members };
             let cluster = joined.cluster;
             let replaces = joined.replaces;
-            (
-                MemberIdentity {
-                    cluster,
-                    name,
-                    id,
-                    founder: false,
-                    members,
-                    replaces,
-                    removed: false,
-                    entered: false,
-                },
-                Credentials::Joining(joining),
-            )
+            let identity = MemberIdentity {
+                cluster,
+                name,
+                id,
+                founder: false,
+                members,
+                replaces,
+                removed: false,
+                entered: false,
+            };
+            (identity, Credentials::Joining(joining))
         }
     };
-    directory.save(&begun.0, &begun.1)?;
-    Ok(begun)
+    directory.save(&identity, &credentials)?;
+    Ok((identity, credentials))
 }
 
 fn tuning(config: &Config) -> Tuning {
@@ -420,6 +457,7 @@ fn open_cloud(config: &Config) -> Result<Option<Arc<dyn CloudProvider>>, Control
     Ok(Some(Arc::new(GrpcCloud::new(endpoint).map_err(ControlError::Cloud)?)))
 }
 
+/// Opens the log, with segments and a reserve that fit the disk and the retention limit.
 pub(crate) fn open_log(
     directory: &Directory,
     disk: Arc<RealDisk>,

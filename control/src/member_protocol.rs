@@ -57,6 +57,7 @@ pub enum MemberRequest {
     Keys(KeyRequest),
 }
 
+/// The answer to a `MemberRequest`.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum MemberResponse {
@@ -71,7 +72,7 @@ pub enum MemberResponse {
     },
     /// Link addresses, both recorded and announced ones.
     Addresses(Vec<String>),
-    /// `None` if the entry is not applied yet or is too old.
+    /// The state hash, or `None` if the entry is not applied yet or is too old.
     State(Option<StateAt>),
     /// One item for each subject.
     Usage(Vec<Option<TimedSample>>),
@@ -135,7 +136,7 @@ pub struct KeyResponse {
     pub(crate) held: Vec<String>,
     /// The id of the first key of its `--encryption-provider-config`.
     pub(crate) provided: Option<String>,
-    /// Those of the wanted keys that are in its own file.
+    /// The wanted keys that are in the member's own file. It never sends the operator's keys.
     pub(crate) wanted: Vec<String>,
 }
 
@@ -153,10 +154,10 @@ pub struct MemberStatus {
     pub revision: u64,
     pub health: MemberHealth,
     pub version: String,
-    /// The highest format that it reads.
+    /// The highest format that the member reads.
     pub format_max: Format,
     pub pid: u32,
-    /// How many nodes have a session with it.
+    /// The number of nodes that have a session with the member.
     pub nodes: u64,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<ProblemLine>,
@@ -228,7 +229,7 @@ pub struct ClusterStatus {
     pub parts: std::collections::BTreeMap<String, String>,
     /// When a backup was last known to be complete (RFC 3339).
     pub backup: Option<String>,
-    /// The cluster is degraded if there is one.
+    /// The states in which an operator must act. The cluster is degraded if there is one.
     pub problems: Vec<ProblemLine>,
     /// What an operator should know, but need not act on.
     pub notices: Vec<String>,
@@ -272,7 +273,7 @@ pub struct NodeLine {
 pub struct NodeSession {
     pub node: String,
     pub member: String,
-    /// RFC 3339.
+    /// When the session began (RFC 3339).
     pub since: String,
     pub remote: String,
     pub version: String,

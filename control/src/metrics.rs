@@ -44,6 +44,7 @@ const REASONS: [&str; 8] = [
     "StateFileUnreadable",
 ];
 
+/// Adds the reports about backups, nodes and pods to the member's monitor.
 pub(crate) fn register(member: &Member) -> Registration {
     // `increase` does not see the first step of a series that did not exist at 0.
     for reason in REASONS {
@@ -72,17 +73,23 @@ pub(crate) fn count_event(monitor: &Monitor, event: Event<'_>) {
     }
 }
 
-/// A cordoned node may be switched off on purpose, so it is no problem.
+/// Counts the nodes by readiness and by bad condition, for the metrics and `rutter status`.
+///
+/// A bad condition is only a notice. A node that is not Ready is a problem, which marks the cluster
+/// as degraded, unless the node is cordoned: then it may be switched off on purpose.
 fn report_nodes(view: &View, report: &mut Report) {
     let mut ready = 0;
     let mut failed = Vec::new();
     let mut bad = BAD_CONDITIONS.map(|condition| (condition, Vec::new()));
     for object in view.list(Node::RESOURCE, None) {
+        // This runs for every node at each report, so only the conditions are decoded.
         let conditions = Node::FIELD.status().conditions().decode(object);
         let node = serde_json::json!({"status": {"conditions": conditions}});
         let is_true = |name: &str| api::kinds::conditions::is_true(&node, name);
         for (condition, names) in &mut bad {
-            names.extend(is_true(condition).then_some(&*object.key.name));
+            if is_true(condition) {
+                names.push(&*object.key.name);
+            }
         }
         if is_true("Ready") {
             ready += 1;
@@ -103,10 +110,13 @@ fn report_nodes(view: &View, report: &mut Report) {
             ));
         }
     }
+
     if let Some(first) = failed.first() {
         let names = first_names(&failed);
         let describe = Command::new("kubectl describe node").word(first);
         let mut remedy = format!("see `{describe}`; cordon a node that is off on purpose");
+
+        // The backup may have an older CA than the nodes, which then cannot connect.
         if crate::recovery::is_from_backup(view) {
             remedy += "; if the authority was rotated after the backup from which the cluster was \
                 recovered, run `rutter authority rotate`, and only then give the nodes new tokens";
@@ -120,7 +130,8 @@ fn first_names(names: &[&str]) -> String {
     names[..names.len().min(NAMES_SHOWN_MAX)].join(", ") + more
 }
 
-/// It is only a notice, because a distribution may have patched an old version.
+/// Reports the nodes whose runc has known container escapes. It is only a notice, because a
+/// distribution may have patched an old version.
 fn report_runtimes(view: &View, report: &mut Report) {
     let version = Node::FIELD.status().node_info().container_runtime_version();
     let nodes = view.list(Node::RESOURCE, None);
@@ -140,9 +151,10 @@ fn report_runtimes(view: &View, report: &mut Report) {
     }
 }
 
+/// Whether the runtime names a runc from before the fixes in 1.2.8, 1.3.3 and 1.4.0-rc.3.
 fn has_known_escapes(runtime: &str) -> bool {
     runtime.split("+runc-").skip(1).any(|version| {
-        let numbers = version.split(|one: char| !one.is_ascii_digit());
+        let numbers = version.split(|character: char| !character.is_ascii_digit());
         // The empty texts between two separators are no numbers.
         let numbers: Vec<u32> = numbers.filter_map(|number| number.parse().ok()).collect();
         match numbers[..] {
@@ -153,6 +165,7 @@ fn has_known_escapes(runtime: &str) -> bool {
     })
 }
 
+/// Reports the age of the oldest pod that has a node and is still Pending.
 fn report_pods(view: &View, now: Millis, report: &mut Report) {
     let starting = view.list(Pod::RESOURCE, None).filter(|pod| {
         pod.facet.field("status.phase") == Some("Pending")

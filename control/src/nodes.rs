@@ -1,6 +1,17 @@
 //! The member's side of node sessions: sends each node the objects that it needs and receives its
 //! reports. The session is the node's heartbeat, so liveness causes no writes until it changes.
 //! `docs/internals/design/node-sessions.md` has the design.
+//!
+//! A node has one session, with any member. After its hello, four parts run until one of them ends:
+//! `delivery` queues the node's objects, `outbox` sends the queue, `receive` reads the node's
+//! messages, and `writes` turns its reports into commands.
+//!
+//! A node can change its member at any time, so these rules must stay true:
+//!
+//! - A node never gets an older view than it has had. A member makes a linearizable read before it
+//!   welcomes a node, and sends its nodes away when it loses the majority (`majority`).
+//! - A late report of an old session never overwrites one of a newer session (`fence`).
+//! - A machine whose Node was deleted or replaced reads and writes nothing more (`guard`).
 mod certificate;
 mod delivery;
 mod evictable_stream;
@@ -89,7 +100,7 @@ pub struct Nodes {
     table: Arc<SessionTable>,
     presence: Arc<Presence>,
     started: rt::Instant,
-    /// Each session holds a clone of its machine's value.
+    /// Counts the sessions of each machine: the map and each session hold one clone of the `Arc`.
     machines: Arc<parking_lot::Mutex<std::collections::BTreeMap<Machine, Arc<()>>>>,
     /// The streams to pods that other members relay for this one, by namespace.
     relayed: Slots<String>,
@@ -181,6 +192,7 @@ impl Nodes {
         self.table.suspend("the member is shutting down");
     }
 
+    /// Whether the log names a key for Secrets, or a CA, that this member does not have yet.
     fn lacks_keys(&self) -> bool {
         let view = self.member.view();
         let is_old =
@@ -203,17 +215,20 @@ impl Nodes {
         presence::report(self.member.id(), &self.table, (sender, receiver)).await
     }
 
-    /// Serves one node until its session ends.
+    /// Serves one connection of a node until it ends. Its first message says whether it is the
+    /// node's session, or only carries streams such as logs and exec.
     pub async fn serve(&self, session: Session) {
         let Peer::Node(node) = session.peer().clone() else {
             return session.close("the peer is not a node");
         };
-        // A deleted node can still connect, and each session has buffers.
+
+        // A deleted node can still connect, and each session has buffers, so they are limited.
         let machine = (node.clone(), session.certificate().and_then(token_of));
         let counted = self.machines.lock().entry(machine.clone()).or_default().clone();
         if Arc::strong_count(&counted) > MACHINE_SESSIONS_MAX + 1 {
             return session.close("this machine has too many sessions");
         }
+
         let error = match Box::pin(first_message(&session)).await {
             Ok(((sender, _), FromNode::ForStreams)) => {
                 let serving = self.stream_connections.serve(&self.member, &session, &node, sender);
@@ -236,6 +251,8 @@ impl Nodes {
             }
         };
         session.close(&error.to_string());
+
+        // The machine is forgotten if only the map and this session still hold its counter.
         let mut machines = self.machines.lock();
         if Arc::strong_count(&counted) == 2 {
             machines.remove(&machine);
@@ -252,16 +269,21 @@ impl Nodes {
     /// The sessions of this member.
     #[must_use]
     pub fn sessions(&self) -> Vec<NodeSession> {
-        let describe = |(node, connected): (String, Arc<ConnectedNode>)| NodeSession {
+        let sessions = self.table.all().into_iter().map(|(node, connected)| NodeSession {
             node,
             member: self.name.to_string(),
             since: connected.since.rfc3339(),
             remote: connected.session.remote().to_owned(),
             version: connected.version.clone(),
-        };
-        self.table.all().into_iter().map(describe).collect()
+        });
+        sessions.collect()
     }
 
+    /// Checks a node's hello, and then runs its session. Returns why the session has ended, or as
+    /// `Err` why its hello has failed.
+    ///
+    /// A session in the table counts as the node's heartbeat, and closes the node's previous
+    /// session. So it enters the table only after all checks.
     async fn run_session(
         &self,
         session: &Session,
@@ -269,6 +291,9 @@ impl Nodes {
         (sender, receiver): (Sender, Receiver),
         hello: FromNode,
     ) -> Result<LinkError, LinkError> {
+        // 1. Check the hello. `node` is the name in the certificate. `seen` is the revision up to
+        //    which the node has its objects, and `position` identifies the log from which they
+        //    came. `generation` is that of the newest recovery that the node has followed.
         let FromNode::Hello {
             node: own,
             seen,
@@ -290,20 +315,30 @@ impl Nodes {
                 "its certificate is for node {node}, but it claims to be {own}"
             )));
         }
-        // Here and below, a future is boxed if each session would otherwise keep its memory.
+
+        // 2. Catch up with the cluster, or send the node to another member. The node's revision and
+        //    certificate can be judged only on a current view. Here and below, a future is boxed if
+        //    each session would otherwise keep its memory.
         if !Box::pin(self.can_welcome(generation)).await {
             return self.redirect(session, sender).await;
         }
+        // `seen` becomes 0 if this member cannot continue from there, as after a recovery.
         let seen = Box::pin(resume::revision(&self.member, node, seen, position)).await;
         let features = Features::supported().shared_with(&features);
         let guard = Arc::new(NodeGuard::new(&self.member, session, node)?);
         let refusal = guard.check(&self.member.view()).err();
         if let Some(refusal) = refusal {
+            // A machine whose Node was deleted or replaced still gets a welcome. `true` announces
+            // all objects, and none follows, so the machine stops its pods.
             let welcome = delivery::welcome(&self.member, &self.name, true, &features);
             let refusing = guard::refuse(session, (sender, receiver), refusal, &welcome);
             return Ok(Box::pin(refusing).await);
         }
+
+        // A new feature may need objects that the node never got. Revision 0 asks for all.
         let seen = if seen_features.contains_all(&features) { seen } else { 0 };
+
+        // 3. Register the session.
         let (outbox, queue) = mpsc::channel(NODE_QUEUE_MAX);
         let connected = Arc::new(ConnectedNode::new(
             session.clone(),
@@ -319,6 +354,8 @@ impl Nodes {
             version,
             "node session started"
         );
+
+        // 4. Send objects and write reports until either side ends the session.
         let author = self.begin_work(session, node, &guard, version);
         let delivery = Delivery {
             member: &self.member,
@@ -341,6 +378,7 @@ impl Nodes {
         Ok(error)
     }
 
+    /// Tells the node to try another member, and names the leader.
     async fn redirect(
         &self,
         session: &Session,
@@ -389,6 +427,8 @@ impl Nodes {
         if injected(Bug::NodeServedFromOldView) {
             return true;
         }
+
+        // A member that lacks a key takes nodes only if no other member does.
         let has_better = || !moves::accepting_members(&self.presence, Duration::ZERO).is_empty();
         if !self.table.accepts_sessions() || self.table.lacks_keys.load(Relaxed) && has_better() {
             return false;
@@ -408,7 +448,8 @@ impl Nodes {
     ) -> ReportWriter {
         let access = self.access.clone();
         let mut signer = self.signer.clone();
-        if let Some((authority, of_authority)) = self.authority.as_ref().map(|it| it.with_signer())
+        if let Some((authority, of_authority)) =
+            self.authority.as_ref().map(CurrentAuthority::with_signer)
         {
             signer = of_authority;
             let requests = NodeRequests {
@@ -457,7 +498,13 @@ async fn first_message(session: &Session) -> Result<((Sender, Receiver), FromNod
 }
 
 /// Reads the node's messages: answers pings and records usage at once, and queues the other
-/// reports.
+/// reports. Returns why the session has ended.
+///
+/// Reports wait for the log, so `writes` handles them apart from this loop. Their queue is limited
+/// in number and in bytes. When it is full, this loop stops reading, which slows the node down.
+///
+/// `fence` keeps a late report of this session from overwriting one of a newer session. A
+/// standalone member has none.
 async fn receive(
     mut receiver: Receiver,
     reports: mpsc::Sender<writes::QueuedReport>,
@@ -473,8 +520,9 @@ async fn receive(
             Ok(None) => return LinkError::Closed("the node closed its stream".into()),
             Err(error) => return error,
         };
-        // A tenant's pod can make a message too large, and must not end the node's session so. A
-        // status needs an answer, and is not decoded here.
+
+        // A tenant's pod can make a message too large. That must not end the node's session, so the
+        // message is dropped. A status is kept, because the node waits for its refusal.
         if frame.len() > NODE_QUEUE_BYTES_MAX && !frame.starts_with(br#"{"status":"#) {
             continue;
         }
@@ -483,16 +531,19 @@ async fn receive(
             Ok(message) => message,
             Err(error) => return FrameError::Malformed(error.to_string()).into(),
         };
+
         let handled = match message {
             FromNode::Ping { sent } => {
                 outbox::enqueue(&connected.outbox, frames::json(&ToNode::Pong { sent })).await
             }
+            // This proves that the node still had this session after that revision.
             FromNode::Received { revision } => {
                 if let Some(fence) = fence {
                     fence.confirm(Revision(revision));
                 }
                 Ok(())
             }
+            // The node gets all objects in its next session.
             FromNode::Resync => Err(LinkError::Closed("the node asks for all objects".into())),
             FromNode::Usage(report) => {
                 record_usage(report);

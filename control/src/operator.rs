@@ -60,6 +60,10 @@ impl apiserver::interfaces::operator::Operator for Operator {
 }
 
 impl Operator {
+    /// Parses a request below `/rutter/v1/`, and calls the code that carries it out.
+    ///
+    /// The API server has already authorized the request, so nothing here checks permissions.
+    /// Operations that write get `by`, so that the log names the user and not this member.
     async fn answer(&self, operation: Operation) -> Result<OperationOutput, Status> {
         let by = Actor { actor: &operation.actor, agent: &operation.agent };
         let LinkServer { member, encryption, .. } = &self.link_server;
@@ -93,6 +97,8 @@ impl Operator {
                 tracing::info!(user = by.actor, "sending the cluster's keys to a backup");
                 json!(self.backups.keys().await?)
             }
+            // These two and `Log` return early, because they answer with bytes or lines, and not
+            // with one JSON value.
             OperatorRequest::BackupBase => return self.backups.base().await,
             OperatorRequest::BackupEntries { cluster, next, chain } => {
                 return self.backups.entries(&cluster, next, &chain).await;
@@ -120,26 +126,37 @@ impl Operator {
         Ok(OperationOutput::Value(answer))
     }
 
-    /// The status of all members and nodes. An unreachable member is listed with the error.
+    /// Collects what `rutter status` prints about all members and nodes.
+    ///
+    /// It is needed most in an outage, so it cannot fail and needs no quorum. It asks each member
+    /// directly, and lists an unreachable one with the error.
     async fn status(&self) -> ClusterStatus {
         let own = self.link_server.member.status();
         let membership = self.link_server.member.members();
         let response = join_all(membership.iter().map(|entry| self.status_of(entry))).await;
-        // Compare state hashes at the newest entry that all have applied.
+
+        // State hashes can be compared only at the same entry. So a second round asks for the hash
+        // at the newest entry that all have applied.
         let index = response.iter().flatten().map(|status| status.applied_index).min().unwrap_or(0);
         let states =
             join_all(membership.iter().zip(&response).map(|(entry, response)| async move {
                 if response.is_ok() { self.state_of(entry, index).await } else { None }
             }));
         let states = states.await;
+
+        // Leader and problems follow from all answers, because this member may be cut off.
         let answers: Vec<_> = membership.iter().zip(&response).collect();
         let leader = health::leader(&answers).map(|leader| leader.name.clone());
         let problems = health::problems(&answers);
         let mut notices = health::notices(&answers);
         notices.extend(crate::format::notice(&self.link_server.member, &answers));
+
+        // The nodes' sessions are not in the log, so a third round asks for them. Members that have
+        // not answered are left out, because each round would wait for their timeout.
         let answering = answers.iter().filter(|(_, answer)| answer.is_ok());
         let answering = answering.map(|(entry, _)| *entry).collect();
         let mut sessions = self.sessions(answering).await;
+
         let lines = membership.iter().zip(response).zip(states);
         let view = self.link_server.member.view();
         let parts = view.get_key(&api::parts::key());
@@ -173,6 +190,7 @@ impl Operator {
         }
     }
 
+    /// Asks a member for its status. It fails if another member answers at that address.
     pub(crate) async fn status_of(&self, entry: &MembershipEntry) -> Result<MemberStatus, Cause> {
         if entry.info.id == self.own_id() {
             return Ok(self.link_server.status());
@@ -232,7 +250,7 @@ impl Operator {
         Ok(Rotation { member: &self.link_server.member, authority: self.authority()?, by })
     }
 
-    /// Creates a join token. `replaces` is the ID of the member that the new one replaces.
+    /// Creates a join token. `replaces` names the member or node whose place the machine may take.
     pub(crate) async fn token(
         &self,
         by: Actor<'_>,
@@ -255,6 +273,8 @@ impl Operator {
                 "validSeconds: must be between 1 second and {days} days"
             )));
         }
+
+        // A member's token leads to the CA's key, so none is made during a rotation.
         let authority = match role {
             Role::Node => self.authority()?.get(),
             Role::Member => (self.authority()?.exportable())
@@ -289,17 +309,14 @@ impl Operator {
         let lines =
             self.link_server.member.lines((Revision(from), Revision(to)), after, most).await;
         let lines = lines.map_err(|error| Status::unavailable(error.0))?;
-        let expired = || {
+        let Some(lines) = lines else {
             let message = format!(
                 "the log entry of revision {from} is no longer kept: the oldest available revision \
                  is {first}"
             );
-            Status::new(410, Reason::Expired, message)
+            return Err(Status::new(410, Reason::Expired, message));
         };
-        let lines = lines
-            .ok_or_else(expired)?
-            .into_iter()
-            .map(|line| Bytes::from(format!("{}\n", log_line(&line))));
+        let lines = lines.into_iter().map(|line| Bytes::from(format!("{}\n", log_line(&line))));
         Ok(OperationOutput::Lines(stream::iter(lines).boxed()))
     }
 }
@@ -308,6 +325,7 @@ fn unknown(operation: &Operation) -> Status {
     Status::new(404, Reason::NotFound, format!("there is no operation {}", operation.verb))
 }
 
+/// Combines what the membership records about a member with what the member has answered.
 fn member_line(
     entry: &MembershipEntry,
     response: Result<MemberStatus, Cause>,
@@ -365,14 +383,16 @@ pub fn log_line(line: &Line) -> Value {
 
 /// The membership as JSON.
 pub(crate) fn members(membership: &[MembershipEntry]) -> Vec<Value> {
-    let line = |entry: &MembershipEntry| {
-        let info = &entry.info;
-        json!({
-            "id": info.id, "name": info.name, "link": info.link, "api": info.api,
-            "voter": entry.voter,
-        })
-    };
-    membership.iter().map(line).collect()
+    membership.iter().map(member_json).collect()
+}
+
+/// Describes one member as the membership records it.
+fn member_json(entry: &MembershipEntry) -> Value {
+    let info = &entry.info;
+    json!({
+        "id": info.id, "name": info.name, "link": info.link, "api": info.api,
+        "voter": entry.voter,
+    })
 }
 
 fn command(command: &CommandLine) -> Value {

@@ -1,5 +1,10 @@
 //! Sessions to the other members, one for each address, opened on demand and reopened after a
 //! failure. They carry Raft messages (`Transport`) and `MemberRequest`s.
+//!
+//! Raft's frequent requests share standing streams, one for each member and class of request. Any
+//! other request opens its own stream, and so does a frequent one while its standing stream is not
+//! open yet. All callers share one attempt to connect, and its failure counts for
+//! `RECONNECT_PAUSE`, so a member that is down causes no flood of handshakes.
 pub(crate) mod addresses;
 mod announcements;
 pub(crate) mod clocks;
@@ -44,7 +49,8 @@ struct SessionPool {
     id: u64,
     slots: Mutex<BTreeMap<String, ConnectionState>>,
     changed: Notify,
-    /// `None` while a stream opens, or if the member's version does not accept it.
+    /// The standing streams. An entry is `None` while a stream opens, or if the member's version
+    /// does not accept it.
     standing: Mutex<BTreeMap<StreamPurpose, Option<StandingStream>>>,
     /// This member's link address, which it announces on each session that it opens.
     link: OnceLock<String>,
@@ -153,6 +159,7 @@ impl Peers {
         None
     }
 
+    /// Opens a standing stream, offers it to callers, and drives it until it ends.
     async fn run_standing_stream(&self, purpose: &StreamPurpose) -> Result<(), LinkError> {
         let session = self.session(&purpose.address).await?;
         let (mut sender, mut receiver) = session.open().await?;
@@ -184,11 +191,10 @@ impl Peers {
                 LinkError::Closed("the member closed the stream without a response".into())
             })
         };
-        let late = || LinkError::Unreachable {
+        rt::timeout(limit, asking).await.ok_or_else(|| LinkError::Unreachable {
             address: address.into(),
             why: "the request timed out".into(),
-        };
-        rt::timeout(limit, asking).await.ok_or_else(late)?
+        })?
     }
 
     /// A stream to the member at `address` that begins with `head`; what follows depends on it.
@@ -202,11 +208,12 @@ impl Peers {
     ) -> Result<(Sender, Receiver), LinkError> {
         let text = serde_json::to_vec(head)
             .map_err(|why| messages::frame::FrameError::Malformed(why.to_string()))?;
-        let late = || LinkError::Unreachable {
-            address: address.into(),
-            why: "opening a stream timed out".into(),
-        };
-        rt::timeout(REQUEST_TIMEOUT, self.stream(address, &text)).await.ok_or_else(late)?
+        rt::timeout(REQUEST_TIMEOUT, self.stream(address, &text)).await.ok_or_else(|| {
+            LinkError::Unreachable {
+                address: address.into(),
+                why: "opening a stream timed out".into(),
+            }
+        })?
     }
 }
 

@@ -42,12 +42,13 @@ struct FormerMembers {
 }
 
 impl FormerMembers {
-    /// `None` if the cluster was never recovered.
+    /// Reads the record of `view`. Returns `None` if the cluster was never recovered.
     fn of(view: &View) -> Option<Self> {
         serde_json::from_slice(&view.cluster_object(FORMER_MEMBERS)?.bytes).ok()
     }
 
-    /// The record of a recovery at `time`. It keeps the members of this one while they are called.
+    /// Returns the record of another recovery at `time`. It also keeps the members from before the
+    /// previous recovery, if those are still being told to stop.
     fn followed_by(self, time: Millis, links: impl Iterator<Item = String>) -> Self {
         let is_recent = time.since(Millis(self.time)) <= FORMER_MEMBERS_TOLD_FOR;
         let mut next = Self { time: time.0, ..if is_recent { self } else { Self::default() } };
@@ -74,16 +75,26 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Plans the entries with which a recovered log continues as a cluster of one member.
+    ///
+    /// The lost members may have used revisions and member ids that this log does not know. So both
+    /// jump to values that are derived from the clock, and lie above all of those.
+    ///
     /// The member `name` keeps the addresses of its predecessor, until it starts at others.
     /// `survivor` is the id of the member whose log was read, or `None` for a backup.
     #[must_use]
     pub fn new(recovery: &Recovery, name: &str, survivor: Option<u64>, now: Millis) -> Self {
+        // `view` is the state to recover. It is older than `newest` if a past moment was chosen.
         let view = recovery.view();
         let newest = recovery.newest();
         let members = recovery.members();
-        // This machine's clock may be behind, and the log's time must not go back.
+
+        // 1. Choose the generation and the floor of the revisions. This machine's clock may be
+        //    behind, and the log's time must not go back.
         let time = now.max(newest.time());
-        // What runs ahead of the clock could be above the values of the next recovery.
+
+        // The generation exceeds the clock only as far as the log forces it to. A larger step could
+        // end above the values of the next recovery from an older backup.
         let used =
             recovery.highest_member().max(newest.revision().0 / FLOOR_REVISIONS_A_MILLISECOND);
         // Members may have been added after the end of this log, and their ids must be lower too.
@@ -94,6 +105,7 @@ impl Plan {
         let predecessor = predecessor.cloned().unwrap_or_default();
         let founder = MemberInfo { id: generation, name: name.to_owned(), ..predecessor };
 
+        // 2. Write the cluster's own objects, which never go back in time.
         let format = newest.cluster().format;
         let own = Cluster { format, generation, floor }.write(view.cluster_object(cluster::SELF));
         // Former members may return as a majority, so the new cluster calls them to stop them.
@@ -107,16 +119,10 @@ impl Plan {
         let former = cluster::write(FORMER_MEMBERS, former, view.cluster_object(FORMER_MEMBERS));
         let mut writes = vec![own, former.expect("a few addresses are a valid object")];
         writes.extend(newest_cluster_state(&view, &newest));
-        let command = |writes| Command {
-            id: CommandId(rt::unique()),
-            actor: "system:rutter:recover".into(),
-            agent: "rutter recover".into(),
-            note: format!("recovered at revision {} as member {name}", view.revision()).into(),
-            writes,
-            ..Command::default()
-        };
 
-        let entry = |writes| Entry::new(time, 0, vec![command(writes)]);
+        // 3. The first entry raises the revision. The others correct what a past moment must not
+        //    bring back, such as a deleted node.
+        let entry = |writes| Entry::new(time, 0, vec![command(&view, name, writes)]);
         let mut entries = vec![Entry { floor, ..entry(writes) }];
         // There may be more corrections than one command can hold.
         let corrections = Corrections::new(&view, &newest).writes;
@@ -125,18 +131,36 @@ impl Plan {
     }
 }
 
-/// Keys, authorities and the lists of who is shut out do not go back in time, because the key files
-/// and the nodes' certificates do not either.
+/// Returns a command whose note tells a reader of the log what was recovered, and as which member.
+fn command(view: &View, name: &str, writes: Vec<Write>) -> Command {
+    Command {
+        id: CommandId(rt::unique()),
+        actor: "system:rutter:recover".into(),
+        agent: "rutter recover".into(),
+        note: format!("recovered at revision {} as member {name}", view.revision()).into(),
+        writes,
+        ..Command::default()
+    }
+}
+
+/// Returns the writes that give the cluster's own objects their newest versions. Keys, authorities
+/// and the lists of who is shut out do not go back in time, because the key files and the nodes'
+/// certificates do not either.
 fn newest_cluster_state(view: &View, newest: &View) -> Vec<Write> {
     let objects = newest.list(cluster::RESOURCE, None);
     let others =
         objects.filter(|object| ![cluster::SELF, FORMER_MEMBERS].contains(&&*object.key.name));
-    let write = |object: &std::sync::Arc<model::object::Object>| {
+    let mut writes = Vec::new();
+    for object in others.filter(|object| view.get_key(&object.key) != Some(object)) {
         let exists = view.get_key(&object.key).is_some();
         let condition = if exists { Condition::Exists } else { Condition::Absent };
-        Write { key: object.key.clone(), condition, change: Change::Put(object.body()) }
-    };
-    others.filter(|object| view.get_key(&object.key) != Some(object)).map(write).collect()
+        writes.push(Write {
+            key: object.key.clone(),
+            condition,
+            change: Change::Put(object.body()),
+        });
+    }
+    writes
 }
 
 /// What a recovery keeps and loses.
@@ -216,10 +240,9 @@ impl Report {
 
 impl LeftOut {
     fn new(view: &View, newest: &View) -> Self {
-        let is_new = |node: &&std::sync::Arc<model::object::Object>| {
-            view.get_key(&node.key).is_none_or(|old| old.uid != node.uid)
-        };
-        let nodes = newest.list(Node::RESOURCE, None).filter(is_new);
+        let nodes = newest
+            .list(Node::RESOURCE, None)
+            .filter(|node| view.get_key(&node.key).is_none_or(|old| old.uid != node.uid));
         let mut left_out = Self {
             corrections: Corrections::new(view, newest),
             moved_pods: moved_pods::find(view, newest),

@@ -26,7 +26,8 @@ pub(crate) struct ServingCertificate {
 }
 
 impl ServingCertificate {
-    /// `names` are host names and addresses in addition to the standard ones.
+    /// Issues the certificate from the CA that all clients know, which during a rotation is the old
+    /// one. `names` are host names and addresses in addition to the standard ones.
     pub(crate) fn issue(
         authority: Arc<Authority>,
         names: Vec<String>,
@@ -53,7 +54,7 @@ pub(crate) struct CertificateRenewal {
 }
 
 impl CertificateRenewal {
-    /// Runs until `stop`.
+    /// Renews both certificates as needed, until `stop`.
     pub(crate) async fn run(mut self, stop: Stop) {
         while !stop.stopping() {
             let before = self.certificate.authority.clone();
@@ -73,11 +74,15 @@ impl CertificateRenewal {
                 }
             }
 
+            // A client's certificate is checked only when it connects. So when a CA is no longer
+            // trusted, the open connections must end.
             let trusted = pins(&self.certificate.authority.bundle_pem());
             if !pins(&before.bundle_pem()).iter().all(|pin| trusted.contains(pin)) {
                 rt::sleep(OLD_CONNECTIONS_GRACE).await;
                 self.listener.close_connections();
             }
+
+            // The kubeconfig lists the members, so a change of them also begins the next round.
             let changed = self.authority.until(|now| !Arc::ptr_eq(now, &authority));
             let moved = async {
                 while self.member.members() == members {

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 
-/// Clones share the signal.
+/// A signal that stays set once it is given. Clones share the signal.
 #[derive(Clone, Debug, Default)]
 pub struct Stop {
     shared: Arc<(AtomicBool, Notify)>,
@@ -31,7 +31,7 @@ impl Stop {
         }
     }
 
-    /// `work`'s output, or `None` if the stop came first.
+    /// Returns the output of `work`, or drops `work` and returns `None` if the stop comes first.
     pub async fn unless<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let work = std::pin::pin!(work);
         let stopped = async {

@@ -1,6 +1,11 @@
 //! Assembles a member from identity, log, disk and sessions: consensus, link server, API server,
 //! controllers and node sessions. Production and simulation both use this code. It opens no files
 //! or sockets.
+//!
+//! A member starts in two phases. `wire` connects the parts and founds or joins the cluster. The
+//! caller then opens the API's port, and calls `WiredMember::begin`, which starts the controllers
+//! and the other background tasks. They come second because the Service `kubernetes` needs the
+//! address to which the API is bound.
 use crate::authentication;
 use crate::authority::csr_signer::CsrSigner;
 use crate::authority::keeper::Keeper;
@@ -104,70 +109,96 @@ pub struct WiredMember {
 
 /// Assembles a member and waits until it has joined the cluster.
 ///
+/// The order follows from what a new member lacks. It must answer Raft's messages before it can
+/// join, and it receives the CA only when it has joined. So consensus and the link server start
+/// before the join, and everything that needs the CA is built after it.
+///
 /// # Errors
-/// If its log is unusable or the join fails.
+/// If its log or its CA is unusable, if Raft cannot start, if a copy of this member still runs at
+/// its recorded address, or if the join fails.
 pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, ControlError>> {
     Box::pin(async move {
-        let MemberParts { info, identity, authority, authority_store, sessions, .. } = parts;
-        let MemberParts { tuning, addresses, pid, index, member_sessions, raft_tasks, .. } = parts;
-        let MemberParts { log, disk, checkpoints, audit, others, cloud, extensions, .. } = parts;
-        let dialling = member_sessions.as_ref().unwrap_or(&sessions).clone();
-        let peers = Peers::new(dialling, raft_tasks.clone(), identity.id);
-        let transport = Arc::new(peers.clone());
+        let info = parts.info;
+        let identity = parts.identity;
+        let addresses = parts.addresses;
+        let sessions = parts.sessions;
+
+        // 1. Start Raft, which sends its messages through `peers`. Then tell the other members
+        //    where this one listens, because its address may have changed since it last ran.
+        let dialling = parts.member_sessions.as_ref().unwrap_or(&sessions).clone();
+        let peers = Peers::new(dialling, parts.raft_tasks.clone(), identity.id);
         let options = Options {
             info: info.clone(),
-            log,
-            disk,
-            checkpoints,
-            index,
-            transport,
-            raft_tasks: raft_tasks.clone(),
-            tuning,
+            log: parts.log,
+            disk: parts.disk,
+            checkpoints: parts.checkpoints,
+            index: parts.index,
+            transport: Arc::new(peers.clone()),
+            raft_tasks: parts.raft_tasks.clone(),
+            tuning: parts.tuning,
         };
         let member = Member::start(options).await?;
-        let own = OwnAddresses::announce(&member, &peers, &info, &addresses.hints).await?;
-        let keys = parts.keys.keys.clone();
+        let own_addresses =
+            OwnAddresses::announce(&member, &peers, &info, &addresses.hints).await?;
+
+        // 2. Build the link server. Without the CA, it serves only other members for now.
+        let secret_keys = parts.keys.keys.clone();
         let nodes = Nodes::new(member.clone(), &identity.name, Some(peers.clone()))
-            .opening(keys.clone())
-            .with_election_timeout(tuning.election_timeout);
+            .opening(secret_keys.clone())
+            .with_election_timeout(parts.tuning.election_timeout);
         let encryption =
-            Encryption::new(parts.keys, member.clone(), peers.clone(), tuning.keep.age);
+            Encryption::new(parts.keys, member.clone(), peers.clone(), parts.tuning.keep.age);
         let cluster = &identity.cluster;
-        let link_server = LinkServer::new(member.clone(), cluster, encryption, peers.clone(), pid);
-        if let Some(authority) = &authority {
+        let link_server =
+            LinkServer::new(member.clone(), cluster, encryption, peers.clone(), parts.pid);
+        // A founder or a restarted member has the CA already, and serves nodes at once.
+        if let Some(authority) = &parts.authority {
             link_server.open(&nodes, authority);
         }
+
+        // 3. Accept sessions, because the log and the keys of Secrets arrive during the join. If
+        //    members have their own socket, Raft's thread serves it, so that load causes no
+        //    election.
         let stop = Stop::default();
         let accept = |sessions| link_server.clone().run(sessions, stop.clone());
         let mut tasks = vec![rt::spawn("link server", accept(sessions.clone()))];
-        tasks.extend(member_sessions.map(|apart| raft_tasks.spawn("link server", accept(apart))));
+        if let Some(member_sessions) = parts.member_sessions {
+            tasks.push(parts.raft_tasks.spawn("link server", accept(member_sessions)));
+        }
+
+        // 4. Found or join the cluster. Now a new member has the CA too, and can serve nodes.
         let authority =
-            enter_cluster(&member, &peers, &identity, &info, &addresses, authority).await?;
+            enter_cluster(&member, &peers, &identity, &info, &addresses, parts.authority).await?;
         tasks.push(crate::peers::clocks::start(&member, &peers, &stop));
-        tasks.push(rt::spawn("addresses", own.run(stop.clone())));
+        tasks.push(rt::spawn("addresses", own_addresses.run(stop.clone())));
         let NodeServices { nodes, authority } = link_server.open(&nodes, &authority).clone();
+
+        // 5. Build the API server, whose key for signing tokens is derived from the CA.
         let metrics: Arc<dyn MetricsSource> = Arc::new(nodes.clone());
         let operator = operator(link_server, peers, parts.load_generator);
         let node_streams = Some(Arc::new(nodes.clone()) as _);
-        let operations = Some(Arc::new(operator.clone()) as _);
         let cluster_keys = authentication::cluster_keys(&authority.get())?;
-        let parts = ServerConfig {
-            extensions: extensions.unwrap_or_else(|| {
-                Arc::new(HttpsExtensionClient::new(member.clone(), node_streams.clone()))
-            }),
+        let extensions = parts.extensions.unwrap_or_else(|| {
+            Arc::new(HttpsExtensionClient::new(member.clone(), node_streams.clone()))
+        });
+        let api = ApiServer::new(ServerConfig {
+            extensions,
             nodes: node_streams,
-            operator: operations,
+            operator: Some(Arc::new(operator.clone())),
             metrics: Some(metrics.clone()),
             console: parts.console,
-            audit,
-            authentication: authentication::of(&cluster_keys, others),
-            keys,
+            audit: parts.audit,
+            // `others` are the OIDC and webhook authenticators.
+            authentication: authentication::of(&cluster_keys, parts.others),
+            keys: secret_keys,
             ..ServerConfig::new(member.clone())
-        };
-        let api = ApiServer::new(parts);
+        });
         api.set_keys(cluster_keys);
+        // The server and the nodes' sessions need each other, so this direction is added last.
         nodes.review_with(NodeAccess::new(&api));
-        let cloud = if member.is_copy() { None } else { cloud };
+
+        // The objects of a fork name the original cluster's machines, so it must not call a cloud.
+        let cloud = if member.is_copy() { None } else { parts.cloud };
         let cloud = cloud.map(|provider| (provider, identity.cluster.into()));
         let registrations =
             vec![crate::format::register(&member), crate::peers::clocks::register(&member)];
@@ -176,7 +207,7 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             api,
             operator,
             authority,
-            authority_store,
+            authority_store: parts.authority_store,
             sessions,
             metrics,
             cloud,
@@ -245,6 +276,9 @@ impl WiredMember {
         self.lead("encryption", encryption, |task, leader| task.lead(leader).boxed());
     }
 
+    /// Starts the cloud manager, the controllers and the scheduler. The flags `--disable` and
+    /// `--cloud` are written to the log before the controllers start, because controllers read only
+    /// the log.
     fn begin_controllers(&mut self, disable: Vec<api::parts::Part>) {
         if let Some((provider, cluster)) = self.cloud.clone() {
             let cloud = CloudManager {
@@ -340,16 +374,22 @@ async fn join_cluster(
     addresses: &AddressSettings,
     authority: Option<Arc<Authority>>,
 ) -> Result<Arc<Authority>, ControlError> {
+    // A voter that restarts has nothing to ask for. A voter without the CA has stopped before it
+    // could save the response to its join, and asks again.
     if let Some(authority) = &authority
         && member.members().iter().any(|entry| entry.info.id == info.id && entry.voter)
     {
         return Ok(authority.clone());
     }
+
     let MemberInfo { id, name, link, api } = info.clone();
     let replaces = identity.replaces;
     let format_max = member.format_max();
     let network = addresses.network.to_json();
     let request = MemberRequest::Join { id, name, link, api, replaces, format_max, network };
+
+    // Any member can take the request, so all known addresses are tried in turn. Only a refusal is
+    // final. Of the other failures, the last one is reported when the time is up.
     let began = rt::now();
     let mut last: Cause = "no other member's address is known".into();
     while rt::now().since(began) < JOIN_TIMEOUT {

@@ -143,6 +143,8 @@ fn attach(
 ) -> Result<(), ObjectError> {
     let view = context.view;
     let name = &*volume.object.key.name;
+    // Two PersistentVolumes may name the same storage, so its attachments are found by this label.
+    // The hash is cut, because a label's value has at most 63 characters.
     let label = &sha256_hex(&[&storage.unique_name])[..32];
     let exclusive = is_for_one_node(&volume.value);
     let mut waiting: Vec<_> = waiting.into_iter().collect();

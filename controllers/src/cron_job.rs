@@ -210,10 +210,11 @@ impl CronJobSync<'_> {
         Ok(())
     }
 
-    /// Creates the Job that is due, if any, and sets a timer for the next one. Replaced Jobs leave
-    /// `active`.
+    /// Creates the Job that is due, if any, and sets a timer for the next one. `active` has the
+    /// active Jobs. With the policy `Replace`, a due run deletes them, and empties that list.
     fn schedule(&mut self, active: &mut Vec<(Arc<Object>, Value)>) -> Result<(), ObjectError> {
         // An invalid zone or schedule gets one Event and no timer, because waiting cannot mend it.
+        // The first argument of `record_once` says whether the Event is a Warning.
         let spec = self.cron_job.spec();
         let zone = spec.time_zone();
         let Some(zone) = schedule::zone(if zone.is_empty() { "UTC" } else { zone }) else {
@@ -241,6 +242,7 @@ impl CronJobSync<'_> {
         // `startingDeadlineSeconds`. If an hourly CronJob has missed 9:00 and 10:00, it runs once.
         let since =
             self.cron_job.status().last_schedule_time().millis().unwrap_or(self.object.created);
+        // The stored time may lie in the future if the time was set back, which this corrects.
         let since = self.view.timer_start(since);
         let deadline_seconds =
             spec.starting_deadline_seconds().and_then(|seconds| u64::try_from(seconds).ok());

@@ -65,6 +65,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         states.filter_map(|state| controller_key(state, DaemonSet::KIND, DaemonSet::RESOURCE));
     let mut keys: Vec<Key> = match &*object.key.resource {
         DaemonSet::RESOURCE => vec![object.key.clone()],
+        // A minor update changes neither spec, labels, owners, node nor readiness, and does not end
+        // the pod. Most statuses of a starting pod are such updates.
         Pod::RESOURCE if is_minor_update(event) => Vec::new(),
         // A pod counts for the node to which it is pinned, so binding it there changes nothing.
         Pod::RESOURCE
@@ -381,6 +383,7 @@ impl DaemonSetSync<'_> {
             let mut template = template::pin_to_node(template, node);
             failure_backoff::record(&mut template, *failures);
             let name = self.unused_name(&prefix, &names, &mut number);
+            // The prefix is both the pod's `generateName` and its name in error messages.
             let pod = match from_template(
                 context,
                 PodTemplateSpec::new(&template),

@@ -166,7 +166,8 @@ impl<'a> SliceSync<'a> {
             .collect();
 
         // Each stored slice keeps the pods that it lists, in their current state, and loses those
-        // that are no longer endpoints.
+        // that are no longer endpoints. `spare` has the stored slices that no group has taken yet,
+        // by their ports.
         let own = self.spare.remove(Value::from(ports).to_string().as_bytes()).unwrap_or_default();
         let mut kept: Vec<(OldSlice<'_>, Vec<_>)> = Vec::new();
         for object in own {

@@ -81,7 +81,9 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     }
 
     let mut writes = Writes::default();
+    // `generate_name` counts its attempts here, so that each new slice gets another name.
     let mut count = 0;
+    // Endpoints with the label `skip-mirror`, or that record a leader election, get no slices.
     let wanted = if is_mirrored(object, source) { groups(source) } else { BTreeMap::new() };
     for (group, (ports, endpoints)) in wanted {
         // The next decision continues. No spare slice is deleted yet, because it may belong to a

@@ -254,6 +254,7 @@ fn subsets(view: &View, service: Service<'_>, pods: &[&Arc<Object>]) -> (Vec<u8>
         let ports = sorted_ports(numbered.into_iter().flatten().chain(named).take(capacity));
         capacity -= ports.len();
         out.push(b'{');
+        // The first field needs no comma before it.
         out.extend_from_slice(&fields[1..]);
         if !ports.is_empty() {
             push_json(out, r#","ports":"#, ports);

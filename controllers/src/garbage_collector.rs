@@ -217,6 +217,7 @@ fn collect_dependent(
     // An ordinary deletion is enough, unless an owner must also wait for the object's dependents.
     let mut dependents = view.list_by_owner(object.uid).peekable();
     if waiting.is_empty() || dependents.peek().is_none() {
+        // The empty text means that no finalizer is added.
         let deletion = begin_deletion(object, "", now)?;
         return Ok(Decision::one(
             deletion.into_iter().chain(events).collect(),

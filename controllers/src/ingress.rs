@@ -73,12 +73,14 @@ fn all(_view: &View) -> Vec<Key> {
 /// These are separate commands, so a conflict on one Ingress does not hold back the table.
 fn decide(context: Context<'_>, _key: &Key) -> Decision {
     let Context { view, now, .. } = context;
+    // The table and the proxy need their namespace, which may be missing or being deleted.
     if !is_active(view, PROXY_NAMESPACE) {
         return Decision::idle();
     }
 
     // The class decides which Ingresses are served, so it is written first. That write queues the
-    // next decision.
+    // next decision. `chosen` is the proxy's program and image, or `None` if ingress is off or left
+    // to another controller.
     let chosen = proxy::chosen(view);
     let enabled = chosen.is_some();
     if let Some(write) = or_warning(view, now, reconcile_class(context, enabled)) {

@@ -206,7 +206,7 @@ fn finish(object: &Arc<Object>) -> Result<Decision, ObjectError> {
 }
 
 /// Sets the phase `Terminating`, and the two conditions that tell a user why the namespace still
-/// exists. `left` has the resources with objects in it.
+/// exists. `left` has the resources with objects in it, each with their number.
 fn set_conditions(
     view: &View,
     namespace: &mut Value,
@@ -226,6 +226,7 @@ fn set_conditions(
         _ => ("True", "SomeResourcesRemain", &*message),
     };
     let remaining = StatusCondition { kind: "NamespaceContentRemaining", status, reason, message };
+    // `false` leaves out `lastUpdateTime`, which the conditions of a namespace do not have.
     put(namespace, remaining, now, false);
 
     // The second names the finalizers of their objects. The facet says which objects have any, so

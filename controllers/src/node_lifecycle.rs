@@ -110,7 +110,7 @@ fn all(view: &View) -> Vec<Key> {
 
 /// Updates the taints of a node, and then evicts its pods or adjusts their readiness. The node and
 /// each pod have a command of their own, so a conflict on one does not hold back the others.
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
+fn decide(Context { view, now, leading_since, .. }: Context<'_>, key: &Key) -> Decision {
     if *key == zones::key() {
         return zones::decide(view, now);
     }
@@ -141,7 +141,8 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let taints = Node::new(&node).spec().taints();
     let execute: Vec<Taint<'_>> =
         taints.iter().filter(|taint| taint.effect() == NoExecute).collect();
-    // This check may read all nodes, so it runs at most once, and only if a pod is due.
+    // `may_evict` is false if all nodes are lost and this one has no other `NoExecute` taint. The
+    // check may read all nodes, so it runs at most once, and only if a pod is due.
     let may_evict = LazyCell::new(|| may_evict(view, &execute));
     for pod in view.list_by_field(Pod::RESOURCE, "spec.nodeName", &object.key.name) {
         let phase = PodPhase::parse(pod.facet.field("status.phase").unwrap_or_default());
@@ -161,8 +162,17 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
             mark_ready(view, pod, value, readiness.is_ready(), now, &mut decision);
             continue;
         }
-        match eviction_time(view, Pod::new(&value), &execute) {
-            Some(due) if due <= now && *may_evict => evict(view, pod, &value, now, &mut decision),
+        // The last argument is the earliest time from which a lost node's taint counts, so `EPOCH`
+        // leaves the taint's own time. `None` means that no taint will evict the pod.
+        match eviction_time(view, Pod::new(&value), &execute, Millis::EPOCH) {
+            Some(due) if due <= now && *may_evict => {
+                // The node may have returned while the members were down. So a new leader waits for
+                // the whole toleration again, as a new kube-controller-manager does.
+                match eviction_time(view, Pod::new(&value), &execute, leading_since) {
+                    Some(later) if later > now => decision.wake(later),
+                    _ => evict(view, pod, &value, now, &mut decision),
+                }
+            }
             due => {
                 // The pod stays for now. If it is overdue, evictions are paused because all nodes
                 // are lost. The return of another node does not queue this key, so a timer does.
@@ -246,20 +256,25 @@ fn update_taints(node: &mut Value, readiness: NodeReadiness, now: Millis) {
 }
 
 /// Returns when the `NoExecute` taints evict the pod, or `None` if it tolerates them without a time
-/// limit.
-fn eviction_time(view: &View, pod: Pod<'_>, taints: &[Taint<'_>]) -> Option<Millis> {
-    taints.iter().filter_map(|taint| toleration_end(view, pod, *taint)).min()
+/// limit. The taint of a lost node counts from `restart` at the earliest.
+fn eviction_time(
+    view: &View,
+    pod: Pod<'_>,
+    taints: &[Taint<'_>],
+    restart: Millis,
+) -> Option<Millis> {
+    taints.iter().filter_map(|taint| toleration_end(view, pod, *taint, restart)).min()
 }
 
 /// Returns when the pod's toleration of the taint ends, or `None` if it has no limit.
-fn toleration_end(view: &View, pod: Pod<'_>, taint: Taint<'_>) -> Option<Millis> {
-    let since = toleration_start(view, pod, taint);
+fn toleration_end(view: &View, pod: Pod<'_>, taint: Taint<'_>, restart: Millis) -> Option<Millis> {
+    let since = toleration_start(view, pod, taint, restart);
     let seconds = u64::try_from(toleration_seconds(pod, taint)?).unwrap_or(0);
     Some(Millis(since.0.saturating_add(seconds.saturating_mul(1_000))))
 }
 
 /// Returns the time from which the pod's toleration of the taint counts.
-fn toleration_start(view: &View, pod: Pod<'_>, taint: Taint<'_>) -> Millis {
+fn toleration_start(view: &View, pod: Pod<'_>, taint: Taint<'_>, restart: Millis) -> Millis {
     let start = |time: Option<Millis>| view.timer_start(time.unwrap_or(Millis::EPOCH));
     // A pod that comes to a tainted node gets its whole toleration too.
     let created = start(pod.metadata().creation_timestamp().millis());
@@ -269,7 +284,7 @@ fn toleration_start(view: &View, pod: Pod<'_>, taint: Taint<'_>) -> Millis {
     }
     // A recovery can bring back the taint of a node that has long returned, and that node needs
     // time to connect. The generation is the time of the last recovery.
-    since.max(view.timer_start(Millis(view.cluster().generation)))
+    since.max(restart).max(view.timer_start(Millis(view.cluster().generation)))
 }
 
 /// Returns how long the pod tolerates a `NoExecute` taint, or `None` if there is no limit.
@@ -347,6 +362,7 @@ fn mark_ready(
             reason: NODE_NOT_READY,
             message: "the pod's node is not ready",
         };
+        // `false` leaves out `lastUpdateTime`, which the conditions of a pod do not have.
         put(&mut value, wanted, now, false);
         let message = "Node is not ready";
         let report = KubernetesEvent {

@@ -218,7 +218,8 @@ impl ReplicaSetSync<'_> {
             }
         }
 
-        // A new set adopts before it counts, so that it creates no pods in place of orphans.
+        // A new set adopts before it counts, so that it creates no pods in place of orphans. It is
+        // new as long as its status has no `observedGeneration`.
         let deleting = self.object.facet.deleting.is_some();
         if !deleting && self.set().status().observed_generation().is_none() {
             self.adopt(&mut pods)?;
@@ -229,7 +230,8 @@ impl ReplicaSetSync<'_> {
         }
 
         // Replacements wait for the longest backoff among the failed pods. Otherwise pods that fail
-        // at once would be created without pause.
+        // at once would be created without pause. Each pod records how many failures came `before`
+        // it.
         let failed = pods.iter().filter(|pod| pod.phase == PodPhase::Failed);
         let last = failed
             .map(|pod| {
@@ -285,8 +287,8 @@ impl ReplicaSetSync<'_> {
     /// Creates up to `count` pods, annotated with the number of consecutive `failures`. Returns the
     /// number created.
     ///
-    /// A rejection by admission or a quota ends the batch. It is kept in `rejection` instead of
-    /// being returned as an error, so that the status can report it.
+    /// A rejection by admission ends the batch, and a quota shortens it. The reason is kept in
+    /// `rejection` instead of being returned as an error, so that the status can report it.
     fn create_pods(&mut self, count: usize, failures: u32) -> usize {
         let namespace = &*self.object.key.namespace;
         if namespaces::is_terminating(self.view, namespace) {
@@ -320,6 +322,7 @@ impl ReplicaSetSync<'_> {
                 break;
             }
             if prototype.is_none() || reviews_pods(context) {
+                // The prefix is both the pod's `generateName` and its name in error messages.
                 let built = from_template(
                     context,
                     template,

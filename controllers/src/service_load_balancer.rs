@@ -292,6 +292,7 @@ fn serve(
     let entry = |address| json!({"ip": address, "ipMode": "Proxy", "ports": assignment.status});
     let entries = addresses.iter().map(entry).collect();
     Service::FIELD.status().load_balancer().ingress().set_items(&mut service, entries);
+    // `false` leaves out `lastUpdateTime`, which the conditions of a Service do not have.
     conditions::put(
         &mut service,
         StatusCondition { kind: CONDITION, status, reason, message: &message },

@@ -310,8 +310,9 @@ impl<'a> StatefulSetSync<'a> {
         while let Some(ordinal) = ordinals.next() {
             let Some(pod) = self.pods.get(&ordinal).cloned() else {
                 if self.cannot_create {
-                    // Jump to the next existing pod, which may need a repair. There can be two
-                    // billion missing pods before it.
+                    // An earlier create has shown that further ones would fail too. Jump to the
+                    // next existing pod, which may need a repair. There can be two billion missing
+                    // pods before it.
                     let next = self.pods.range(ordinal..).next();
                     ordinals.start = next.map_or(ordinals.end, |(next, _)| *next);
                 } else {
@@ -337,6 +338,7 @@ impl<'a> StatefulSetSync<'a> {
                     pod.object.key.name,
                     pod.phase.as_str()
                 );
+                // `true` makes the Event a Warning.
                 self.record_event(true, "RecreatingFailedPod", &message);
                 self.delete(&pod)?;
                 if self.ordered || self.is_full() {
@@ -351,6 +353,7 @@ impl<'a> StatefulSetSync<'a> {
                     self.put(Some(remove(&pod.object)));
                 }
             } else {
+                // This restores the pod's labels and its claims.
                 self.repair(ordinal, &pod)?;
             }
             if (self.ordered && !self.healthy(&pod)) || self.is_full() {

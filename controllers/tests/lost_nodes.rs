@@ -1,9 +1,12 @@
 //! When lost nodes get the taint that evicts their pods. The suite `lost-nodes` of `make compat`
 //! compares the same rules with kube-controller-manager.
 use crate::cluster::{Cluster, condition, pod};
+use model::object::key::Key;
 use model::revision::Revision;
 use serde_json::{Value, json};
 use std::ops::RangeInclusive;
+use std::time::Duration;
+use store::context::Context;
 
 fn set_ready(cluster: &mut Cluster, nodes: RangeInclusive<usize>, status: &str) {
     let since = cluster.now().rfc3339();
@@ -109,6 +112,23 @@ fn tolerations_begin_anew_after_all_nodes_were_lost() {
     assert_eq!(tainted_after(&mut cluster, 600), 0);
     set_ready(&mut cluster, 2..=2, "True");
     assert_evicted_after(&mut cluster, 310);
+}
+
+#[test]
+fn tolerations_begin_anew_when_the_members_return() {
+    let mut cluster = cluster_with_lost_pod();
+    assert_eq!(tainted_after(&mut cluster, 20), 1);
+    let view = cluster.view();
+    let controller = controllers::all().iter().find(|found| found.name == "node_lifecycle");
+    let leading_since = cluster.now() + Duration::from_secs(3_600);
+
+    for (seconds, evictions) in [(0, 0), (299, 0), (300, 1)] {
+        let now = leading_since + Duration::from_secs(seconds);
+        let context = Context { leading_since, ..Context::at(&view, now) };
+        let decision =
+            controller.expect("it exists").decision(context, &Key::new("nodes", "", "n1"));
+        assert_eq!(decision.commands.len(), evictions, "after {seconds} s");
+    }
 }
 
 #[test]

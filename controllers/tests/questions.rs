@@ -46,7 +46,7 @@ impl Reconciliation {
     fn decide(&self, cluster: &Cluster) -> (Decision, Vec<OpenQuestion>) {
         let view = cluster.view();
         let controller = all().iter().find(|one| one.name == self.controller).expect("a name");
-        let context = Context { view: &view, now: cluster.now(), answers: &self.answers };
+        let context = Context { answers: &self.answers, ..Context::at(&view, cluster.now()) };
         controller.decision_with(&Admission::of(&view), context, &self.key)
     }
 

@@ -28,17 +28,9 @@ pub(crate) fn nearest<'n>(wanted: &str, names: impl Iterator<Item = &'n str>) ->
     names.min_by_key(|name| if name.starts_with(wanted) { 1 } else { edit_distance(wanted, name) })
 }
 
-/// Levenshtein's distance.
+/// Returns Levenshtein's distance. Its cost is quadratic, so only the beginnings are compared.
 fn edit_distance(left: &str, right: &str) -> usize {
-    let mut row: Vec<usize> = (0..=right.len().min(SIMILAR_CHARS_MAX)).collect();
-    for letter in left.bytes().take(SIMILAR_CHARS_MAX) {
-        let mut diagonal = row[0];
-        row[0] += 1;
-        for (at, other) in right.bytes().take(SIMILAR_CHARS_MAX).enumerate() {
-            let replaced = diagonal + usize::from(letter != other);
-            diagonal = row[at + 1];
-            row[at + 1] = replaced.min(diagonal + 1).min(row[at] + 1);
-        }
-    }
-    row[row.len() - 1]
+    let [left, right] =
+        [left, right].map(|name| &name[..name.floor_char_boundary(SIMILAR_CHARS_MAX)]);
+    strsim::levenshtein(left, right)
 }

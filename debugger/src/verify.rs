@@ -86,7 +86,7 @@ pub fn decide_again<'a>(
 ) -> Vec<Vec<Write>> {
     let recorded = Answers::of_command(command);
     let decisions = views.map(|view| match &recorded {
-        Some((answers, now)) => decide(Context { view, now: *now, answers }),
+        Some((answers, now)) => decide(Context { answers, ..Context::at(view, *now) }),
         None => decide(Context::of(view)),
     });
     decisions.flat_map(|decision| decision.commands).map(|command| command.writes).collect()

@@ -1,6 +1,26 @@
-//! The node agent, Rutter's kubelet: joins the cluster, keeps a session with a member, and runs
-//! the pods that are bound to its node. Running pods are not affected when the session or this
-//! process ends. The agent needs no open port.
+//! The node agent, Rutter's kubelet: joins the cluster, keeps a session with a member, and runs the
+//! pods that are bound to its node. Running pods are not affected when the session or this process
+//! ends. The agent needs no open port.
+//!
+//! # How it works
+//!
+//! [`Agent::run`] drives two halves, which exchange messages through two queues:
+//!
+//! - The connection (`session.rs`) finds a member, passes messages in both directions, and finds
+//!   another member when the session ends. It decides nothing about pods.
+//! - The sync loop (`sync_loop.rs`) owns all state: the objects that members have sent, and what it
+//!   has observed of each pod. It asks the pure functions of [`crate::pod`] what to do, and runs
+//!   each resulting call in a task of its own. Start reading there.
+//!
+//! All I/O goes through the interfaces in [`AgentParts`], so the simulator runs the same code.
+//!
+//! # What must stay true
+//!
+//! - The sync loop works without a session. Probes, restarts and evictions need no member.
+//! - The agent can be killed at any moment. The next agent learns from the runtime which containers
+//!   run, and continues with them.
+//! - A pod that the agent does not know is removed only after a member has sent all objects,
+//!   because it may otherwise be a pod whose object has not arrived yet.
 mod actions;
 mod claims;
 mod clock;
@@ -134,14 +154,14 @@ pub struct AgentParts {
 pub struct Agent {
     members: KnownMembers,
     address: Arc<CurrentAddress>,
-    /// `None`: the machine keeps its address.
+    /// The new addresses of the machine; `None` if it keeps its address.
     moves: Option<UnboundedReceiver<NodeAddress>>,
     sessions: Arc<dyn Sessions>,
     state_files: StateFiles,
-    /// `None`: the node's certificate is not renewed.
+    /// The renewal of the node's certificate; `None` if the certificate is not renewed.
     renewal: Option<Arc<Renewal>>,
     generation_file: Option<GenerationFile>,
-    /// `None`: the node serves no metrics.
+    /// The source of the node's metrics; `None` if the node serves none.
     kubelet_port: Option<Arc<dyn KubeletPort>>,
     /// The name of the container runtime, for display.
     pub runtime: String,
@@ -149,15 +169,16 @@ pub struct Agent {
     network: NetworkInterfaces,
     meter: Arc<dyn ResourceMeter>,
     machine: Machine,
-    /// `None`: pods are not stopped when the machine shuts down.
+    /// The signal that the machine shuts down; `None` if pods are not stopped at a shutdown.
     shutdown: Option<oneshot::Receiver<()>>,
 }
 
 impl Agent {
     /// Builds an agent that does its I/O through the given interfaces. Production and the simulator
-    /// both call it.
+    /// both call it. It starts nothing: [`Self::run`] does.
     #[must_use]
     pub fn new(parts: AgentParts) -> Self {
+        // The pattern names every field, so the compiler notices a new part that is not passed on.
         let AgentParts {
             node,
             members,
@@ -179,6 +200,9 @@ impl Agent {
             pull_records,
             logs,
         } = parts;
+
+        // The interfaces are grouped by their users. The actions of single pods share this group,
+        // and the updates of the whole node's network get the next one.
         let interfaces = PodInterfaces {
             node,
             runtime,
@@ -198,6 +222,8 @@ impl Agent {
             names,
             policies,
         };
+
+        // The optional features stay off until the caller adds them with the `with_` methods.
         Self {
             members,
             address: Arc::new(CurrentAddress::new(machine.ip.clone())),
@@ -252,12 +278,18 @@ impl Agent {
         &self.interfaces.node
     }
 
-    /// Runs the agent until the future is dropped. Pods keep running after that.
+    /// Runs the agent until the future is dropped. Pods keep running after that. The future ends by
+    /// itself only when it has stopped the pods for a shutdown of the machine.
     pub fn run(mut self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
+            // The queues of messages are bounded, so a member cannot send faster than the loop
+            // reads. The queue of events is not, because the result of a call must never be
+            // dropped.
             let (outbox, mut outgoing) = mpsc::channel::<FromNode>(MESSAGE_QUEUE_MAX);
             let (inbox, incoming) = mpsc::channel::<ToNode>(MESSAGE_QUEUE_MAX);
             let (events, event_queue) = mpsc::unbounded_channel();
+            // Each source of outside changes gets a task that turns them into events, so that the
+            // loop needs only one queue for all of them.
             if let Some(mut changes) = self.interfaces.runtime.events() {
                 let events = events.clone();
                 rt::spawn("runtime events", async move {
@@ -277,18 +309,27 @@ impl Agent {
                 let events = events.clone();
                 rt::spawn("device counts", async move {
                     // Each channel closes only when the agent stops.
-                    while counts.changed().await.is_ok() && events.send(LoopEvent::Devices).is_ok()
-                    {
+                    while counts.changed().await.is_ok() {
+                        if events.send(LoopEvent::Devices).is_err() {
+                            break;
+                        }
                     }
                 });
             }
             if let Some(shutdown) = self.shutdown.take() {
                 let events = events.clone();
                 rt::spawn("shutdown", async move {
-                    shutdown.await.is_ok() && events.send(LoopEvent::ShutDown).is_ok()
+                    if shutdown.await.is_ok() {
+                        events
+                            .send(LoopEvent::ShutDown)
+                            .ignore_error("the receiver closes only when the agent stops");
+                    }
                 });
             }
+            // The loop stores the revision of its cache here. Each new session names that revision,
+            // so that the member need not send all objects again.
             let revision = Arc::new(AtomicU64::new(0));
+            // These are the changes of the machine's own address.
             let moves = self.moves.take();
             let sync_loop = SyncLoop::new(
                 self.interfaces.clone(),
@@ -311,10 +352,13 @@ impl Agent {
                 events.send(LoopEvent::Moved(address)).ignore_error("the loop outlives this future")
             };
             let following = rt::race(self.address.follow(moves, on_move), self.members.save());
+            // All these parts run inside this future, so dropping it ends them together. Only the
+            // sync loop can finish.
             rt::race(following, futures::future::select(working, connecting).map(drop)).await;
         })
     }
 
+    /// Starts the task that serves the logs, exec and port-forward streams of a session.
     fn serve_streams(&self, session: link::session::Session) -> rt::JoinHandle<()> {
         let host_ip = self.address.for_session(&session);
         let is_allowed = {
@@ -333,7 +377,7 @@ impl Agent {
         rt::spawn("streams", crate::streams::serve(session, Arc::new(services)))
     }
 
-    /// Starts a task that ends with the session.
+    /// Starts the task that renews the node's certificate. The task ends with the session.
     fn renew_certificate(
         &self,
         session: &link::session::Session,
@@ -355,6 +399,9 @@ impl Agent {
     }
 
     /// Keeps a session with a member, and reconnects whenever the session ends.
+    ///
+    /// The member's messages go to `inbox`. `outbox` and `outgoing` are the two ends of the queue
+    /// towards the member, and `revision` is that of the sync loop's cache.
     async fn connect(
         &self,
         inbox: &mpsc::Sender<ToNode>,
@@ -362,6 +409,7 @@ impl Agent {
         events: &UnboundedSender<LoopEvent>,
         revision: &AtomicU64,
     ) {
+        // These two outlive each session, because they tell the next member what the node has.
         let mut features = Features::default();
         let log = &mut KnownLog::load(self.generation_file.clone()).await;
         let members = || self.members.shuffled();
@@ -375,6 +423,7 @@ impl Agent {
         loop {
             // The last session's final membership may arrive here after that session has ended.
             search.add(members());
+            // `next` pauses after failures, so this loop does not spin.
             let current = match search.next(&*self.sessions).await {
                 Ok(dialled) => dialled,
                 Err(error) => {
@@ -382,11 +431,15 @@ impl Agent {
                     continue;
                 }
             };
+            // Streams and the renewal of the certificate need only the connection, so they start
+            // before the member has welcomed the node.
             let Dialled { address, session } = &current;
             notify(LoopEvent::Offline(OfflineEvent::MemberAnswered));
             let streams = self.serve_streams(session.clone());
             self.renew_certificate(session, &self.members.addresses(), events);
 
+            // Exchange messages until the session fails, or until the monitor has connected to a
+            // better member because this one is silent or has named another.
             let mut connected = false;
             let monitor = &SessionMonitor::default();
             let revision = revision.load(Ordering::SeqCst);
@@ -401,22 +454,30 @@ impl Agent {
             });
             let moving = monitor.successor(&*self.sessions, &current, &members, &send);
             let ended = rt::race(running, moving.map(SessionEnd::Moved)).await;
+            // The session is closed before the next one is used. Members rely on that order to keep
+            // a late report of this session from overwriting a newer one.
             session.close("the agent is reconnecting");
             drop(streams);
+            // Only a welcome resets the back-off. Members that accept the connection and then
+            // refuse the node are tried less and less often.
             if connected {
                 notify(LoopEvent::Disconnected);
                 search = MemberSearch::default();
             }
             match ended {
                 SessionEnd::Moved(next) => search = MemberSearch::with(next),
+                // The leader is added, and then tried first, only if the search does not know its
+                // address yet. A known address keeps its place.
                 SessionEnd::Redirected(leader) => search.add(Vec::from_iter(leader)),
                 SessionEnd::Failed(error) => log_failure(Some(address), &error),
             }
+            // However the session has ended, its member is now tried last.
             search.avoid(address);
         }
     }
 }
 
+/// Logs why there is no session. The failures that an operator may have to mend are warnings.
 fn log_failure(member: Option<&str>, error: &LinkError) {
     match error {
         LinkError::ForeignCluster(_) => tracing::warn!(

@@ -14,7 +14,8 @@ pub struct DeviceCount {
 
 /// Assigns each device to at most one pod, also across restarts of the agent.
 pub trait Devices: Send + Sync {
-    /// By resource. One whose plug-in has left stays listed, without healthy devices.
+    /// Returns the counts of each resource. A resource whose plug-in has left stays listed, without
+    /// healthy devices.
     fn counts(&self) -> watch::Receiver<BTreeMap<String, DeviceCount>>;
     /// Returns what the container needs to use its devices. Each run gets the same ones.
     fn allocate<'a>(
@@ -27,6 +28,6 @@ pub trait Devices: Send + Sync {
     /// # Errors
     /// If that cannot be recorded.
     fn release(&self, uid: &str) -> Result<(), RuntimeError>;
-    /// The uids of the pods that have devices. It does not block.
+    /// Returns the uids of the pods that have devices. It does not block.
     fn pods(&self) -> Vec<String>;
 }

@@ -42,7 +42,7 @@ pub enum DnsError {
 /// The cluster objects and settings from which the DNS records are built.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DnsInputs {
-    /// `cluster.local`.
+    /// The cluster's domain, such as `cluster.local`.
     pub domain: String,
     /// This node's pod CIDR. The DNS server listens on its gateway address.
     pub range: Option<Cidr>,

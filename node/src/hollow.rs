@@ -80,13 +80,11 @@ fn runtime_info(node: Node<'_>) -> RuntimeInfo {
     }
 }
 
+/// Returns a machine for which the agent reports the capacity and the allocatable amounts of
+/// `node`.
 fn machine(node: Node<'_>) -> Machine {
     let status = node.status();
     let info = node.status().node_info();
-    let thousandths = |amounts: &Value, resource: &str| {
-        let amount = api::quantity::thousandths(amounts[resource].as_str().unwrap_or_default());
-        u64::try_from(amount).unwrap_or(0)
-    };
     let capacity = |resource| thousandths(status.capacity().json(), resource);
     let allocatable = |resource| thousandths(status.allocatable().json(), resource);
     let cores = capacity("cpu").div_ceil(1_000);
@@ -116,4 +114,10 @@ fn machine(node: Node<'_>) -> Machine {
         resources,
         ..Machine::default()
     }
+}
+
+/// Returns the amount of a resource in thousandths, or 0 if `amounts` lacks it.
+fn thousandths(amounts: &Value, resource: &str) -> u64 {
+    let amount = api::quantity::thousandths(amounts[resource].as_str().unwrap_or_default());
+    u64::try_from(amount).unwrap_or(0)
 }

@@ -21,7 +21,7 @@ pub fn digest_text(digest: &[u8]) -> String {
     })
 }
 
-/// The hex digits of a sha256 digest, validated so that they are safe as a file name.
+/// Returns the hex digits of a sha256 digest, validated so that they are safe as a file name.
 pub fn hex(digest: &str) -> Result<&str, ImageError> {
     digest
         .strip_prefix("sha256:")

@@ -21,7 +21,7 @@ pub enum PageError {
 }
 
 impl PageError {
-    /// The HTTP status.
+    /// Returns the HTTP status.
     #[must_use]
     pub fn code(&self) -> u16 {
         match self {

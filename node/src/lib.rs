@@ -1,5 +1,9 @@
 //! The node agent, Rutter's kubelet: a pure plan for each pod, and the interfaces that carry it out
 //! (runtime, volumes, network, Services, DNS). It never reads the store and does not schedule pods.
+//!
+//! Start with [`agent`], which describes the loop, and [`pod::plan`], which decides what happens to
+//! a pod. The implementations of the interfaces for Linux are in a crate of their own, and the
+//! simulator has others.
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 pub mod agent;
 pub mod devices;

@@ -26,12 +26,14 @@ pub const ATTEMPTS_KEPT: usize = 2;
 pub const SLOW_MOUNT_CHECKS: u32 = 4;
 /// Bytes of a config map or secret file tree in one volume.
 pub const VOLUME_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Each such volume also has at most an equal share of the pod's memory limit, within these bounds.
+/// The bounds of the bytes in all generated volumes of a pod. Between them, the pod's memory limit
+/// applies. Each volume gets at most an equal share.
 pub const POD_VOLUMES_BYTES_MIN: usize = 16 * 1024 * 1024;
 pub const POD_VOLUMES_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Bytes of a container's variables, and of its expanded command. Linux usually accepts 2 MiB.
 pub const EXPANDED_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Each container also has at most an equal share of this.
+/// The bytes of variables or commands for all containers of a pod. Each container gets at most an
+/// equal share.
 pub const POD_EXPANDED_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Bytes of the expanded command of a probe.
 pub const PROBE_COMMAND_BYTES_MAX: usize = 256 * 1024;
@@ -41,7 +43,8 @@ pub const RECONNECT_WAIT_FIRST: Duration = Duration::from_millis(200);
 pub const RECONNECT_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Checks in a row without a packet of the member, after which a node looks for another.
 pub(crate) const SILENT_CHECKS_MAX: u32 = 4;
-/// With longer checks, the answers to QUIC's keep-alives suffice, and cost the member less.
+/// The longest interval of checks at which the node sends pings. With longer intervals, the answers
+/// to QUIC's keep-alives suffice, and cost the member less.
 pub(crate) const PING_INTERVAL_MAX: Duration = Duration::from_millis(1_200);
 /// The delay before the agent also tries the next member (RFC 8305 recommends 250 ms for TCP; a
 /// QUIC handshake takes two round trips more on a bad network).
@@ -50,8 +53,8 @@ pub const CONNECT_STAGGER: Duration = Duration::from_millis(500);
 /// answers, and if one does.
 pub const MEMBER_WAIT: Duration = Duration::from_secs(10);
 pub const ELECTION_WAIT: Duration = Duration::from_secs(30);
-/// That wait is counted in steps, so that neither a jump of the clock nor a pause of the process
-/// shortens it.
+/// The step in which the wait for a session is counted, so that neither a jump of the clock nor a
+/// pause of the process shortens the wait.
 pub const MEMBER_WAIT_STEP: Duration = Duration::from_secs(1);
 /// Changes are collected for at least this long before the state file is written.
 pub const SAVE_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -220,6 +223,8 @@ pub const STREAM_CONNECTION_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The pause before a stream whose source has failed is reset. A reset discards what the member has
 /// not read, so this lets the last bytes arrive first.
 pub const STREAM_RESET_DELAY: Duration = Duration::from_millis(500);
+/// A log file is rotated beyond this size; one older file is kept (kubelet: 10 MiB).
+pub const LOG_FILE_MAX: u64 = 10 * 1024 * 1024;
 /// The files that a followed log keeps open for a slow client. They stay on the disk meanwhile.
 pub const LOG_OPEN_FILES_MAX: usize = 3;
 /// The intervals at which a followed log is polled for new lines, and its container for its state.

@@ -35,15 +35,15 @@ pub trait PodNetwork: Send + Sync {
     /// # Errors
     /// If it is not an IPv4 CIDR that is large enough for a pod.
     fn set_pod_cidr(&self, cidr: &str) -> Result<(), NetworkError>;
-    /// Whether every address that `attach` gives is in the podCIDR.
+    /// Returns whether every address that `attach` gives is in the podCIDR.
     fn uses_pod_cidr(&self) -> bool {
         false
     }
-    /// Whether pods get the limits of their bandwidth annotations. May block.
+    /// Returns whether pods get the limits of their bandwidth annotations. May block.
     fn limits_bandwidth(&self) -> bool {
         false
     }
-    /// Why no pod can be attached. The node is then not Ready. May block.
+    /// Returns why no pod can be attached. The node is then not Ready. May block.
     fn problem(&self) -> Option<String> {
         None
     }
@@ -57,7 +57,7 @@ pub trait PodNetwork: Send + Sync {
     /// Undoes `attach`. Idempotent. After an error the sandbox may still have its address, and the
     /// caller must retry.
     fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, Result<(), NetworkError>>;
-    /// Whether the source checks cover every pod and packet. NetworkPolicies rely on them.
+    /// Returns whether the source checks cover every pod and packet. NetworkPolicies rely on them.
     fn can_check_sources(&self) -> bool {
         false
     }

@@ -1,5 +1,9 @@
 //! The pure logic of one pod: its spec, its observed state, the next actions, and its status. These
 //! modules do no I/O.
+//!
+//! [`spec::Pod`] says what should run, and [`observed::Observed`] says what does. From these two
+//! and the time, [`plan::plan`] computes the next actions and [`status::generate`] the status. The
+//! other modules each hold one rule that these functions or the agent need.
 pub mod action_key;
 pub mod admission;
 pub mod api_servers;

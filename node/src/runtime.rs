@@ -243,11 +243,11 @@ pub struct ContainerSpec {
     /// `procMount: Unmasked`, which only a pod with a user namespace gets.
     #[serde(default)]
     pub unmasked: bool,
-    /// Their variables and mounts are in `env` and `mounts` too.
+    /// The container's devices. Their variables and mounts are in `env` and `mounts` too.
     #[serde(default)]
     pub devices: Vec<DeviceGrant>,
     pub cpu_shares: u64,
-    /// Microseconds per 100 ms.
+    /// The CPU time in microseconds that the container may use in 100 ms.
     pub cpu_quota: Option<i64>,
     pub memory_bytes: Option<i64>,
     pub oom_score: i32,
@@ -279,8 +279,8 @@ impl ContainerSpec {
         if self.target.is_empty() {
             return Ok(None);
         }
-        let runs = |one: &&ContainerView| {
-            one.name == self.target && one.started.is_some() && one.end.is_none()
+        let runs = |container: &&ContainerView| {
+            container.name == self.target && container.started.is_some() && container.end.is_none()
         };
         let error = || {
             RuntimeError::Config(format!(
@@ -427,20 +427,25 @@ pub struct ExecSpec {
     pub command: Vec<String>,
     pub stdin: bool,
     pub tty: bool,
+    /// The exec lasts until the command's children have closed its output too. A client needs that
+    /// to get all bytes, whereas a probe or a hook needs only the exit code. A terminal always ends
+    /// with its command, and a CRI runtime decides for itself.
+    #[serde(default)]
+    pub awaits_output: bool,
 }
 
 /// Runs sandboxes and containers. Every call may be retried, and removing something that does not
 /// exist succeeds.
 pub trait Runtime: Send + Sync {
     fn info(&self) -> RuntimeInfo;
-    /// Why no pod can start, although the runtime answers. The node is then not Ready.
+    /// Returns why no pod can start, although the runtime answers. The node is then not Ready.
     fn start_problem(&self) -> Option<String> {
         None
     }
     /// Looks up a local image.
     fn image<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>>;
     fn images(&self) -> RuntimeFuture<'_, Vec<ImageInfo>>;
-    /// The image's layer directories, top first, for an image volume.
+    /// Returns the image's layer directories, top first, for an image volume.
     fn layers<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Vec<PathBuf>> {
         let error =
             format!("the runtime {} cannot mount the image {name} as a volume", self.info().name);
@@ -457,7 +462,8 @@ pub trait Runtime: Send + Sync {
     fn remove_unused_layers(&self) -> RuntimeFuture<'_, ()> {
         Box::pin(std::future::ready(Ok(())))
     }
-    /// Whether removing an image would free nothing now, for example during a pull. May block.
+    /// Returns whether removing an image would free nothing now, for example during a pull. May
+    /// block.
     fn is_image_store_busy(&self) -> bool {
         false
     }
@@ -483,15 +489,15 @@ pub trait Runtime: Send + Sync {
     /// Changes the limits of a running container.
     fn resize<'a>(&'a self, container: &'a str, limits: Limits) -> RuntimeFuture<'a, ()>;
     fn remove<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()>;
-    /// Sandboxes of the pod `uid`, or all, sorted by attempt. Their containers are sorted by name
-    /// and attempt.
+    /// Returns the sandboxes of the pod `uid`, or all, sorted by attempt. Their containers are
+    /// sorted by name and attempt.
     fn list<'a>(&'a self, uid: Option<&'a str>) -> RuntimeFuture<'a, Vec<SandboxView>>;
-    /// The pod's writable layers, and the other files that the runtime lets it write.
+    /// Returns the pod's writable layers, and the other files that the runtime lets it write.
     fn disk_usage<'a>(&'a self, _uid: &'a str) -> RuntimeFuture<'a, DiskUsage> {
         Box::pin(std::future::ready(Ok(DiskUsage::default())))
     }
-    /// The counters of all running containers, including their child processes. Containers that
-    /// cannot be measured are omitted.
+    /// Returns the counters of all running containers, including their child processes. Containers
+    /// that cannot be measured are omitted.
     fn stats(&self) -> RuntimeFuture<'_, Vec<ContainerStats>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
@@ -510,8 +516,8 @@ pub trait Runtime: Send + Sync {
         })
     }
     fn attach<'a>(&'a self, container: &'a str, stdin: bool) -> RuntimeFuture<'a, BoxDuplex>;
-    /// A TCP connection to a port of the pod, made from inside it.
+    /// Opens a TCP connection to a port of the pod, made from inside it.
     fn forward<'a>(&'a self, sandbox: &'a str, port: u16) -> RuntimeFuture<'a, BoxDuplex>;
-    /// UIDs of pods whose state changed. Only one caller can take the receiver.
+    /// Returns the UIDs of pods whose state changed. Only one caller can take the receiver.
     fn events(&self) -> Option<UnboundedReceiver<String>>;
 }

@@ -11,7 +11,7 @@ pub(crate) const API_SERVICE: &str = "default/kubernetes";
 /// The key of the cluster's DNS Service.
 pub(crate) const DNS_SERVICE: &str = "kube-system/kube-dns";
 
-/// By `<namespace>/<name>` of the Service.
+/// Services with their slices, by `<namespace>/<name>` of the Service.
 pub type ServiceMap = BTreeMap<String, ServiceObjects>;
 
 /// A Service and the slices that name it.
@@ -23,7 +23,7 @@ pub struct ServiceObjects {
 }
 
 impl ServiceObjects {
-    /// Null if the Service does not exist.
+    /// Decodes the Service. Returns null if it does not exist.
     pub(crate) fn decode_service(&self) -> Value {
         self.service.as_deref().map(decode_text).unwrap_or_default()
     }
@@ -55,12 +55,12 @@ pub(crate) fn service_key(namespace: &str, name: &str) -> String {
     [namespace, "/", name].concat()
 }
 
-/// The namespace and the name in a key.
+/// Returns the namespace and the name in a key.
 pub(crate) fn split_service_key(key: &str) -> (&str, &str) {
     key.split_once('/').unwrap_or_default()
 }
 
-/// Null if the text is not JSON, which the agent's cache rules out.
+/// Decodes an object. Returns null if the text is not JSON, which the agent's cache rules out.
 pub(crate) fn decode_text(text: &str) -> Value {
     model::json::decode(text).unwrap_or_default()
 }

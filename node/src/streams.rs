@@ -71,7 +71,10 @@ async fn accept_streams(session: Session, services: Arc<StreamServices>) {
     }
 }
 
+/// Serves one stream: reads its header, opens what it asks for, replies, and then sends the data.
+/// The reply waits for the opening, so that the member can still give its client a proper error.
 async fn serve_stream(mut sender: Sender, mut receiver: Receiver, services: Arc<StreamServices>) {
+    // The wait is limited, because the stream already takes one of the node's `STREAMS_MAX`.
     let head = rt::timeout(STREAM_HEAD_WAIT, receiver.json::<NodeStream>()).await;
     let head = match head {
         Some(Ok(Some(head))) => head,
@@ -87,12 +90,17 @@ async fn serve_stream(mut sender: Sender, mut receiver: Receiver, services: Arc<
                 .await;
         }
     };
+
+    // This request has no data. It asks the node to connect to another member, and to serve that
+    // member's streams in the same way.
     if let NodeStream::Connect { link } = head {
         let dialer = services.dialer.clone();
         let reply =
             member_dialer::connect(dialer, link, move |session| serve(session, services)).await;
         return send_last_reply(&mut sender, &reply).await;
     }
+
+    // Opening calls the runtime, which may block its thread, so it gets a task of its own.
     let shared = services.clone();
     let opened =
         rt::spawn_may_block("stream opening", async move { open(head, &shared).await }).await;
@@ -138,12 +146,16 @@ enum OpenedStream {
     Page(String),
 }
 
+/// Opens the log, command, connection or page that a header asks for, and sends nothing yet. An
+/// error is the refusal for the member, with an HTTP status.
 async fn open(head: NodeStream, services: &StreamServices) -> Result<OpenedStream, StreamReply> {
     let StreamServices { runtime, host_ip, port: kubelet_port, .. } = services;
     // The address of a hollow pod may be that of a real pod in another cluster.
     if runtime.info().hollow {
         return Err(refuse(400, HOLLOW));
     }
+
+    // Requests about the node itself need no pod. A check only tests the way to the node.
     let PodStream { namespace, pod, uid, what } = match head {
         NodeStream::Pod(stream) => stream,
         NodeStream::Connect { .. } => unreachable!("`serve_stream` answers this request itself"),
@@ -157,6 +169,10 @@ async fn open(head: NodeStream, services: &StreamServices) -> Result<OpenedStrea
             return Ok(OpenedStream::Page(page));
         }
     };
+
+    // The pod is looked up in the runtime, so a stream does not depend on the sync loop. A log
+    // needs a container that has started, exec and attach need one that still runs, and a
+    // connection needs only the sandbox.
     let target = Target { namespace, pod, uid };
     let sandboxes = target.sandboxes(runtime.as_ref()).await?;
     match what {
@@ -187,7 +203,10 @@ async fn open(head: NodeStream, services: &StreamServices) -> Result<OpenedStrea
             if command.is_empty() {
                 return Err(refuse(400, "you must specify at least one command for the container"));
             }
-            let opened = runtime.exec(&view.id, ExecSpec { command, stdin, tty }).await;
+            // `awaits_output` is set because the client must get all output, and not only the exit
+            // code.
+            let opened =
+                runtime.exec(&view.id, ExecSpec { command, stdin, tty, awaits_output: true }).await;
             Ok(OpenedStream::Bytes(opened.map_err(refused)?, Payload::Frames))
         }
         StreamKind::Attach { container, stdin, tty: _ } => {

@@ -19,7 +19,7 @@ pub enum SystemError {
 }
 
 impl SystemError {
-    /// The cause, such as a missing file or a full disk.
+    /// Returns the cause, such as a missing file or a full disk.
     #[must_use]
     pub fn kind(&self) -> io::ErrorKind {
         let (Self::Operation { source, .. }

@@ -25,8 +25,8 @@ pub trait Volumes: Send + Sync {
         pod: &'a Pod,
         sources: &'a Sources,
     ) -> BoxFuture<'a, Result<(), VolumeError>>;
-    /// The container's mounts, parent paths first, and its block devices. `environment` is used for
-    /// `subPathExpr`.
+    /// Returns the container's mounts, parent paths first, and its block devices. `environment` is
+    /// used for `subPathExpr`.
     ///
     /// # Errors
     /// If a volume is missing or a subPath is outside its volume.
@@ -48,9 +48,9 @@ pub trait Volumes: Send + Sync {
     /// # Errors
     /// If a volume is still in use. Files behind a remaining mount are never deleted.
     fn remove(&self, uid: &str) -> Result<(), VolumeError>;
-    /// UIDs of the pods that have volumes on this node.
+    /// Returns the UIDs of the pods that have volumes on this node.
     fn uids(&self) -> Vec<String>;
-    /// The disk usage of the pod's emptyDir volumes and of its container logs under `logs`.
+    /// Returns the disk usage of the pod's emptyDir volumes and of its container logs under `logs`.
     fn used(&self, pod: &Pod, logs: &Path) -> DiskUsage;
     /// Makes `log`, the file of the container `id`, known to log collectors.
     ///

@@ -19,12 +19,14 @@ use refusals::RefusalRecords;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// All that the fast search reuses from one pod to the next.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Batch {
     pub(crate) counters: Counters,
     pub(crate) indexes: Indexes,
 }
 
+/// The counters of pods, by the id of their query.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Counters(BTreeMap<Id, KeptCounter>);
 
@@ -32,9 +34,11 @@ pub(crate) struct Counters(BTreeMap<Id, KeptCounter>);
 struct KeptCounter {
     query: Arc<Query>,
     counter: Counter,
+    /// The position in the cluster's journal up to which the counter is current.
     position: usize,
 }
 
+/// What earlier searches have learned about the nodes, for each class of pods.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Indexes {
     by_class: BTreeMap<Id, (Arc<Class>, ClassIndex)>,
@@ -53,9 +57,9 @@ impl Counters {
             if let Some(kept) = self.0.get_mut(&query.id)
                 && let Some(changes) = cluster.changes_since(kept.position)
             {
-                changes.for_each(|change| {
-                    kept.counter.apply(query, change, &cluster.summary.namespaces)
-                });
+                for change in changes {
+                    kept.counter.apply(query, change, &cluster.summary.namespaces);
+                }
                 kept.position = position;
             } else {
                 self.0.insert(
@@ -73,7 +77,8 @@ impl Counters {
 }
 
 impl Indexes {
-    /// Gives the result of `schedule_one::select`.
+    /// Selects the same node as `schedule_one::select`, or gives the same diagnosis, with less
+    /// work.
     pub(crate) fn select<'a>(
         &mut self,
         class: &Arc<Class>,
@@ -84,18 +89,22 @@ impl Indexes {
             return Err(diagnosis);
         }
         self.search(class, cycle, seed).inspect_err(|diagnosis| {
+            // A record covers all nodes, and only the filters that use no counters.
             if class.named_nodes.is_none() && !diagnosis.refusals.any_by_topology() {
                 self.refusals.add(cycle, &mut self.visits);
             }
         })
     }
 
+    /// Selects a node in the cheapest way that is right for the class.
     fn search<'a>(
         &mut self,
         class: &Arc<Class>,
         cycle: Cycle<'a>,
         seed: Id,
     ) -> Result<NodeRef<'a>, Diagnosis> {
+        // Claims are not part of a class, so its index cannot judge them. And a pod that names its
+        // nodes needs to look only at those.
         if cycle.volumes.is_some() || class.named_nodes.is_some() {
             self.visits += class.node_count(cycle.cluster);
             return schedule_one::select(cycle, seed);
@@ -144,6 +153,7 @@ impl Batch {
         self.indexes.refusals.drop_outdated(cluster);
     }
 
+    /// Drops all that depends on the labels of namespaces, whose changes are not in the journal.
     pub(crate) fn namespaces_changed(&mut self) {
         self.counters.0.retain(|_, kept| !kept.query.reads_namespace_labels());
         self.indexes.by_class.retain(|_, (class, _)| {
@@ -151,6 +161,7 @@ impl Batch {
         });
     }
 
+    /// Drops all that depends on the profiles. A class has the same id under a new configuration.
     pub(crate) fn profiles_changed(&mut self) {
         self.indexes.by_class.clear();
         self.indexes.refusals = RefusalRecords::default();

@@ -1,5 +1,9 @@
 //! Everything that the scheduler keeps between decisions. It follows the views by their
 //! differences.
+//!
+//! The cache must always equal one that is built from its view alone, which `Cache::verify` checks.
+//! Otherwise a new leader or a replay would make other decisions. So a decision undoes its
+//! assumptions, and a bind enters the cache only through a later view.
 pub(crate) mod events;
 pub(crate) mod queue;
 
@@ -26,6 +30,7 @@ use store::view::{ResourceSubset, View};
 /// the result.
 #[derive(Clone, Debug, Default)]
 pub struct Cache {
+    /// The objects of the last view, with which the next view is compared.
     seen: ResourceSubset,
     templates: Templates,
     /// The bodies of the pods that the last decision gave a node, by the revision that they
@@ -86,6 +91,7 @@ impl Cache {
             let Some(key) = new.or(old).map(|object| &object.key) else { continue };
             match &*key.resource {
                 Pod::RESOURCE => self.set_pod(key, new),
+                // No plug-in can see this change, so the node's indexes stay valid.
                 Node::RESOURCE
                     if old.zip(new).is_some_and(|(old, new)| {
                         filters_equally(old, new) && images(old) == images(new)
@@ -114,20 +120,10 @@ impl Cache {
         }));
     }
 
+    /// Replaces the pod `key` in the queue or on its node. `object` is `None` if it was deleted.
     fn set_pod(&mut self, key: &Key, object: Option<&Arc<Object>>) {
         let id = pod_id(key);
-        let read = |object: &Arc<Object>| {
-            let pending = self.pods.get(&id).filter(|old| old.node.is_none());
-            pending
-                .filter(|old| {
-                    self.expected
-                        .get(&old.object.revision)
-                        .is_some_and(|body| object.has_text(&body.text))
-                })
-                .and_then(|old| old.after_bind(object))
-                .or_else(|| PodInfo::read(object, &mut self.templates))
-        };
-        let new = object.and_then(read).map(Arc::new);
+        let new = object.and_then(|object| self.read_pod(id, object)).map(Arc::new);
         let old = match &new {
             Some(pod) => self.pods.insert(id, pod.clone()),
             None => self.pods.remove(&id),
@@ -142,6 +138,20 @@ impl Cache {
                 self.cluster.change_pod(node, &pod, Presence::Nominated, sign);
             }
         }
+    }
+
+    /// Reads a new revision of a pod, as `PodInfo::read` does. If that is exactly the bind of the
+    /// last decision, the known pod is reused, and the JSON is not parsed again.
+    fn read_pod(&mut self, id: Id, object: &Arc<Object>) -> Option<PodInfo> {
+        if let Some(old) = self.pods.get(&id)
+            && old.node.is_none()
+            && let Some(expected) = self.expected.get(&old.object.revision)
+            && object.has_text(&expected.text)
+            && let Some(bound) = old.after_bind(object)
+        {
+            return Some(bound);
+        }
+        PodInfo::read(object, &mut self.templates)
     }
 
     fn set_service(&mut self, key: &Key, object: Option<&Arc<Object>>) {

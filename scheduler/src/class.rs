@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::view::View;
 
+/// The pods that no filter and no score can distinguish.
 #[derive(Debug)]
 pub(crate) struct Class {
     /// Identifies the class under one configuration.
@@ -33,6 +34,7 @@ pub(crate) struct Class {
     pub(crate) named_nodes: Option<Vec<Id>>,
     /// The requests that the filter checks.
     pub(crate) requests: Vec<(Resource, i128)>,
+    /// The counts of other pods that the plug-ins need, each with its use.
     pub(crate) queries: Vec<(Purpose, Arc<Query>)>,
     /// A node that lacks the key of a `ScheduleAnyway` constraint scores 0.
     pub(crate) spread_needs_all_keys: bool,
@@ -77,6 +79,8 @@ impl Purpose {
 }
 
 impl Class {
+    /// Returns the class of a pending pod. It depends on the cluster too, because the affinity
+    /// terms of other pods may match this pod.
     pub(crate) fn of(
         pod: &PodInfo,
         profile: &Arc<Profile>,
@@ -88,10 +92,11 @@ impl Class {
             id: rules.id,
             profile: profile.clone(),
             template: pod.template.clone(),
-            named_nodes: rules
-                .affinity
-                .named_nodes()
-                .filter(|_| profile.runs(Plugin::NodeAffinity)),
+            named_nodes: if profile.runs(Plugin::NodeAffinity) {
+                rules.affinity.named_nodes()
+            } else {
+                None
+            },
             rules,
             requests: pod
                 .template
@@ -130,10 +135,12 @@ impl Class {
             && !self.profile.default_constraints.iter().any(|constraint| constraint.required)
     }
 
+    /// Whether spreading or pod affinity can refuse a node for this class.
     pub(crate) fn filters_by_topology(&self) -> bool {
         self.queries.iter().any(|(purpose, _)| purpose.is_filter())
     }
 
+    /// Adds a query, and makes it a part of the class's id, unless no plug-in would use its result.
     fn add(&mut self, plugin: Plugin, purpose: Purpose, key: TopologyKey, counted: Counted) {
         // Scores cannot matter to a pod that has only one possible node.
         let scored = self.profile.weight(plugin) > 0
@@ -148,6 +155,8 @@ impl Class {
         }
     }
 
+    /// Adds a query for each spread constraint. A pod without constraints gets those of the
+    /// profile, for the pods that share its Services and its controller.
     fn add_spread(&mut self, pod: &PodInfo, cluster: &Cluster, view: &View) {
         let mut constraints = pod.template.spread.clone();
         if constraints.is_empty()
@@ -180,6 +189,8 @@ impl Class {
         }
     }
 
+    /// Adds the queries for the pod's own affinity and anti-affinity. Required affinity counts
+    /// bound and assumed pods apart, because the bind of an assumed pod can still fail.
     fn add_own_terms(&mut self, pod: &PodInfo, cluster: &Cluster) {
         let required =
             pod.template.terms.iter().filter(|term| term.kind == TermKind::RequiredAffinity);

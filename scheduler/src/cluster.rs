@@ -1,4 +1,8 @@
 //! The table of nodes with their pods, summaries of it, and a journal of its recent changes.
+//!
+//! Each change of an existing node or of its pods must enter the journal. Counters and indexes
+//! remember their position in it, and catch up from there. An addition and a removal are one
+//! operation with the `sign` 1 or -1, so a change is undone by repeating it with the other sign.
 pub(crate) mod node;
 
 use crate::id::Id;
@@ -15,6 +19,7 @@ use std::sync::Arc;
 /// A node's position in the table. It depends on earlier views, so it must not affect a decision.
 pub(crate) type Row = usize;
 
+/// All nodes, with their bound, assumed and nominated pods.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cluster {
     table: Vec<Node>,
@@ -37,7 +42,7 @@ pub(crate) struct Summary {
     pub(crate) domains: BTreeMap<Id, BTreeMap<Id, BTreeSet<Id>>>,
     /// The number of nodes that have each image.
     pub(crate) images: BTreeMap<Id, i64>,
-    /// By namespace.
+    /// The bound and assumed pods in cohorts, by namespace.
     pub(crate) cohorts: BTreeMap<Arc<str>, BTreeMap<(Id, Presence), Cohort>>,
     /// The affinity terms of the pods on nodes, and how often each occurs.
     pub(crate) terms: BTreeMap<Id, (AffinityTerm, i64)>,
@@ -83,6 +88,8 @@ impl Cluster {
         self.rows.get(&id).copied()
     }
 
+    /// Returns the node in this row, or `None` if the row is free or has only the pods of a missing
+    /// Node.
     pub(crate) fn at(&self, row: Row) -> Option<NodeRef<'_>> {
         let state = &self.table[row];
         Some(NodeRef { info: state.info.as_ref()?, state })
@@ -115,7 +122,8 @@ impl Cluster {
         self.journal_start + self.journal.len()
     }
 
-    /// Returns `None` if the journal no longer reaches back to `position`.
+    /// Returns the changes from `position` on, oldest first. Returns `None` if the journal no
+    /// longer reaches back to `position`.
     pub(crate) fn changes_since(
         &self,
         position: usize,
@@ -123,6 +131,7 @@ impl Cluster {
         Some(self.journal.range(position.checked_sub(self.journal_start)?..))
     }
 
+    /// Drops old changes. An index that is further behind is cheaper to build again.
     pub(crate) fn trim_journal(&mut self) {
         let kept = JOURNAL_MIN + 2 * self.summary.node_count;
         let excess = self.journal.len().saturating_sub(kept);
@@ -141,6 +150,8 @@ impl Cluster {
         self.free_row_if_unused(id, row);
     }
 
+    /// Records the addition or removal of the row's Node in the journal and the summary. Its pods
+    /// enter the journal too, because the node's labels decide in which domains they count.
     fn count_node(&mut self, row: Row, sign: i64) {
         let state = &self.table[row];
         let Some(node) = &state.info else { return };

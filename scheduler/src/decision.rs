@@ -1,5 +1,14 @@
 //! One decision: takes pods from the queue, and binds them, preempts for them or marks them as
 //! unschedulable.
+//!
+//! A `Pass` chooses the order of the pods, its `Planner` finds their nodes, and `Commands` collects
+//! the writes.
+//!
+//! What must stay true:
+//! - Each command can fail alone, so no command may need an earlier one to succeed.
+//! - A decision preempts at most once, because the next preemption must see the new victims.
+//! - The limits count pods and nodes, never time, so a replay stops at the same pod.
+//! - All assumptions are undone at the end, so the cache equals the view again.
 mod commands;
 mod planner;
 mod pod_group;
@@ -28,7 +37,9 @@ use store::context::Context;
 /// How a decision searches for nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Search {
+    /// Reuses counters and indexes between pods (`batch.rs`).
     Indexed,
+    /// Looks at every node for each pod, so that tests can check the indexed search.
     Plain,
 }
 
@@ -39,6 +50,7 @@ enum GroupState {
     Gang,
     /// It schedules the pods one by one, and has bound none yet.
     NoneBound,
+    /// It schedules the pods one by one, and has set the group's condition with the first bind.
     SomeBound,
 }
 
@@ -52,7 +64,7 @@ pub(crate) struct Pass<'a> {
 }
 
 impl<'a> Pass<'a> {
-    /// `cache` must match the context's view.
+    /// Prepares a pass. `cache` must match the context's view.
     pub(crate) fn new(context: Context<'a>, cache: &'a mut Cache, search: Search) -> Self {
         let Cache { configuration, cluster, queue, batch, .. } = cache;
         let planner = Planner::new(
@@ -70,6 +82,7 @@ impl<'a> Pass<'a> {
         }
     }
 
+    /// Schedules pods up to the limits of one decision, and returns its commands.
     pub(crate) fn decide(mut self) -> Decision {
         self.run();
         self.planner.roll_back(0);
@@ -88,7 +101,9 @@ impl<'a> Pass<'a> {
     pub(crate) fn placeable(mut self) -> BTreeSet<Key> {
         let mut cursor = self.queue.cursor(self.configuration.profiles.keys());
         let mut placed = BTreeSet::new();
-        while let Some(pod) = cursor.next().filter(|_| placed.len() < TRIAL_PODS_MAX) {
+        while let Some(pod) = cursor.next()
+            && placed.len() < TRIAL_PODS_MAX
+        {
             let class = self.planner.class(pod);
             if let Attempt::Fits { node, .. } = self.planner.attempt(pod, false) {
                 self.planner.assume(pod, node.id, Presence::Assumed);
@@ -140,6 +155,16 @@ impl<'a> Pass<'a> {
         self.planner.explanation.unwrap_or_default()
     }
 
+    /// Schedules the pending pods in the order of the queue, until a limit of the decision is
+    /// reached.
+    ///
+    /// One limit counts commands, and the other counts visits of nodes. The first pod of a class
+    /// looks at all nodes, and so does each pod with claims. Further pods use the class's index,
+    /// and are nearly free. The visits are counted by this rule and not measured, because the
+    /// decision must not depend on what the cache holds.
+    ///
+    /// A *class* has the pods that no filter and no score can distinguish. A *lane* is a sequence
+    /// of equal pods in the queue, which can be skipped together.
     fn run(&mut self) {
         let mut cursor = self.queue.cursor(self.configuration.profiles.keys());
         // The visits that each class adds with its next pod.
@@ -149,25 +174,31 @@ impl<'a> Pass<'a> {
         // overtake it.
         let mut postponed = None;
         while let Some(pod) = cursor.next() {
-            if self.commands.is_full()
-                || postponed.is_some_and(|priority| pod.priority() < priority)
-            {
+            let would_overtake = postponed.is_some_and(|priority| pod.priority() < priority);
+            if self.commands.is_full() || would_overtake {
                 return self.commands.continue_later();
             }
+
             let class = self.planner.class(pod);
             let searches = !counted.contains_key(&class.id) || !pod.claims.is_empty();
-            // Without commands, the next decision would stop at the same pod.
-            if searches && visits >= NODE_VISITS_MAX && !self.commands.decision.commands.is_empty()
-            {
+            // When the visits are used up, only the lanes that have begun go on. The limit applies
+            // only after a command, because the next decision would otherwise stop at the same pod.
+            let is_out_of_visits =
+                visits >= NODE_VISITS_MAX && !self.commands.decision.commands.is_empty();
+            if searches && is_out_of_visits {
                 postponed = Some(pod.priority());
                 cursor.skip_lane();
                 cursor.skip_new_lanes();
                 self.commands.continue_later();
                 continue;
             }
+
             let binds = self.commands.binds;
             match self.schedule(pod) {
+                // A pass that explains one pod ends with that pod.
                 _ if self.planner.explanation.is_some() => return,
+                // Nothing was written for this pod, so nothing would be for the equal pods behind
+                // it.
                 Progress::Idle if class.represents_lane(pod, self.planner.cluster) => {
                     cursor.skip_lane()
                 }
@@ -176,8 +207,12 @@ impl<'a> Pass<'a> {
                     cursor.skip_lane();
                 }
                 Progress::Wrote if searches => {
+                    // A large pod costs more at each node. A simple class builds its index only for
+                    // its second pod, so its first bind counts a part of the visits, and that pod
+                    // counts the rest.
                     let weight = 1 + pod.object.bytes.len() / VISIT_BYTES;
                     let all = weight * class.node_count(self.planner.cluster);
+                    // `queries` count other pods, for spreading and affinity.
                     let is_plain = weight == 1 && class.queries.is_empty() && pod.claims.is_empty();
                     let is_single = is_plain && self.commands.binds == binds + 1;
                     let now = if is_single { all.div_ceil(SINGLE_POD_PARTS) } else { all };
@@ -190,6 +225,8 @@ impl<'a> Pass<'a> {
         }
     }
 
+    /// Schedules one pod. The first pod of a PodGroup decides whether the group is placed together,
+    /// as a gang, or pod by pod.
     fn schedule(&mut self, pod: &'a Arc<PodInfo>) -> Progress {
         let Some(key) = &pod.group else { return self.schedule_alone(pod) };
         let context = self.commands.context;
@@ -207,6 +244,9 @@ impl<'a> Pass<'a> {
                 self.groups.insert(key, GroupState::NoneBound);
             }
         }
+
+        // The group's condition shares the command of its first bind, so both succeed or fail
+        // together.
         let progress = self.schedule_alone(pod);
         if self.commands.binds > binds
             && let Some(command) = self.commands.decision.commands.last_mut()
@@ -219,10 +259,16 @@ impl<'a> Pass<'a> {
         progress
     }
 
+    /// Tries to place one pod, and turns the result into at most one command: a bind, a nomination,
+    /// a preemption, or the condition that says why the pod stays pending.
     fn schedule_alone(&mut self, pod: &Arc<PodInfo>) -> Progress {
+        // An earlier command of this decision changes the pod, so a second write would be refused.
         if self.commands.written.contains(&pod.object.key) {
             return Progress::Idle;
         }
+
+        // An attempt reserves volumes for the pod. This copy frees them again if they cannot be
+        // written.
         let taken = (!pod.claims.is_empty()).then(|| self.planner.taken.clone());
         match self.planner.attempt(pod, false) {
             Attempt::Fits { volumes, .. } if !writes::fit_one_command(&volumes.writes) => {
@@ -236,6 +282,8 @@ impl<'a> Pass<'a> {
             Attempt::Fits { node, volumes } if !volumes.ready => {
                 self.wait_for_volumes(pod, &node, volumes.writes)
             }
+            // The pod and its claims are bound in one command. The pod is then assumed on the node,
+            // so that the following pods cannot take the same space.
             Attempt::Fits { node, mut volumes } => {
                 if !self.commands.bind(pod, &node, &mut volumes.writes) {
                     return self.commands.refuse(pod, obstacle::TOO_LARGE, false);
@@ -248,6 +296,8 @@ impl<'a> Pass<'a> {
                 }
                 Progress::Wrote
             }
+            // A second preemption must see the first one's victims, so it waits for the next
+            // decision.
             Attempt::Preempts { .. } if self.planner.has_preempted => Progress::Idle,
             Attempt::Preempts { plan, message, .. } => self.preempt(pod, plan, &message),
             Attempt::Refused { message, keeps_nomination } => {
@@ -280,7 +330,10 @@ impl<'a> Pass<'a> {
         Progress::Wrote
     }
 
+    /// Adds one command that deletes the plan's victims and nominates the pod for their node. A
+    /// later decision binds the pod, when the victims have left.
     fn preempt(&mut self, pod: &Arc<PodInfo>, plan: Plan, message: &str) -> Progress {
+        assert!(!self.planner.has_preempted, "a decision preempts at most once");
         self.planner.budgets.charge(&plan);
         let node = plan.node.id;
         let note = writes::note("nominated", Some(plan.node.name()));

@@ -60,6 +60,7 @@ impl NodeExplanation {
 }
 
 impl Explanation {
+    /// Explains a pod that is not in the queue, because it is bound, finished, deleted or gated.
     pub(crate) fn of_unqueued(pod: &Object) -> Self {
         let mut explanation = Self { node: node_name(pod).map(Into::into), ..Self::default() };
         let message = if explanation.node.is_some() {
@@ -78,6 +79,7 @@ impl Explanation {
         Self { message: message.into(), ..explanation }
     }
 
+    /// Explains a pod whose `schedulerName` is none of the profiles.
     pub(crate) fn of_other_scheduler(name: &str, configuration: &Configuration) -> Self {
         const CONFIG_MAP: &str = "the ConfigMap kube-system/kube-scheduler";
         // The error quotes the ConfigMap, which the user may not be allowed to read.
@@ -96,6 +98,7 @@ impl Explanation {
         }
     }
 
+    /// Explains a pod that `plugin` has refused before any node was tried.
     pub(crate) fn refused_everywhere(cluster: &Cluster, plugin: Plugin, reason: &str) -> Self {
         let nodes = cluster
             .nodes_from(Id::default())
@@ -130,12 +133,14 @@ impl Explanation {
                 NodeExplanation::new(*node, Some(reason.plugin()), reason.messages(cycle.class))
             }));
         }
+        if !candidates.is_empty() {
+            return Self::sorted(nodes, Vec::new());
+        }
+
         // Nodes that passed more filters come first.
-        let obstacles = refused.iter().rev().filter(|_| candidates.is_empty());
-        Self::sorted(
-            nodes,
-            obstacles.filter_map(|(reason, nodes)| remedy(cycle, *reason, nodes)).collect(),
-        )
+        let remedies =
+            refused.iter().rev().filter_map(|(reason, nodes)| remedy(cycle, *reason, nodes));
+        Self::sorted(nodes, remedies.collect())
     }
 
     fn sorted(mut nodes: Vec<NodeExplanation>, remedies: Vec<String>) -> Self {
@@ -174,15 +179,18 @@ fn remedy(cycle: Cycle<'_>, first: Reason, nodes: &[NodeRef<'_>]) -> Option<Stri
         .reduce(|all, next| format!("{all}; and {next}"))
 }
 
-/// Describes the change that removes one obstacle.
+/// Tells the user what to change so that `reason` no longer keeps the pod off `node`, such as
+/// "uncordon n1". Returns `None` if the reason needs no advice of its own.
 fn change(cycle: Cycle<'_>, reason: Reason, node: NodeRef<'_>) -> Option<String> {
     let name = node.info.name();
     Some(match reason {
         Reason::Insufficient { exceeds_node, .. } => {
             let amounts: Vec<String> =
                 shortfall(cycle, reason, node).into_iter().map(amount).collect();
+            // Removing pods cannot help if the request exceeds even the empty node.
             let action =
                 if exceeds_node { "add a larger node" } else { "remove pods from the node" };
+            // Nominated pods take space although they do not run there, so the text names them.
             let reserved = match node.state.nominated_from(cycle.class.template.priority).count() {
                 0 => String::new(),
                 pods => format!(", because it also reserves space for {pods} nominated pod(s)"),
@@ -238,10 +246,12 @@ fn change(cycle: Cycle<'_>, reason: Reason, node: NodeRef<'_>) -> Option<String>
                 "remove the pods whose anti-affinity matches this pod from the domain of {name}"
             )
         }
+        // These say why preemption failed. No filter refuses a node with them.
         Reason::NoVictims | Reason::VictimsTooLarge | Reason::PreemptionNotHelpful => return None,
     })
 }
 
+/// Returns how much of each resource the node lacks for the pod, in thousandths.
 fn shortfall<'a>(cycle: Cycle<'a>, reason: Reason, node: NodeRef<'_>) -> Vec<(&'a Resource, i128)> {
     let Reason::Insufficient { requests, .. } = reason else { return Vec::new() };
     let overlay = add_nominated(cycle, node, &Overlay::default()).into_owned();
@@ -253,6 +263,8 @@ fn shortfall<'a>(cycle: Cycle<'a>, reason: Reason, node: NodeRef<'_>) -> Vec<(&'
         .collect()
 }
 
+/// Formats a missing amount, such as `250m cpu` or `64Mi memory`. It rounds up, so that the amount
+/// is enough.
 fn amount((resource, thousandths): (&Resource, i128)) -> String {
     const MEBIBYTE: u128 = 1 << 20;
     let name = resource.name();

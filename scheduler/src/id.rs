@@ -6,6 +6,7 @@
 pub(crate) struct Id(u64, u64);
 
 impl Id {
+    /// Hashes a list. Each part is preceded by its length, so `ab, c` differs from `a, bc`.
     pub(crate) fn of<P: AsRef<[u8]>>(parts: impl IntoIterator<Item = P>) -> Self {
         let mut text = Vec::with_capacity(256);
         for part in parts {

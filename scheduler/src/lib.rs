@@ -8,6 +8,11 @@
 //! Each binding is a separate command, conditional on the pod's revision, and can fail alone.
 //! Therefore resources, ports, anti-affinity and spreading count assumed pods, while required
 //! affinity counts only pods that are bound in the view.
+//!
+//! A decision first brings the [`Cache`] up to date with the view. `decision.rs` then takes the
+//! pending pods in the order of the queue. For each pod, `plugins.rs` filters and scores the nodes,
+//! and `preemption.rs` looks for victims if no node fits. To *assume* a pod means to count it on
+//! its node in the cache, although its binding is not applied yet.
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod batch;
 mod cache;
@@ -59,6 +64,44 @@ pub fn keys(event: &WatchEvent) -> Vec<Key> {
 ///
 /// `cache` may be empty, or come from any view of any cluster. Afterwards it matches the context's
 /// view.
+///
+/// # Examples
+/// ```
+/// use model::command::{Change, Condition, Write};
+/// use model::object::key::Key;
+/// use model::revision::Millis;
+/// use serde_json::{Value, json};
+/// use store::context::Context;
+/// use store::testing::ViewBuilder;
+///
+/// fn create(key: Key, object: &Value) -> Write {
+///     let body = api::kinds::body(&key.resource, object).expect("the object is valid");
+///     Write { key, condition: Condition::Absent, change: Change::Put(body) }
+/// }
+///
+/// let node = json!({
+///     "apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}, "spec": {},
+///     "status": {"allocatable": {"cpu": "2", "memory": "8Gi", "pods": "10"}},
+/// });
+/// let pod = json!({
+///     "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web", "namespace": "default"},
+///     "spec": {"containers": [{"name": "web", "image": "nginx"}]},
+///     "status": {"phase": "Pending"},
+/// });
+/// let mut cluster = ViewBuilder::default();
+/// cluster.apply(Millis(1_000), vec![create(Key::new("nodes", "", "n1"), &node)]);
+/// cluster.apply(Millis(2_000), vec![create(Key::new("pods", "default", "web"), &pod)]);
+///
+/// // The scheduler only returns commands. The pod is bound when they are applied.
+/// let mut cache = scheduler::Cache::default();
+/// let decision = scheduler::decide(Context::of(&cluster.view()), &mut cache);
+/// for command in decision.commands {
+///     cluster.apply(Millis(3_000), command.writes);
+/// }
+/// let view = cluster.view();
+/// let bound = view.get("pods", "default", "web").expect("the pod exists");
+/// assert_eq!(bound.value()["spec"]["nodeName"], "n1");
+/// ```
 #[must_use]
 pub fn decide(context: Context<'_>, cache: &mut Cache) -> Decision {
     // A panic must leave the cache empty, not half updated.

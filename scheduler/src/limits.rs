@@ -6,13 +6,14 @@
 /// Binds or commands after which a decision ends. The next decision continues with the rest of the
 /// queue.
 pub const BINDS_MAX: usize = 96;
-/// Pods that fit, after which a trial of another set of nodes ends.
+/// The number of placed pods at which `placeable` stops.
 pub const TRIAL_PODS_MAX: usize = 2_000;
 /// Pods that one decision marks as unschedulable.
 pub const REFUSALS_MAX: usize = 16;
 /// Binds of one decision that get a `Scheduled` Event.
 pub const SCHEDULED_EVENTS_MAX: usize = 16;
-/// The same while more than `BACKLOG_PODS` are pending. An Event costs about as much as a bind.
+/// Binds of one decision that get an Event while more than `BACKLOG_PODS` are pending. An Event
+/// costs about as much as a bind.
 pub const SCHEDULED_EVENTS_MAX_IN_BACKLOG: usize = 4;
 /// The length of kube-scheduler's queue of Events, beyond which it drops them.
 pub const BACKLOG_PODS: u64 = 1_000;
@@ -22,7 +23,8 @@ pub const NODE_VISITS_MAX: usize = 10_000;
 /// A class without counters that has bound only one small pod needs no index. It counts one in this
 /// many of its nodes.
 pub const SINGLE_POD_PARTS: usize = 10;
-/// Such classes that are remembered.
+/// The most classes that are remembered for having had one pod, so that a second pod builds an
+/// index.
 pub const SINGLE_CLASSES_MAX: usize = 4_096;
 /// Bytes of a pod that count as one more visit of each node, because its terms and tolerations are
 /// checked there.

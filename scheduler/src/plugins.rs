@@ -27,6 +27,8 @@ pub(crate) fn filter(cycle: Cycle<'_>, node: NodeRef<'_>, overlay: &Overlay) -> 
     let with_nominated = add_nominated(cycle, node, overlay);
     filter_by_node(cycle, node, &with_nominated)?;
     filter_by_topology(cycle, node.info, &with_nominated)?;
+    // Fewer pods cannot break the other filters, but a nominated pod may have satisfied an
+    // affinity.
     match with_nominated {
         Cow::Owned(_) => filter_by_topology(cycle, node.info, overlay),
         Cow::Borrowed(_) => Ok(()),
@@ -56,6 +58,8 @@ pub(crate) fn obstacles(cycle: Cycle<'_>, node: NodeRef<'_>) -> BTreeSet<Reason>
     reasons
 }
 
+/// Adds to `overlay` the pods that wait for this node and have at least the class's priority. The
+/// result is borrowed if there are none.
 pub(crate) fn add_nominated<'a>(
     cycle: Cycle<'_>,
     node: NodeRef<'_>,
@@ -81,6 +85,7 @@ pub(crate) fn filter_by_node(
         .map_or(Ok(()), |volumes| volumes.filter(&cycle.class.profile, node, &overlay.claim_users))
 }
 
+/// Runs the filters that count pods in the node's domains.
 fn filter_by_topology(cycle: Cycle<'_>, node: &NodeInfo, overlay: &Overlay) -> Result<(), Reason> {
     pod_topology_spread::filter(cycle, node, overlay)?;
     inter_pod_affinity::filter(cycle, node, overlay)
@@ -104,7 +109,8 @@ pub(crate) fn score_resources(
 /// pod.
 type Scorer = fn(Cycle<'_>, &[Candidate<'_>], &mut Vec<i64>);
 
-/// `batch/index.rs` must put two nodes into different groups if one of these can distinguish them.
+/// The plug-ins whose scores depend on other nodes too. `batch/index.rs` must put two nodes into
+/// different groups if one of these can distinguish them.
 const SCORERS: [(Plugin, Scorer); 5] = [
     (Plugin::TaintToleration, node_affinity::score_taints),
     (Plugin::NodeAffinity, node_affinity::score_affinity),
@@ -124,10 +130,9 @@ pub(crate) fn score_candidates(
         let weight = cycle.class.profile.weight(plugin);
         if weight > 0 {
             scorer(cycle, candidates, &mut scores);
-            scores
-                .drain(..)
-                .enumerate()
-                .for_each(|(position, score)| report(position, plugin, weight * score));
+            for (position, score) in scores.drain(..).enumerate() {
+                report(position, plugin, weight * score);
+            }
         }
     }
 }

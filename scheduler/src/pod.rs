@@ -1,4 +1,10 @@
 //! A pod as the scheduler sees it (upstream: `PodInfo`). Each revision of a pod is read once.
+//!
+//! Pods are compared by hashes, so that equal pods share work:
+//! - A *template* has the scheduling fields of the spec, and is decoded once for all its pods.
+//! - A *cohort* has one template and equal labels, so a selector tests only one of its pods.
+//! - A *lane* has pending pods that also have the same condition, so a decision can skip them
+//!   together.
 mod excerpt;
 pub(crate) mod obstacle;
 pub(crate) mod resize;
@@ -30,23 +36,24 @@ pub(crate) fn is_index_label(key: &str) -> bool {
     INDEX_LABELS.contains(&key)
 }
 
+/// One revision of a pod that occupies a node or waits for one.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct PodInfo {
     /// Identifies the pod's namespace and name.
     pub(crate) id: Id,
     pub(crate) object: Arc<Object>,
     pub(crate) template: Arc<Template>,
-    /// Equal for pods that no selector and no counter can distinguish.
+    /// A hash that is equal for pods that no selector and no counter can distinguish.
     pub(crate) cohort: Id,
     /// The pod's PersistentVolumeClaims.
     pub(crate) claims: Vec<Key>,
     /// The pod's PodGroup.
     pub(crate) group: Option<Key>,
-    /// `None` for a pending pod.
+    /// The node to which the pod is bound, or `None` for a pending pod.
     pub(crate) node: Option<Id>,
     terminating: bool,
     pub(crate) started: Option<Millis>,
-    /// Empty for a bound pod.
+    /// The fields that only a pending pod needs. They are empty for a bound pod.
     pub(crate) pending: PendingState,
 }
 
@@ -72,7 +79,8 @@ pub(crate) struct UnschedulableCondition {
 }
 
 impl PodInfo {
-    /// Returns `None` for a pod that neither occupies a node nor waits for one.
+    /// Reads the scheduling fields of a pod. Returns `None` for a pod that neither occupies a node
+    /// nor waits for one.
     pub(crate) fn read(object: &Arc<Object>, templates: &mut Templates) -> Option<Self> {
         let node = node_name(object).map(Id::of_text);
         let terminating = object.facet.deleting.is_some();
@@ -141,7 +149,11 @@ impl PodInfo {
 }
 
 impl PendingState {
+    /// Reads a pending pod's nomination and condition, and computes the two hashes by which it
+    /// shares work with equal pods: `equivalence` for its class, and `lane` for its place in the
+    /// queue.
     fn read(pod: &PodInfo, excerpt: &Excerpt<'_>) -> Self {
+        // The controller matters because its selector defines the default spreading.
         let (kind, owner) =
             pod.object.facet.controller().map_or(("", ""), |owner| (&owner.kind, &owner.name));
         let equivalence =
@@ -149,6 +161,11 @@ impl PendingState {
         let nominated = nominated_node_name(&pod.object);
         let condition =
             condition(excerpt.status, POD_SCHEDULED, ConditionStatus::False, "Unschedulable");
+
+        // If a decision writes nothing for one pod, it skips the rest of the lane. So the lane
+        // covers all that decides about a write, including the current condition. The values of
+        // index labels are left out, because each pod of a StatefulSet would otherwise have its own
+        // lane.
         let labels = pod
             .object
             .facet
@@ -165,11 +182,7 @@ impl PendingState {
             nominated.unwrap_or("").as_bytes(),
             condition.unwrap_or(b""),
         ];
-        let read = |condition| UnschedulableCondition {
-            message: field(condition, &PodCondition::FIELD.message()).unwrap_or_default(),
-            since: time(condition, &PodCondition::FIELD.last_transition_time()),
-            probed: time(condition, &PodCondition::FIELD.last_probe_time()).unwrap_or_default(),
-        };
+
         Self {
             equivalence,
             lane: Id::of(
@@ -177,7 +190,18 @@ impl PendingState {
             ),
             node_affinity: excerpt.node_affinity.into(),
             nominated: nominated.map(Id::of_text),
-            unschedulable: condition.map(read).map(Box::new),
+            unschedulable: condition.map(UnschedulableCondition::read).map(Box::new),
+        }
+    }
+}
+
+impl UnschedulableCondition {
+    /// Reads the JSON of the condition.
+    fn read(condition: &[u8]) -> Self {
+        Self {
+            message: field(condition, &PodCondition::FIELD.message()).unwrap_or_default(),
+            since: time(condition, &PodCondition::FIELD.last_transition_time()),
+            probed: time(condition, &PodCondition::FIELD.last_probe_time()).unwrap_or_default(),
         }
     }
 }

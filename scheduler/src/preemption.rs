@@ -1,4 +1,10 @@
 //! Finds the pods of lower priority whose removal lets a pod run (upstream: `DefaultPreemption`).
+//!
+//! `plan` finds the victims on one node, and `search` compares the plans of several nodes. Neither
+//! changes the cluster: they run the filters with an `Overlay`, which supposes that pods have left.
+//!
+//! A victim is always a bound pod of strictly lower priority. A PodDisruptionBudget is only a
+//! preference here: as in Kubernetes, it is violated if there is no other choice.
 use crate::cluster::node::{NodeInfo, NodeRef};
 use crate::limits::{VICTIM_BYTES_MAX, VICTIM_OVERHEAD_BYTES};
 use crate::plugins;
@@ -47,9 +53,9 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// The best plan has the fewest budget violations, then the lowest highest priority, the
-    /// smallest sum of priorities, the fewest victims, and the latest start of its most important
-    /// victim.
+    /// Returns a value by which the best plan sorts first. The best plan has the fewest budget
+    /// violations, then the lowest highest priority, the smallest sum of priorities, the fewest
+    /// victims, and the latest start of its most important victim.
     fn cost(&self) -> impl Ord + use<> {
         let (priority, started) =
             self.victims.iter().map(|victim| importance(victim)).max().unwrap_or_default();
@@ -63,7 +69,8 @@ impl Plan {
     }
 }
 
-/// Of two pods with equal priority, the one that started earlier is more important.
+/// Returns a value by which the most important pod sorts last. Of two pods with equal priority, the
+/// one that started earlier is more important.
 fn importance(pod: &PodInfo) -> (i64, Reverse<Millis>) {
     (pod.priority(), Reverse(pod.started.unwrap_or(Millis(u64::MAX))))
 }
@@ -71,11 +78,13 @@ fn importance(pod: &PodInfo) -> (i64, Reverse<Millis>) {
 /// Whether a preempted pod is still terminating on the nominated node, and that node can still
 /// become feasible.
 pub(crate) fn waits_for_victims(cycle: Cycle<'_>, nominated: NodeRef<'_>) -> bool {
-    let preempted = |pod: &Arc<PodInfo>| {
-        let status = raw::get(&pod.object.bytes, &Pod::FIELD.status()).unwrap_or_default();
-        condition(status, DISRUPTION_TARGET, ConditionStatus::True, PREEMPTED).is_some()
-    };
-    terminating(cycle, nominated).any(preempted) && is_resolvable(cycle, nominated)
+    terminating(cycle, nominated).any(|pod| was_preempted(pod)) && is_resolvable(cycle, nominated)
+}
+
+/// Whether the pod has the condition that a scheduler gives to its victims.
+fn was_preempted(pod: &PodInfo) -> bool {
+    let status = raw::get(&pod.object.bytes, &Pod::FIELD.status()).unwrap_or_default();
+    condition(status, DISRUPTION_TARGET, ConditionStatus::True, PREEMPTED).is_some()
 }
 
 /// Returns a plan without new victims, if the pods that are already terminating on the node free
@@ -89,6 +98,7 @@ pub(crate) fn plan_in_progress(cycle: Cycle<'_>, node: NodeRef<'_>) -> Option<Pl
     })
 }
 
+/// Returns the node's pods of lower priority that are being deleted.
 fn terminating<'a>(
     cycle: Cycle<'_>,
     node: NodeRef<'a>,
@@ -96,17 +106,21 @@ fn terminating<'a>(
     node.state.bound_below(cycle.class.template.priority).filter(|pod| pod.is_terminating())
 }
 
+/// Whether the node refuses the pod for a reason that removing pods might end.
 fn is_resolvable(cycle: Cycle<'_>, node: NodeRef<'_>) -> bool {
     plugins::filter(cycle, node, &Overlay::default()).is_err_and(Reason::is_resolvable)
 }
 
+/// Returns the overlay that supposes that `pods` have left the node.
 fn without<'a>(
     cycle: Cycle<'_>,
     node: NodeRef<'_>,
     pods: impl Iterator<Item = &'a Arc<PodInfo>>,
 ) -> Overlay {
     let mut overlay = Overlay::default();
-    pods.for_each(|pod| overlay.change(cycle, node.info, pod, -1));
+    for pod in pods {
+        overlay.change(cycle, node.info, pod, -1);
+    }
     overlay
 }
 
@@ -117,17 +131,19 @@ pub(crate) fn without_lower_priorities(
 ) -> Result<Overlay, Reason> {
     let template = &cycle.class.template;
     node.state.requests_below(template.priority).next().ok_or(Reason::NoVictims)?;
-    if cycle.volumes.is_some()
+
+    // If only requests matter, the node's sums for each priority save a pass over its pods.
+    let needs_each_pod = cycle.volumes.is_some()
         || cycle.class.filters_by_topology()
         || !template.ports.is_empty()
-        || !template.disks.is_empty()
-    {
+        || !template.disks.is_empty();
+    if needs_each_pod {
         return Ok(without(cycle, node, node.state.bound_below(template.priority)));
     }
     let mut overlay = Overlay::default();
-    node.state
-        .requests_below(template.priority)
-        .for_each(|requests| overlay.requested.add(requests, -1));
+    for requests in node.state.requests_below(template.priority) {
+        overlay.requested.add(requests, -1);
+    }
     Ok(overlay)
 }
 
@@ -158,6 +174,7 @@ pub(crate) fn search(
             }
             Err(reason) => refusals.add(reason, 1),
         }
+        // A sample of the nodes is enough, unless all its plans violate a budget.
         if within_budgets && plans.len() >= enough {
             break;
         }
@@ -168,8 +185,11 @@ pub(crate) fn search(
     })
 }
 
-/// Removes all pods of lower priority, and then puts back as many as possible: first those that a
-/// budget protects, and the most important first.
+/// Chooses the victims that must leave `node` so that the pod fits, or says why there are none.
+///
+/// It supposes that all pods of lower priority have left, and then puts back as many as possible. A
+/// pod that is put back earlier is more likely to stay. So those that a budget protects come first,
+/// and otherwise the more important ones.
 fn plan(
     cycle: Cycle<'_>,
     node: NodeRef<'_>,
@@ -178,6 +198,9 @@ fn plan(
 ) -> Result<Plan, Reason> {
     let mut overlay = without_lower_priorities(cycle, node)?;
     plugins::filter(cycle, node, &overlay)?;
+
+    // Some pods must stay in any case. Preempting a pod of the same gang would not bring the gang
+    // closer to its `minCount`, and a pod near the size limit cannot take a victim's condition.
     let mut lower: Vec<_> = node.state.bound_below(cycle.class.template.priority).collect();
     let in_gang = |pod: &PodInfo| gang.is_some() && pod.group.as_ref() == gang;
     for spared in lower
@@ -187,14 +210,20 @@ fn plan(
         let reason = if in_gang(spared) { Reason::NoVictims } else { Reason::VictimsTooLarge };
         plugins::filter(cycle, node, &overlay).or(Err(reason))?;
     }
-    // Of otherwise equal pods, a terminating pod is the better victim.
+
+    // The more important pods return first. Of otherwise equal pods, a terminating pod is the
+    // better victim.
     lower.sort_by_key(|pod| (Reverse(importance(pod)), pod.is_terminating()));
+    // A stable sort then moves the pods to the front whose budgets allow no further disruption.
+    // The budgets' counts are copied, because this plan may not be chosen.
     let mut used = budgets.used.clone();
     let mut lower: Vec<_> = lower
         .into_iter()
         .map(|pod| (!budgets.exist || budgets.disrupt(pod, &mut used), pod))
         .collect();
     lower.sort_by_key(|(allowed, _)| *allowed);
+
+    // Each pod whose return would make the node refuse the new pod is a victim.
     let mut plan = Plan { node: node.info.clone(), victims: Vec::new(), budget_violations: 0 };
     for (allowed, pod) in lower {
         overlay.change(cycle, node.info, pod, 1);
@@ -204,6 +233,8 @@ fn plan(
             plan.budget_violations += usize::from(!allowed);
         }
     }
+
+    // One command must hold all victims. Those that are terminating need no write.
     let written =
         plan.victims.iter().filter(|victim| !victim.is_terminating()).map(|victim| &victim.object);
     let bytes: usize =
@@ -215,6 +246,17 @@ struct Budget<'a> {
     key: &'a Key,
     selector: LabelSelector,
     status: Value,
+}
+
+impl<'a> Budget<'a> {
+    /// Decodes the selector and the status of a PodDisruptionBudget.
+    fn read(budget: &'a Arc<Object>) -> Self {
+        Self {
+            key: &budget.key,
+            selector: label_selector(&PodDisruptionBudget::FIELD.spec().selector().decode(budget)),
+            status: PodDisruptionBudget::FIELD.status().decode(budget),
+        }
+    }
 }
 
 /// The PodDisruptionBudgets of a view. Those of a namespace are decoded when they are first needed.
@@ -236,6 +278,7 @@ impl<'a> Budgets<'a> {
         }
     }
 
+    /// Counts the plan's new victims against their budgets, in `used`.
     pub(crate) fn charge(&mut self, plan: &Plan) {
         let mut used = std::mem::take(&mut self.used);
         for victim in plan.victims.iter().filter(|victim| !victim.is_terminating()) {
@@ -247,13 +290,11 @@ impl<'a> Budgets<'a> {
     /// Adds the pod's disruption to `used`, and returns whether all its budgets allow it.
     fn disrupt(&mut self, pod: &PodInfo, used: &mut BTreeMap<&'a Key, i64>) -> bool {
         let Object { key, facet, .. } = &*pod.object;
-        let read = |budget: &'a Arc<Object>| Budget {
-            key: &budget.key,
-            selector: label_selector(&PodDisruptionBudget::FIELD.spec().selector().decode(budget)),
-            status: PodDisruptionBudget::FIELD.status().decode(budget),
-        };
         let list = || {
-            self.view.list(PodDisruptionBudget::RESOURCE, Some(&key.namespace)).map(read).collect()
+            self.view
+                .list(PodDisruptionBudget::RESOURCE, Some(&key.namespace))
+                .map(Budget::read)
+                .collect()
         };
         let mut allowed = true;
         for budget in self.by_namespace.entry(key.namespace.clone()).or_insert_with(list) {
@@ -262,6 +303,7 @@ impl<'a> Budgets<'a> {
                 && !facet.labels.is_empty()
                 && budget.selector.matches(facet);
             let status = PodDisruptionBudgetStatus::new(&budget.status);
+            // An eviction has already charged the budget for each pod in `disruptedPods`.
             if selected && status.disrupted_pods().json().get(&*key.name).is_none() {
                 let used = used.entry(budget.key).or_default();
                 *used += 1;

@@ -58,6 +58,7 @@ pub(crate) enum ScoringStrategy {
     RequestedToCapacityRatio(Vec<(i64, i64)>),
 }
 
+/// The settings for the pods of one `schedulerName`. The defaults are those of kube-scheduler.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Profile {
     filters: [bool; PLUGINS.len()],
@@ -119,6 +120,8 @@ impl Profile {
         self.weights[plugin as usize]
     }
 
+    /// Whether the filter skips this resource. A profile can list `example.com/gpu` by its name, or
+    /// by its group `example.com`.
     pub(crate) fn ignores(&self, resource: &Resource) -> bool {
         let name = resource.name();
         let listed = |(group, _)| {

@@ -34,6 +34,7 @@ pub(crate) fn select(cycle: Cycle<'_>, seed: Id) -> Result<NodeRef<'_>, Diagnosi
     }
 }
 
+/// Returns those of `nodes` that pass all filters, and calls `refuse` for each other one.
 pub(crate) fn feasible<'a>(
     cycle: Cycle<'a>,
     nodes: impl Iterator<Item = NodeRef<'a>>,

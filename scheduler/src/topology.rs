@@ -1,4 +1,11 @@
 //! Counts pods by topology domain, for affinity, anti-affinity and spreading.
+//!
+//! A *domain* is the set of nodes with one value of a label, such as all nodes of one zone. A
+//! `Query` says which pods count, and by which label. Its `Counter` has the result, such as "3 pods
+//! of `app=web` in zone a, and 1 in zone b".
+//!
+//! A counter that follows the cluster's journal through `apply` must equal one that `count_plainly`
+//! builds from all pods.
 use crate::cluster::node::{NodeInfo, Presence};
 use crate::cluster::{Cluster, JournalEntry, add_population};
 use crate::id::Id;
@@ -30,6 +37,7 @@ impl NodeRules {
         }
     }
 
+    /// Whether the node matches the pod's node selector and its required node affinity.
     pub(crate) fn selects(&self, node: &NodeInfo) -> bool {
         self.template
             .node_selector
@@ -74,6 +82,7 @@ pub(crate) struct Query {
 }
 
 impl Query {
+    /// Creates a query whose id covers all that decides which pods count.
     pub(crate) fn new(key: TopologyKey, counted: Counted) -> Self {
         let (variant, ids): (Vec<u8>, Vec<Id>) = match &counted {
             Counted::Matching(selectors, presence) => (
@@ -128,21 +137,23 @@ impl Query {
         }
     }
 
-    /// Returns `None` if the node lacks the label.
+    /// Returns the node's domain, or `None` if the node lacks the label.
     pub(crate) fn domain(&self, node: &NodeInfo) -> Option<Id> {
         node.label(self.key.id).map(|value| if self.is_by_node() { node.id } else { value })
     }
 
     /// Returns the node's domain, if pods on this node count.
     pub(crate) fn counted_domain(&self, node: &NodeInfo) -> Option<Id> {
-        self.domain(node).filter(|_| match &self.counted {
+        let domain = self.domain(node)?;
+        let is_counted = match &self.counted {
             Counted::Spread { constraint, keys, rules, .. } if !self.is_by_node() => {
                 keys.iter().all(|key| node.label(*key).is_some())
                     && (!constraint.honors_affinity || rules.selects(node))
                     && (!constraint.honors_taints || rules.blocking_taint(node).is_none())
             }
             _ => true,
-        })
+        };
+        is_counted.then_some(domain)
     }
 
     /// Returns how often the pod counts.
@@ -167,6 +178,7 @@ impl Query {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counter {
     pub(crate) total: i64,
+    /// The number of counted pods in each domain.
     pods: BTreeMap<Id, i64>,
     /// For required spreading: the number of counted nodes in each domain.
     nodes: BTreeMap<Id, i64>,
@@ -175,7 +187,7 @@ pub(crate) struct Counter {
 }
 
 impl Counter {
-    /// Looks at every pod.
+    /// Counts by looking at every pod. Tests compare the faster ways with this one.
     pub(crate) fn count_plainly(query: &Query, cluster: &Cluster) -> Self {
         let mut counter = Self::default();
         for node in cluster.nodes_from(Id::default()) {
@@ -189,14 +201,14 @@ impl Counter {
         counter
     }
 
-    /// Looks at one pod of each cohort that may count.
+    /// Counts by looking at one pod of each cohort, because the others match the same selectors.
     pub(crate) fn count(query: &Query, cluster: &Cluster) -> Self {
         let mut counter = Self::default();
         if query.is_required_spread() {
             // The order of the rows is the order in memory.
-            (0..cluster.row_count())
-                .filter_map(|row| cluster.at(row))
-                .for_each(|node| counter.add_node(query, node.info, 1));
+            for node in (0..cluster.row_count()).filter_map(|row| cluster.at(row)) {
+                counter.add_node(query, node.info, 1);
+            }
         }
         let cohorts = &cluster.summary.cohorts;
         let searched: Vec<_> = match query.only_namespace() {
@@ -217,6 +229,7 @@ impl Counter {
         counter
     }
 
+    /// Updates the counter for one change from the cluster's journal.
     pub(crate) fn apply(&mut self, query: &Query, change: &JournalEntry, namespaces: &Namespaces) {
         match &change.pod {
             Some((pod, presence)) => self.add_pods(
@@ -265,6 +278,8 @@ impl Counter {
         let mut counts = [empty]
             .into_iter()
             .chain(self.histogram.iter().map(|(pods, domains)| (*pods, *domains)));
+        // Find the lowest count among the other domains: the changed one does not count at
+        // `before`.
         counts
             .find(|(pods, domains)| *domains > i64::from(*pods == before))
             .map_or(after, |(pods, _)| pods.min(after))

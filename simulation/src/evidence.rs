@@ -1,5 +1,9 @@
 //! The data that a run collects for the invariants: logs, API calls, watches, container runs, and
 //! the result of the recovery phase.
+//!
+//! The evidence has two sides. One is what clients, watchers and machines have experienced. The
+//! other is the committed log, which is applied once more after the run, and so gives the true
+//! state at each revision. Most invariants examine that history, or compare the first side with it.
 pub mod api_calls;
 pub(crate) mod autoscaling;
 pub mod commands;
@@ -30,8 +34,8 @@ use std::time::Duration;
 /// The process name under which the start and the end of the fault phase are recorded.
 pub const FAULT_PHASE: &str = "faults";
 
-/// How long a converged cluster is observed, to check that it writes nothing. Without controllers,
-/// this only gives the watchers time to catch up.
+/// Returns how long a converged cluster is observed, to check that it writes nothing. Without
+/// controllers, this only gives the watchers time to catch up.
 pub(crate) fn idle_period(size: Size) -> Duration {
     Duration::from_secs(if size.members_only() { 8 } else { 60 })
 }
@@ -58,7 +62,7 @@ pub struct ApiWatch {
 /// One event as a client read it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceivedEvent {
-    /// `ADDED`, `MODIFIED`, `DELETED`.
+    /// The type of the event: `ADDED`, `MODIFIED` or `DELETED`.
     pub what: String,
     pub uid: String,
     pub revision: u64,
@@ -90,7 +94,7 @@ impl ApiWatches {
 #[derive(Clone, Debug)]
 pub struct ProcessEvent {
     pub time: Nanos,
-    /// `m1`, `n2`, or [`FAULT_PHASE`].
+    /// The name of the process, such as `m1` or `n2`, or [`FAULT_PHASE`].
     pub process: String,
     pub what: Transition,
 }
@@ -172,7 +176,7 @@ pub struct StaleService {
     pub seconds: u64,
 }
 
-/// The input of the log invariants.
+/// All that the invariants know about one run.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
     pub members: LogEvidence,
@@ -194,9 +198,10 @@ pub struct Evidence {
     pub volume_uses: Vec<(String, Vec<VolumeUse>)>,
     pub mounts: Vec<MountEvent>,
     pub storage: storage::StorageEvidence,
-    /// `None` if the scenario has no cloud.
+    /// What has happened in the cloud; `None` if the scenario has none.
     pub cloud: Option<CloudHistory>,
-    /// Includes the start (`Up`) and the end (`Down`) of the fault phase.
+    /// The changes of all processes, and also the start (`Up`) and the end (`Down`) of the fault
+    /// phase.
     pub process_events: Vec<ProcessEvent>,
     /// The reason why the cluster did not converge in time, if any.
     pub convergence_error: Option<String>,
@@ -210,6 +215,6 @@ pub struct Evidence {
     /// The number of workload requests that got a response.
     pub answered: u64,
     pub unanswered: u64,
-    /// `None` if the cluster was not recovered.
+    /// The facts about the last recovery; `None` if the cluster was not recovered.
     pub recovery: Option<RecoveryEvidence>,
 }

@@ -1,5 +1,12 @@
 //! The list of fault kinds, and fault plans. A plan is drawn before the run, printed as text with a
 //! failure, and reduced by the minimizer.
+//!
+//! A kind of fault is a [`Fault`] with three functions: one draws its targets, one begins it, and
+//! one undoes it. The last two act through the trait `FaultTarget`, which the harness implements. A
+//! [`PlannedFault`] gives a kind its time and targets, as in `at 3s for 500ms cut m1 n2`.
+//!
+//! Each seed uses only some of the kinds. Faults may overlap, so undoing one can also undo a part
+//! of another. `run.rs` then begins the rest of that other fault again.
 mod certificates;
 mod clocks;
 mod cloud;
@@ -116,7 +123,7 @@ pub(crate) const WEBHOOKS_WORKLOAD: &str = "webhooks";
 /// Enough draws for a kind to produce every combination of members and agents that it supports.
 const SAMPLE_DRAWS: u64 = 64;
 
-/// Looks up a kind by its current or its old name.
+/// Looks up a kind by its name.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static Fault> {
     ALL.into_iter().find(|fault| fault.name == name)
@@ -177,7 +184,7 @@ impl PlannedFault {
         let mut amount = 0;
         for word in rest {
             match (Process::read(word), word.parse()) {
-                (Some(one), _) => targets.push(one),
+                (Some(process), _) => targets.push(process),
                 (None, Ok(number)) => amount = number,
                 (None, Err(_)) => {
                     return Err(format!(
@@ -191,7 +198,11 @@ impl PlannedFault {
         Self { at: millis(at)?, lasts, is_permanent, fault, targets, amount }.validate()
     }
 
-    /// Checks the targets and the amount against the kind.
+    /// Checks that a parsed line suits its kind of fault: in its duration, in the number and the
+    /// types of its targets, and in its amount.
+    ///
+    /// A kind does not declare which targets it takes. This function finds that out by letting the
+    /// kind draw targets, so a file can name only the forms that a seed could produce.
     fn validate(self) -> Result<Self, String> {
         let wanted = self.fault.target_count(Size::default()).unwrap_or(0);
         let name = self.fault.name;
@@ -208,8 +219,11 @@ impl PlannedFault {
                 self.targets.len()
             ));
         }
+
+        // Some draw must have members and agents at the same positions as the line. For example,
+        // `reboot m1` is refused, because that kind draws only agents.
         let members = |targets: &[Process]| {
-            targets.iter().map(|one| matches!(one, Process::Member(_))).collect::<Vec<_>>()
+            targets.iter().map(|target| matches!(target, Process::Member(_))).collect::<Vec<_>>()
         };
         let sample =
             |seed: u64| (self.fault.draw)(&mut RandomStream::new(seed, "form"), Size::default());
@@ -238,7 +252,7 @@ impl PlannedFault {
 }
 
 impl Fault {
-    /// The workload without which the fault has no target, if there is one.
+    /// Returns the workload without which the fault has no target, if there is one.
     #[must_use]
     pub fn workload(&self) -> Option<&'static str> {
         let is_in = |faults: &[&Self]| faults.iter().any(|fault| fault.name == self.name);
@@ -246,8 +260,8 @@ impl Fault {
         of_cloud.or_else(|| is_in(&webhook::ALL).then_some(WEBHOOKS_WORKLOAD))
     }
 
-    /// The number of processes that the fault names, or `None` if it is impossible in a cluster of
-    /// this size.
+    /// Returns the number of processes that the fault names, or `None` if it is impossible in a
+    /// cluster of this size.
     pub(crate) fn target_count(&self, size: Size) -> Option<usize> {
         (self.draw)(&mut RandomStream::new(0, "form"), size).map(|(targets, _)| targets.len())
     }

@@ -22,26 +22,28 @@ impl Detection {
     pub fn read_all(text: &str) -> Result<Vec<Self>, String> {
         let mut sections = text.split("\nbug ");
         let defaults = sections.next().unwrap_or_default();
-        let read = |section: &str| {
-            let (heading, lines) = section.split_once('\n').unwrap_or((section, ""));
-            let invalid = |error: &str| format!("bug {heading}: {error}");
-            let words: Vec<&str> = heading.split(' ').collect();
-            let [name, "violates", invariant, "with", "seed", seed] = words[..] else {
-                return Err(invalid("say `bug NAME violates INVARIANT with seed N`"));
-            };
-            let bug = Bug::ALL.iter().find(|bug| bug.name() == name);
-            let settings = ScenarioFile::read(&format!("{defaults}\n{lines}"));
-            Ok(Self {
-                bug: *bug.ok_or_else(|| invalid("there is no such bug"))?,
-                seed: seed.parse().map_err(|_| invalid("the seed is not a number"))?,
-                invariant: invariant.to_owned(),
-                settings: settings.map_err(|error| invalid(&error))?,
-            })
-        };
-        sections.map(read).collect()
+        sections.map(|section| Self::read(section, defaults)).collect()
     }
 
-    /// The first line of its section.
+    /// Parses the section of one bug. Its settings follow the `defaults` at the top of the file.
+    fn read(section: &str, defaults: &str) -> Result<Self, String> {
+        let (heading, lines) = section.split_once('\n').unwrap_or((section, ""));
+        let invalid = |error: &str| format!("bug {heading}: {error}");
+        let words: Vec<&str> = heading.split(' ').collect();
+        let [name, "violates", invariant, "with", "seed", seed] = words[..] else {
+            return Err(invalid("say `bug NAME violates INVARIANT with seed N`"));
+        };
+        let bug = Bug::ALL.iter().find(|bug| bug.name() == name);
+        let settings = ScenarioFile::read(&format!("{defaults}\n{lines}"));
+        Ok(Self {
+            bug: *bug.ok_or_else(|| invalid("there is no such bug"))?,
+            seed: seed.parse().map_err(|_| invalid("the seed is not a number"))?,
+            invariant: invariant.to_owned(),
+            settings: settings.map_err(|error| invalid(&error))?,
+        })
+    }
+
+    /// Returns the first line of its section.
     #[must_use]
     pub fn heading(&self) -> String {
         format!("bug {} violates {} with seed {}\n", self.bug.name(), self.invariant, self.seed)

@@ -1,5 +1,21 @@
 //! Runs members (`control::wiring`) and agents (`node::agent`) on simulated adapters. The harness
 //! starts and kills them, applies faults, and records their states.
+//!
+//! # How it works
+//!
+//! The harness plays all that surrounds the production code. It owns the *machines*, whose disks
+//! and containers outlive a process. It is the *service manager*, which restarts a process that has
+//! failed. And it is the *operator*, who replaces a damaged member or recovers the cluster.
+//! `fault_target.rs` has what faults can do, and `convergence.rs` decides when the cluster has
+//! recovered from them.
+//!
+//! # What must stay true
+//!
+//! - A process can be killed at any await. `life` is its incarnation in the world, and delayed work
+//!   compares it first, so that it does not act on a later process.
+//! - At most one member loses data that it needs in a run, unless the cluster is recovered.
+//!   Otherwise acknowledged writes could be lost without any bug.
+//! - `heal` ends the faults, because the invariants then expect the cluster to converge.
 pub(crate) mod addresses;
 pub(crate) mod api_client;
 pub(crate) mod authority;
@@ -88,7 +104,7 @@ const FIRST_EPHEMERAL_PORT: u16 = 30_000;
 /// For the member with short retention: the interval of the retention task, and how many entries a
 /// follower may lag before it needs a snapshot.
 const RETENTION: (Duration, u64) = (Duration::from_secs(2), 50);
-/// The same for a cluster without nodes, which writes far fewer entries.
+/// The values of `RETENTION` for a cluster without nodes, which writes far fewer entries.
 const RETENTION_MEMBERS_ONLY: (Duration, u64) = (Duration::from_millis(300), 5);
 
 /// A shared handle to a simulated cluster.
@@ -131,6 +147,7 @@ pub(crate) struct NodeHost {
 #[derive(Default)]
 struct HarnessState {
     running: BTreeMap<Node, RunningProcess>,
+    /// The members that have completed a start, and so have joined the cluster.
     entered: BTreeSet<Node>,
     /// For each process, the number of active faults that keep it down.
     down: BTreeMap<Node, u32>,
@@ -162,8 +179,9 @@ struct HarnessState {
 
 #[derive(Default)]
 struct RunningProcess {
+    /// The incarnation of the node in which this process was started.
     life: u32,
-    /// `None` for an agent, and for a member that is starting.
+    /// The running member; `None` for an agent, and for a member that is starting.
     member: Option<Member>,
     operator: Option<control::operator::Operator>,
     /// Keeps the sources of the member's metrics.
@@ -189,11 +207,16 @@ impl NodeHost {
 }
 
 impl Harness {
-    /// Creates the disks and machines. Starts no process.
+    /// Creates the network, and all disks and machines that the run may need, including spare ones.
+    /// They outlive the processes, so that a restarted process finds what the last one has left. No
+    /// process starts yet.
     pub(crate) fn new(world: &World, scenario: &Scenario) -> Self {
+        // The simulator counts in nanoseconds.
         let network = Network::new(world, scenario.network_micros * 1_000);
         let mut devices = BTreeMap::new();
         let mut hosts = BTreeMap::new();
+
+        // The scenario lists the clocks of the members first, and then those of the nodes.
         let mut clocks = scenario.clocks.iter().copied();
         let mut set_clock = |nodes: &[Node]| {
             let (drift, wall) = clocks.next().unwrap_or_default();
@@ -204,20 +227,28 @@ impl Harness {
                 });
             }
         };
+
+        // A run that continues a real log must begin after the time of its last entry.
         if let Some(backup) = &scenario.from {
             world.shift_wall_clocks(backup.later_millis());
         }
         for node in (1..=scenario.size.members).map(Node) {
             set_clock(&[node]);
             if scenario.size.members_only() {
-                // Monotonic clocks of different machines have unrelated origins.
+                // Monotonic clocks of different machines have unrelated origins. They differ by up
+                // to 2^50 nanoseconds, which is about 13 days. Only runs without nodes model this,
+                // so they are the ones that would show a comparison across machines.
                 let offset = world.stream(&format!("clock {}", node.0)).below(1 << 50);
                 world.set_clock(node, |clock| clock.offset = offset);
             }
+            // The second disk is for the member that replaces this one if a fault destroys it.
             for node in [node, Node(node.0 + REPLACEMENT_OFFSET)] {
                 devices.insert(node, Device::new(world, node, scenario.disk_micros * 1_000));
             }
         }
+
+        // An agent and its machine are two hosts of the world with equal clocks, so that killing
+        // the agent leaves its containers running. A cloud gets spare machines that it can add.
         let load = Load::default();
         let mounts = MountLog::default();
         let names = (1..=scenario.size.nodes).map(|number| scenario.node(number));
@@ -232,6 +263,8 @@ impl Harness {
             let host = NodeHost::new(machine, SimulatedPlugin::new(scenario.node(number), &mounts));
             hosts.insert(agent, host);
         }
+
+        // Only the founder gets the backup. The other members join it, and receive its log.
         if let (Some(backup), Some(device)) = (&scenario.from, devices.get(&FOUNDER)) {
             device.preload(backup.files());
         }
@@ -273,7 +306,7 @@ impl Harness {
         self.members().into_iter().chain(self.hosts.keys().copied()).collect()
     }
 
-    /// Whether this member's machine is in use: neither lost nor spare.
+    /// Returns whether this member's machine is in use: neither lost nor spare.
     fn is_in_use(&self, node: Node) -> bool {
         match self.lock().lost {
             Some((lost, _)) if lost == node => false,
@@ -282,13 +315,13 @@ impl Harness {
         }
     }
 
-    /// Whether a member was replaced. The replacement may have started from a snapshot, without
-    /// earlier history.
+    /// Returns whether a member was replaced. The replacement may have started from a snapshot,
+    /// without earlier history.
     pub(crate) fn replaced(&self) -> bool {
         self.lock().lost.is_some_and(|(_, replaced)| replaced)
     }
 
-    /// The API addresses of the initial members.
+    /// Returns the API addresses of the initial members.
     pub(crate) fn apis(&self) -> Vec<String> {
         (1..=self.scenario.size.members).map(|number| api(Node(number)).to_string()).collect()
     }
@@ -325,45 +358,47 @@ impl Harness {
 
     /// Sets how often runtime calls fail and containers crash, on all machines.
     pub(crate) fn set_failure_rates(&self, rates: FailureRates) {
-        self.hosts.values().for_each(|host| host.machine.set_failure_rates(rates));
+        for host in self.hosts.values() {
+            host.machine.set_failure_rates(rates);
+        }
     }
 
-    /// The machines, by the name of their node.
+    /// Returns the machines, by the name of their node.
     pub(crate) fn machines(&self) -> BTreeMap<String, Machine> {
         self.existing_hosts().map(|(name, host)| (name, host.machine.clone())).collect()
     }
 
-    /// The Service rules of each machine, by node name.
+    /// Returns the Service rules of each machine, by node name.
     pub(crate) fn services(&self) -> BTreeMap<String, SimulatedServices> {
         self.existing_hosts().map(|(name, host)| (name, host.services.clone())).collect()
     }
 
-    /// When the machines have mounted and unmounted the volumes of plug-ins.
+    /// Returns when the machines have mounted and unmounted the volumes of plug-ins.
     pub(crate) fn mount_events(&self) -> Vec<MountEvent> {
         self.hosts.values().next().map(|host| host.plugin.events()).unwrap_or_default()
     }
 
-    /// The volumes of each machine, by node name.
+    /// Returns the volumes of each machine, by node name.
     pub(crate) fn volumes(&self) -> BTreeMap<String, SimulatedVolumes> {
         self.existing_hosts().map(|(name, host)| (name, host.volumes.clone())).collect()
     }
 
-    /// The pod routes of each machine, by node name.
+    /// Returns the pod routes of each machine, by node name.
     pub(crate) fn routes(&self) -> BTreeMap<String, Option<DesiredRoutes>> {
         self.existing_hosts().map(|(name, host)| (name, host.routes.last())).collect()
     }
 
-    /// The DNS data of each machine, by node name.
+    /// Returns the DNS data of each machine, by node name.
     pub(crate) fn names(&self) -> BTreeMap<String, Option<DnsInputs>> {
         self.existing_hosts().map(|(name, host)| (name, host.names.last())).collect()
     }
 
-    /// The rules of NetworkPolicies on each machine, by node name.
+    /// Returns the rules of NetworkPolicies on each machine, by node name.
     pub(crate) fn policies(&self) -> BTreeMap<String, Option<PolicyTable>> {
         self.existing_hosts().map(|(name, host)| (name, host.policies.last())).collect()
     }
 
-    /// The state before the first log entry.
+    /// Returns the state before the first log entry.
     pub(crate) fn initial_state(&self) -> State {
         let backup = || self.scenario.from.as_ref().map(|backup| backup.initial_state().clone());
         self.lock().recovery.begun.clone().or_else(backup).unwrap_or_default()
@@ -376,18 +411,25 @@ impl Harness {
         }
     }
 
-    /// The objects that need not converge.
+    /// Returns the objects that need not converge.
     pub(crate) fn exempt(&self) -> &BTreeSet<Uid> {
         static NOTHING: BTreeSet<Uid> = BTreeSet::new();
         self.scenario.from.as_ref().map_or(&NOTHING, Backup::unconverged)
     }
 
-    /// The files of each member, by member name.
+    /// Returns the files of each member, by member name.
     pub(crate) fn disks(&self) -> BTreeMap<String, Files> {
         self.members().into_iter().map(|node| (name(node), self.devices[&node].files())).collect()
     }
 
+    /// Starts a member from what its disk has, with the same `wire` as in production. `life` is the
+    /// incarnation of this process.
+    ///
+    /// A failed start is handled as an operator would: data that a fault has destroyed leads to the
+    /// replacement of the member. Any other error leads to another try, and so does damage that no
+    /// fault explains.
     async fn start_member(&self, node: Node, life: u32) {
+        // After a recovery, an emptied machine waits for its turn to join.
         let Some(founder) = self.is_founder(node) else { return };
         let disk = self.devices[&node].open();
         let log = match Log::open(disk.clone(), self.log_options()) {
@@ -398,11 +440,16 @@ impl Harness {
             }
             Err(error) => return self.restart_later(node, life, error.to_string()),
         };
+
+        // Simulated disk calls return at once, so the time that they would take passes here.
         rt::sleep(disk.simulated_latency()).await;
         if self.devices[&node].lost_data_silently() {
             let error = "the disk lost synced data, and the member cannot detect it".into();
             return self.handle_damage(node, life, "undetected losses of synced data", error);
         }
+
+        // Put the member together, with simulated implementations of its interfaces. If the keys
+        // cannot be opened, `open_keys` arranges the restart or the replacement.
         let Some(keys) = self.open_keys(node, life, disk.clone()) else { return };
         let info = self.info(node);
         let identity = self.member_identity(node, founder);
@@ -444,9 +491,12 @@ impl Harness {
         };
         self.keep_authority(node, wired.authority.get());
         if self.keep_former(node, life, &wired.member) {
-            // Its clients would see the history that the recovery has lost.
+            // This member is from before a recovery. It runs, but gets no clients, because they
+            // would see the history that the recovery has lost.
             return wired.begin(api(node), Vec::new());
         }
+
+        // Let clients in. Without nodes there is only the log, and no API or controller runs.
         if self.scenario.uses_log_endpoints() {
             self.log_endpoints.open(node, wired.member.clone());
         }
@@ -456,6 +506,8 @@ impl Harness {
             rt::spawn("api", serve(endpoint, wired.api.clone(), staleness));
             wired.begin(api(node), Vec::new());
         }
+
+        // Only now do faults and checks see the member as running.
         let mut inner = self.lock();
         inner.entered.insert(node);
         if let Some(running) = inner.running.get_mut(&node).filter(|running| running.life == life) {
@@ -503,8 +555,8 @@ impl Harness {
         Ok(Arc::new(TappedSessions(sessions, self.session_observer(node, peer))))
     }
 
-    /// Only the last member gets the scenario's retention limit, so that the logs of the others can
-    /// be compared.
+    /// Returns the member's settings. Only the last member gets the scenario's retention limit, so
+    /// that the logs of the others can be compared.
     fn tuning(&self, node: Node) -> Tuning {
         let Scenario { ring_events, checkpoint_entries, .. } = *self.scenario;
         let format_max = self.format_max(node);
@@ -530,12 +582,14 @@ impl Harness {
         }
     }
 
-    /// Runs an agent until it is killed.
+    /// Runs the production agent on a simulated machine, until it is killed or the machine shuts
+    /// down. Each start builds a new agent, which knows only what the machine has kept.
     async fn run_agent(&self, node: Node) {
         let host = &self.hosts[&node];
         host.network.begin();
         let network = Arc::new(host.network.clone());
         let number = node.0 - AGENTS;
+        // Each /24 holds up to 250 agents, so that the last byte is always that of a host.
         let ip = format!("10.0.{}.{}", 1 + number / 250, 1 + number % 250);
         // An ephemeral port, which changes with each restart.
         let port = FIRST_EPHEMERAL_PORT
@@ -546,6 +600,8 @@ impl Harness {
         let sessions =
             self.sessions(node, &peer, &address).expect("an agent's name and address are valid");
         let renewal = self.renewal(node, &sessions);
+
+        // Describe the machine. Its ids change with a reinstallation and a reboot, as real ones do.
         let backup_node = self.scenario.from.as_ref().and_then(|backup| backup.backup_node(number));
         let (cores, memory_bytes) = backup_node
             .map_or((NODE_CORES, NODE_MEMORY_BYTES), |backup_node| {
@@ -564,6 +620,9 @@ impl Harness {
             ip: self.node_ip(node),
             ..node::agent::machine::Machine::default()
         };
+
+        // The interfaces are handles to the state of the host. So containers, rules and files
+        // outlive this agent, and faults and checks can reach them.
         let parts = node::agent::AgentParts {
             node: self.node_name(node),
             members: self.known_members(node).await,
@@ -629,7 +688,7 @@ impl Harness {
         });
     }
 
-    /// Whether the member with the faulty disk reports a damaged log.
+    /// Returns whether the member with the faulty disk reports a damaged log.
     pub(crate) fn reports_injected_damage(&self) -> bool {
         let corruptible = self.lock().corruptible;
         let member = corruptible.and_then(|node| self.member(node));
@@ -644,7 +703,7 @@ impl Harness {
         self.redirect_lost_agents();
         let corruptible = {
             let inner = self.lock();
-            inner.corruptible.filter(|_| inner.lost.is_none())
+            if inner.lost.is_none() { inner.corruptible } else { None }
         };
         let Some(node) = corruptible else { return };
         match self.member(node).map(|member| member.status().health) {
@@ -661,7 +720,7 @@ impl Harness {
         }
     }
 
-    /// Coverage counters of disk faults.
+    /// Returns the coverage counters of disk faults.
     pub(crate) fn disk_counters(&self) -> BTreeMap<&'static str, u64> {
         let mut counters = self.lock().outcomes.clone();
         for name in ["bits flipped in history", "shared disks freed"] {
@@ -672,7 +731,7 @@ impl Harness {
         counters
     }
 
-    /// The member on `node`, if it runs.
+    /// Returns the member on `node`, if it runs.
     pub(crate) fn member(&self, node: Node) -> Option<Member> {
         let life = self.world.incarnation(node);
         let inner = self.lock();
@@ -686,12 +745,12 @@ impl Harness {
             .find(|member| member.leading().is_some())
     }
 
-    /// The leader's current view.
+    /// Returns the leader's current view.
     pub(crate) fn view(&self) -> Option<Arc<View>> {
         Some(self.leader()?.view())
     }
 
-    /// The newest view of any running member.
+    /// Returns the newest view of any running member.
     pub(crate) fn newest_view(&self) -> Arc<View> {
         let views = self.members().into_iter().filter_map(|node| Some(self.member(node)?.view()));
         views.max_by_key(|view| view.index()).unwrap_or_default()
@@ -717,7 +776,9 @@ impl Harness {
             self.replace(lost);
         }
         self.network.heal();
-        self.cloud.iter().for_each(SimulatedCloud::heal);
+        if let Some(cloud) = &self.cloud {
+            cloud.heal();
+        }
         self.webhooks.heal();
         self.network.set_mean(self.scenario.network_micros * 1_000);
         self.lock().down.clear();

@@ -1,5 +1,10 @@
 //! The properties that every run must have. Each is a file with a check, its source, and a test
 //! that violates it.
+//!
+//! A check is a function of the [`Evidence`], and runs after the run has ended. So it sees the
+//! whole history, cannot disturb the run, and can be tested with evidence that is written by hand.
+//! It must accept all that a correct cluster may do under faults: for example, a request without a
+//! response may or may not have taken effect.
 mod api_fresh;
 mod api_linearizable;
 mod api_watch;
@@ -306,7 +311,7 @@ pub const ALL: &[Invariant] = &[
     ),
 ];
 
-/// Returns all violations.
+/// Runs every check, and returns one violation for each invariant that does not hold.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     ALL.iter()

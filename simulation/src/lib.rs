@@ -4,6 +4,10 @@
 //! A `scenario` says which `workloads` and `faults` a run has. The `harness` starts members and
 //! agents in the `world`, on simulated `adapters`. The `invariants` then check the run's
 //! `evidence`. Start reading at `run.rs`.
+//!
+//! One rule holds everywhere: a scenario and its seed decide the whole run. So no code of a run may
+//! read a real clock, start a thread, or take a random number that does not come from the seed.
+//! That is what lets `sweep.rs` repeat a failure, and `minimize.rs` reduce it.
 pub mod adapters;
 pub mod evidence;
 pub mod external_run;

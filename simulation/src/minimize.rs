@@ -1,6 +1,11 @@
 //! Reduces a failing scenario. Tries fewer faults, fewer clients, a shorter fault phase, fewer
 //! nodes and simpler settings, in that order. Keeps a reduction only if the same invariant still
 //! fails.
+//!
+//! Any change of a scenario changes the order of all later events, so a smaller scenario can miss
+//! the bug by chance. Each candidate therefore gets several seeds, and the result may have another
+//! seed than the original. The best scenario so far has always failed in a real run, so the search
+//! can stop at any time. Its result is small, but need not be the smallest.
 use super::faults::Process;
 use super::scenario::expectations::EXPECTED;
 use super::scenario::{ClientGroup, Scenario, SessionKind};
@@ -106,6 +111,7 @@ impl Search<'_> {
         false
     }
 
+    /// Removes as many faults as possible.
     fn faults(&mut self) {
         delta_debug(self.best.plan.clone(), &mut |plan| {
             let candidate = Scenario { plan: plan.to_vec(), ..self.best.clone() };
@@ -113,17 +119,19 @@ impl Search<'_> {
         });
     }
 
+    /// Removes as many clients as possible. The groups are split, so that single clients can go.
     fn clients(&mut self) {
-        let one = |group: &ClientGroup| {
+        let split = |group: &ClientGroup| {
             vec![ClientGroup { count: 1, ..group.clone() }; usize::from(group.count)]
         };
-        let all: Vec<ClientGroup> = self.best.client_groups.iter().flat_map(one).collect();
+        let all: Vec<ClientGroup> = self.best.client_groups.iter().flat_map(split).collect();
         delta_debug(all, &mut |client_groups| {
             let candidate = Scenario { client_groups: client_groups.to_vec(), ..self.best.clone() };
             self.attempt(&candidate)
         });
     }
 
+    /// Halves the fault phase while the run still fails, and every fault still begins within it.
     fn span(&mut self) {
         loop {
             let mut candidate = self.best.clone();
@@ -136,6 +144,7 @@ impl Search<'_> {
         }
     }
 
+    /// Finds the fewest nodes with which the run still fails, and every fault still has its target.
     fn nodes(&mut self) {
         // The nodes of a backup are fixed by its log.
         if self.best.from.is_some() {
@@ -155,12 +164,14 @@ impl Search<'_> {
         }
     }
 
+    /// Switches off one complication after the other: failures of the runtime, wrong clocks, QUIC,
+    /// and short retention.
     fn simplify(&mut self) {
         let mut reliable = self.best.clone();
         reliable.failure_rates = reliable.failure_rates.without_failures();
         self.attempt(&reliable);
         let mut exact = self.best.clone();
-        exact.clocks.iter_mut().for_each(|clock| *clock = (0, 0));
+        exact.clocks.fill((0, 0));
         self.attempt(&exact);
         let simulated = Scenario { sessions: SessionKind::Simulated, ..self.best.clone() };
         self.attempt(&simulated);
@@ -177,16 +188,11 @@ fn delta_debug<T: Clone>(all: Vec<T>, fails: &mut dyn FnMut(&[T]) -> bool) -> Ve
     }
     let mut best = all;
     let mut parts = 2;
+
+    // Cut the list into parts, and try it without each of them. If every part is needed, cut finer.
     while best.len() > 1 {
         let size = best.len().div_ceil(parts);
-        let without = |part: usize| -> Vec<T> {
-            let cut = part * size..((part + 1) * size).min(best.len());
-            best.iter()
-                .enumerate()
-                .filter(|(at, _)| !cut.contains(at))
-                .map(|(_, one)| one.clone())
-                .collect()
-        };
+        let without = |part: usize| without_range(&best, part * size..(part + 1) * size);
         let found = (0..best.len().div_ceil(size)).map(without).find(|less| fails(less));
         match found {
             Some(less) => {
@@ -198,6 +204,12 @@ fn delta_debug<T: Clone>(all: Vec<T>, fails: &mut dyn FnMut(&[T]) -> bool) -> Ve
         }
     }
     best
+}
+
+/// Returns the items whose positions are outside `cut`.
+fn without_range<T: Clone>(items: &[T], cut: std::ops::Range<usize>) -> Vec<T> {
+    let kept = items.iter().enumerate().filter(|(at, _)| !cut.contains(at));
+    kept.map(|(_, item)| item.clone()).collect()
 }
 
 #[cfg(test)]

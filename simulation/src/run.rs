@@ -1,5 +1,18 @@
 //! One run: forms the cluster, runs the workloads under faults, lets the cluster recover, and
 //! checks the invariants.
+//!
+//! # How it works
+//!
+//! `run_phases` is the script of a run, and is itself a simulated task:
+//!
+//! 1. The cluster forms, without faults.
+//! 2. In the fault phase, the clients work while faults begin and end.
+//! 3. All faults end, and the cluster must converge within a time limit.
+//! 4. The converged cluster is left alone, and must write nothing.
+//!
+//! `run_world` drives the executor until the script has ended, and collects the evidence. The
+//! script reports no violation itself. It only records what has happened, and `run_scenario` gives
+//! that to the invariants afterwards. So a check cannot change the run that it judges.
 use super::evidence::{ApiWatches, Evidence, ServiceEvidence, Transition, idle_period};
 use super::evidence::{commands, counters};
 use super::faults::{self, FaultTarget, permanent};
@@ -22,7 +35,7 @@ use crate::world::trace::{Node, Trace};
 use crate::world::watchdog::Stuck;
 use crate::world::{Step, World};
 use consensus::Logged;
-use model::command::{Change, Command, Entry};
+use model::command::{Change, Command};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -81,7 +94,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// The result of a run that the watchdog gave up on.
+    /// Returns the result of a run that the watchdog gave up on.
     pub(crate) fn stuck(stuck: &Stuck) -> Self {
         Self {
             violations: vec![Violation::new(invariants::NO_PANIC_NO_LIVELOCK, stuck.to_string())],
@@ -137,11 +150,17 @@ pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
     Run { violations, trace, evidence, time, steps, faults, messages, lines, coverage, disks }
 }
 
+/// Drives the executor until the run's phases are over. Returns the evidence, the number of steps,
+/// and the numbers of delivered and lost messages. A run that ends in a livelock or exceeds its
+/// time still returns its evidence, so that the invariants can report it.
 fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence, u64, (u64, u64)) {
     let watches = ApiWatches::default();
     let counts = Counts::default();
     let over = Arc::new(AtomicBool::new(false));
     let found = Arc::new(Mutex::new(RecoveryResult::default()));
+
+    // The phases must sleep in virtual time, so they run as a task. It belongs to node 0, which no
+    // fault touches, and hands its result over through `found`.
     {
         let harness = harness.clone();
         let scenario = scenario.clone();
@@ -155,6 +174,9 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
             over.store(true, Ordering::Relaxed);
         });
     }
+
+    // Members have the numbers below `CLIENTS`. Each is observed after every poll of its tasks, so
+    // that the invariants also see a state that has lasted only for a moment.
     let mut steps = 0;
     let last = world.run(RUN_MAX + scenario.size.fault_phase_millis * 1_000_000, |step| {
         steps += 1;
@@ -165,6 +187,8 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
         }
         over.load(Ordering::Relaxed)
     });
+
+    // Collect the evidence. Calls into the members need the world, because they use `rt`.
     let RecoveryResult { recovery, convergence_error, idle_writes, timers, service } =
         std::mem::take(&mut *found.lock());
     let livelock = match last {
@@ -182,8 +206,12 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
         begun: harness.initial_state(),
         ..LogEvidence::default()
     };
+    // These are all runs of containers, on all machines.
     let lives = harness.machines().values().flat_map(|machine| machine.lives()).collect();
     let count = |number: &AtomicU64| number.load(Ordering::Relaxed);
+
+    // Some faults make things legitimate that would otherwise be violations, such as an expired
+    // watch or token. The evidence tells the invariants which of them this run had.
     let clocks_were_wrong = faults::MOVE_CLOCKS.iter().any(|fault| scenario.has_fault(fault));
     let evidence = Evidence {
         members,
@@ -218,6 +246,8 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
     (evidence, steps, harness.network.counts())
 }
 
+/// Leads the cluster through the phases of a run: forming, faults, recovery and rest. No phase
+/// fails the run by itself. The result says what was observed, and the invariants judge it.
 async fn run_phases(
     harness: &Harness,
     scenario: &Scenario,
@@ -227,22 +257,32 @@ async fn run_phases(
     let nodes = usize::from(scenario.size.nodes);
     if let Err(error) = form(harness, nodes).await {
         return RecoveryResult {
+            // `false` says that no final write has succeeded.
             recovery: observe_recovery(harness, false),
             convergence_error: Some(format!("the cluster did not form: {error}")),
             ..RecoveryResult::default()
         };
     }
     let mut worker = WorkloadClient::new(SETUP_CLIENT, harness, scenario, counts, watches);
+
+    // Objects with timers must exist before the clocks go wrong, to show that they work afterwards.
     let has_timers = nodes > 0 && scenario.has_fault(&faults::WRONG_CLOCKS);
     if has_timers {
         timers::create(&mut worker).await;
     }
+
+    // The fault phase. If some faults are permanent, the cluster must serve while they last, so
+    // that is observed at the same time.
     let working = start_clients(harness, scenario, watches, counts);
     harness.set_failure_rates(scenario.failure_rates);
     schedule_faults(harness, scenario);
+    // For node 0, `Up` and `Down` mark the beginning and the end of the fault phase.
     harness.record_event(Node::default(), Transition::Up);
     let (end, service) =
         futures::future::join(await_faults(harness, scenario), service::observe(harness)).await;
+
+    // The recovery. The cluster can come to rest only after the last write, so the clients, an
+    // upgrade and a member that was suspended must finish first.
     harness.heal();
     harness.record_event(Node::default(), Transition::Down);
     let done = until(CONVERGE_MAX, || {
@@ -257,11 +297,14 @@ async fn run_phases(
     }
     let timers =
         if has_timers { timers::observe(harness, &mut worker, end).await } else { Vec::new() };
+    // `wrote` says whether the cluster has accepted a write after the faults.
     let (wrote, mut converged) = if scenario.size.members_only() {
         recover_members(harness, worker).await
     } else {
         recover_cluster(harness, worker).await
     };
+
+    // The rest. A write now shows a loop, such as two controllers that undo each other's work.
     let idle_writes = if converged.is_ok() {
         watch_for_writes(harness, idle_period(scenario.size)).await
     } else {
@@ -275,6 +318,8 @@ async fn run_phases(
         };
         converged = until(CONVERGE_MAX, replaced).await;
     }
+
+    // Before the members are compared, they get time to fetch the history that they lack.
     if converged.is_ok() {
         harness.await_history().await;
         if !harness.equal() {
@@ -325,7 +370,8 @@ async fn recover_members(
     (wrote, until(MEMBERS_RECOVERY_MAX, converged).await)
 }
 
-/// After wrong clocks, the leader sets the log's time back with an entry.
+/// Waits until the log's time is not ahead of the wall clock. After wrong clocks, the leader sets
+/// it back with an entry.
 async fn await_log_time(harness: &Harness) {
     let is_on_time = || match harness.leader() {
         Some(leader) if leader.view().time() > rt::wall() + CLOCK_ERROR_MAX => Err(String::new()),
@@ -417,8 +463,8 @@ fn observe_recovery(harness: &Harness, wrote: bool) -> Recovery {
     Recovery { leader: harness.leader().is_some(), wrote, members: harness.final_states() }
 }
 
-/// Whether the command only deletes Events. They expire after an hour even in an idle cluster
-/// (kube-apiserver's `--event-ttl`).
+/// Returns whether the command only deletes Events. They expire after an hour even in an idle
+/// cluster (kube-apiserver's `--event-ttl`).
 fn only_expires_events(command: &Command) -> bool {
     command
         .writes
@@ -426,7 +472,8 @@ fn only_expires_events(command: &Command) -> bool {
         .all(|write| &*write.key.resource == "events" && write.change == Change::Delete)
 }
 
-/// The proxy repeats the Event about an invalid Secret every five minutes.
+/// Returns whether the command only writes Events of the ingress proxy, which repeats the Event
+/// about an invalid Secret every five minutes.
 fn repeats_ingress_event(command: &Command) -> bool {
     command.actor.ends_with(":rutter-ingress")
         && command.writes.iter().all(|write| &*write.key.resource == "events")
@@ -440,24 +487,24 @@ async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<String> {
     rt::sleep(period).await;
     let Some(leader) = harness.leader() else { return vec!["no member leads any more".into()] };
     let lines = leader.log(before + 1, leader.view().index()).unwrap_or_default();
-    let is_unexpected = |one: &Command| !only_expires_events(one) && !repeats_ingress_event(one);
-    let describe = |entry: Entry| {
-        let keys = |writes: &[model::command::Write]| {
-            writes.iter().map(|write| write.key.to_string()).collect::<Vec<_>>().join(" ")
-        };
-        let commands = entry.commands;
-        commands.into_iter().filter(is_unexpected).map(move |one| {
-            format!("{} ({}): {} {}", one.actor, one.agent, keys(&one.writes), one.note)
-        })
-    };
+    let is_unexpected =
+        |command: &Command| !only_expires_events(command) && !repeats_ingress_event(command);
     let entries = lines.into_iter().filter_map(|line| match line.what {
         Logged::Entry(entry) => Some(entry),
         _ => None,
     });
-    entries.flat_map(describe).collect()
+    let commands = entries.flat_map(|entry| entry.commands);
+    commands.filter(is_unexpected).map(|command| describe_command(&command)).collect()
 }
 
-/// Starts clients and watchers. Returns a counter of the clients that are still running.
+/// Names the author of a command and the objects that it writes.
+fn describe_command(command: &Command) -> String {
+    let keys: Vec<String> = command.writes.iter().map(|write| write.key.to_string()).collect();
+    format!("{} ({}): {} {}", command.actor, command.agent, keys.join(" "), command.note)
+}
+
+/// Starts clients and watchers. Returns a counter of the clients that are still running. The
+/// recovery waits until it is zero.
 pub(crate) fn start_clients(
     harness: &Harness,
     scenario: &Scenario,
@@ -467,6 +514,8 @@ pub(crate) fn start_clients(
     let working = Arc::new(AtomicU64::new(
         scenario.client_groups.iter().map(|group| u64::from(group.count)).sum(),
     ));
+
+    // Each client is a host of its own, and works for the length of the fault phase.
     let client_groups = scenario
         .client_groups
         .iter()
@@ -483,6 +532,9 @@ pub(crate) fn start_clients(
             working.fetch_sub(1, Ordering::Relaxed);
         });
     }
+
+    // Watchers are not counted. They run until the end, so that the invariants can compare what
+    // they have received with the whole log.
     if !scenario.size.members_only() {
         for (number, label) in (1..).zip(WATCH_SELECTORS) {
             let node = Node(WATCHERS + number);
@@ -510,6 +562,7 @@ pub(crate) fn start_clients(
     working
 }
 
+/// Starts a task for each fault of the plan, which begins the fault at its time and later ends it.
 pub(crate) fn schedule_faults(harness: &Harness, scenario: &Scenario) {
     let active: Arc<Mutex<BTreeMap<usize, faults::PlannedFault>>> = Arc::default();
     for (number, step) in permanent::with_durations(&scenario.plan).into_iter().enumerate() {
@@ -527,7 +580,9 @@ pub(crate) fn schedule_faults(harness: &Harness, scenario: &Scenario) {
             };
             (step.fault.undo)(&here, &step);
             // `undo` may have reset a state that an overlapping fault still needs.
-            others.iter().for_each(|other| (other.fault.begin)(&here, other));
+            for other in &others {
+                (other.fault.begin)(&here, other);
+            }
         });
     }
 }

@@ -1,5 +1,9 @@
 //! All settings of one run. A scenario prints itself as a scenario file, so a failure can be
 //! shared, edited and run again.
+//!
+//! A `ScenarioFile` fixes some settings, and the seed draws the others (`draw.rs`). The resulting
+//! [`Scenario`] is complete before the run begins, including the time of each fault. So the
+//! minimizer can remove one fault and keep the rest.
 pub(crate) mod draw;
 pub(crate) mod expectations;
 pub(crate) mod file;
@@ -41,6 +45,18 @@ pub enum SessionKind {
 }
 
 /// The settings of one run.
+///
+/// ```
+/// use simulation::{Scenario, ScenarioFile};
+///
+/// let file = ScenarioFile::read("nodes 2\nat 3s for 1s stop m1").expect("the file is valid");
+/// let scenario = Scenario::drawn(7, &file);
+/// assert_eq!(scenario.size.nodes, 2);
+/// assert_eq!(scenario.plan.len(), 1);
+///
+/// // The seed has chosen all other settings, and always chooses the same.
+/// assert_eq!(scenario.to_string(), Scenario::drawn(7, &file).to_string());
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scenario {
     pub seed: u64,
@@ -80,13 +96,13 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// Whether the run needs log endpoints and log watchers.
+    /// Returns whether the run needs log endpoints and log watchers.
     pub(crate) fn uses_log_endpoints(&self) -> bool {
         self.size.members_only() || self.has_workload(LOG_WORKLOAD)
     }
 
-    /// The number of members that begin with the previous version. The log of a backup keeps the
-    /// format that it has.
+    /// Returns the number of members that begin with the previous version. The log of a backup
+    /// keeps the format that it has.
     pub(crate) fn old_members(&self) -> u16 {
         let upgrades = self.from.is_none() && self.has_fault(&crate::faults::ROLLING_UPGRADE);
         if upgrades { self.size.members } else { 0 }
@@ -100,12 +116,13 @@ impl Scenario {
         self.client_groups.iter().any(|group| group.workload == name)
     }
 
-    /// Whether the members have a cloud provider. The nodes of a backup are in no simulated cloud.
+    /// Returns whether the members have a cloud provider. The nodes of a backup are in no simulated
+    /// cloud.
     pub(crate) fn has_cloud(&self) -> bool {
         self.has_workload(CLOUD_WORKLOAD) && self.from.is_none()
     }
 
-    /// The members' flags for ranges and domain. The cluster of a backup has its own.
+    /// Returns the members' flags for ranges and domain. The cluster of a backup has its own.
     pub(crate) fn network(&self) -> NetworkChoice {
         if !self.custom_ranges || self.from.is_some() {
             return NetworkChoice::default();
@@ -117,13 +134,13 @@ impl Scenario {
         }
     }
 
-    /// The election timeout of the member with this number, counted from 1.
+    /// Returns the election timeout of the member with this number, counted from 1.
     pub(crate) fn election_timeout(&self, number: u16) -> Duration {
         let all = &self.election_millis;
         Duration::from_millis(all[usize::from(number - 1) % all.len()])
     }
 
-    /// The name of the Node with this number, counted from 1.
+    /// Returns the name of the Node with this number, counted from 1.
     pub(crate) fn node(&self, number: u16) -> String {
         let backup_node = self.from.as_ref().and_then(|backup| backup.backup_node(number));
         backup_node.map_or_else(|| format!("n{number}"), |backup_node| backup_node.name.clone())
@@ -131,8 +148,10 @@ impl Scenario {
 }
 
 impl fmt::Display for Scenario {
-    /// Writes the format that `ScenarioFile::read` parses.
+    /// Writes the format that `ScenarioFile::read` parses. It writes the drawn settings too,
+    /// because the reader of the file would draw each missing one again.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The size comes first, because the parser needs it to understand a `clock` line.
         let Size { members, nodes, fault_phase_millis } = self.size;
         writeln!(f, "members {members}\nnodes {nodes}\nfor {}", span(fault_phase_millis))?;
         writeln!(f, "order {}", if self.order == Order::Fifo { "fifo" } else { "random" })?;
@@ -155,12 +174,15 @@ impl fmt::Display for Scenario {
         }
         writeln!(f, "watch-cache {}\ncheckpoint {}", self.ring_events, self.checkpoint_entries)?;
         writeln!(f, "ranges {}", if self.custom_ranges { "custom" } else { "default" })?;
-        let timeouts: Vec<String> = self.election_millis.iter().map(|one| span(*one)).collect();
+        let timeouts: Vec<String> =
+            self.election_millis.iter().map(|millis| span(*millis)).collect();
         writeln!(f, "election-timeouts {}", timeouts.join(" "))?;
         let FailureRates { pull_millis, call_millis, failing, crashing } = self.failure_rates;
         let pull = span(pull_millis);
         let call = span(call_millis);
         writeln!(f, "runtime pull {pull} call {call} failing {failing} crashing {crashing}")?;
+
+        // This line keeps the seed from drawing clocks, so only the wrong ones need to be listed.
         writeln!(f, "clocks exact")?;
         for (at, (drift, offset)) in
             self.clocks.iter().enumerate().filter(|(_, clock)| **clock != (0, 0))
@@ -170,9 +192,11 @@ impl fmt::Display for Scenario {
                 if at < members { ("m", at + 1) } else { ("n", at + 1 - members) };
             writeln!(f, "clock {letter}{number} drift {drift} offset {offset}")?;
         }
-        self.client_groups
-            .iter()
-            .try_for_each(|group| writeln!(f, "clients {} {}", group.count, group.workload))?;
+        for group in &self.client_groups {
+            writeln!(f, "clients {} {}", group.count, group.workload)?;
+        }
+
+        // A file without any line about faults would get drawn ones.
         if self.plan.is_empty() {
             writeln!(f, "faults none")?;
         }

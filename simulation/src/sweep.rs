@@ -1,4 +1,8 @@
 //! Runs many seeds in parallel, each in a new thread, and reports the failures.
+//!
+//! Runs share no state, so the number of threads changes no run. A first run captures no log lines,
+//! because most seeds pass. A seed that fails is run again to capture them, which works because the
+//! same seed gives the same run.
 use super::minimize::minimize;
 use super::report::marks::{self, Mark};
 use super::report::text;
@@ -100,15 +104,15 @@ pub struct Failure {
 pub struct Artifacts {
     pub seed: u64,
     pub failed: bool,
-    /// By member and file.
+    /// The files on each member's disk, by the member's name.
     pub disks: BTreeMap<String, Files>,
     /// The faults and the violations.
     pub marks: Vec<Mark>,
 }
 
 impl Artifacts {
-    /// Whether the first run is more relevant than the second. The lowest failed seed wins, or else
-    /// the highest seed.
+    /// Returns whether the first run is more relevant than the second. The lowest failed seed wins,
+    /// or else the highest seed.
     fn is_more_relevant((seed, failed): (u64, bool), (than, fails): (u64, bool)) -> bool {
         if fails { failed && seed < than } else { failed || seed > than }
     }
@@ -126,19 +130,19 @@ pub struct Report {
     pub traces: BTreeMap<u64, String>,
     /// Coverage counters, summed over all runs.
     pub coverage: BTreeMap<String, u64>,
-    /// Present if the options ask for artifacts.
+    /// The artifacts of the most relevant run, if the options ask for them.
     #[serde(skip)]
     pub artifacts: Option<Artifacts>,
 }
 
 impl Report {
-    /// Whether all seeds passed.
+    /// Returns whether all seeds passed.
     #[must_use]
     pub fn passed(&self) -> bool {
         self.failures.is_empty()
     }
 
-    /// The report as JSON.
+    /// Returns the report as JSON.
     #[must_use]
     pub fn json(&self) -> serde_json::Value {
         serde_json::to_value(self).unwrap_or_default()
@@ -187,7 +191,7 @@ pub fn in_fresh_thread(scenario: &Scenario, capture: Capture) -> Run {
         .unwrap_or_else(|stuck| Run::stuck(&stuck))
 }
 
-/// Like `in_fresh_thread`, with periodic status messages.
+/// Runs a scenario like `in_fresh_thread`, with periodic status messages.
 fn run_with_status(scenario: &Scenario, capture: Capture, progress: OnProgress) -> Run {
     let seed = scenario.seed;
     let size = scenario.size;
@@ -259,7 +263,8 @@ fn keep_artifacts(
     *kept = Some(artifacts);
 }
 
-/// The total is a lower bound, because the length of the recovery is not known in advance.
+/// Describes how far a run has come. The total is a lower bound, because the length of the recovery
+/// is not known in advance.
 fn format_status(seed: u64, size: Size, time: Nanos) -> String {
     let seconds = time / 1_000_000_000;
     let faults = size.fault_phase_millis / 1_000;
@@ -283,16 +288,21 @@ fn format_summary(seed: u64, run: &Run) -> String {
     )
 }
 
-/// Builds the report of a run that violated an invariant or was not deterministic.
+/// Builds the report of a run that violated an invariant or was not deterministic. Returns `None`
+/// for a run that has passed. It runs the scenario again for each further detail, so that an
+/// ordinary run need not record them.
 fn analyze_failure(
     scenario: &Scenario,
     run: &Run,
     options: &Options,
     progress: OnProgress,
 ) -> Option<Failure> {
+    // With `twice`, even a run without violations is repeated, to check its determinism.
     if run.violations.is_empty() && !options.twice {
         return None;
     }
+
+    // The further runs take a while, so the user learns of the violation first.
     for violation in &run.violations {
         let Violation { invariant, found } = violation;
         progress(Progress::Status(&format!(
@@ -302,7 +312,7 @@ fn analyze_failure(
     }
     // The second run checks determinism and captures the log lines.
     let rerun = match run.steps {
-        // The run hung, and would hang again.
+        // A run without steps has hung, and would hang again.
         0 => run.clone(),
         _ => run_with_status(
             scenario,
@@ -310,6 +320,9 @@ fn analyze_failure(
             progress,
         ),
     };
+
+    // A trace keeps only a digest for each thousand events. If the digests differ, two more runs
+    // record the events after the last equal one, to find the first difference.
     let mut violations = run.violations.clone();
     if let Some(parting) = run.trace.last_common_checkpoint(&rerun.trace) {
         let trace = |capture| in_fresh_thread(scenario, capture).trace;
@@ -321,6 +334,10 @@ fn analyze_failure(
     let first = violations.first()?.invariant.clone();
     let failed_seed = scenario.seed;
     let mut text_report = text::format_failure(scenario, &violations, &rerun, &options.command);
+
+    // The report is sent before the long search, and each smaller scenario as soon as it is found,
+    // so an interrupted search loses nothing. A run that only lacks determinism is not minimized,
+    // because the search runs each candidate once and could not notice that.
     let mut minimal = None;
     if options.minimize && !run.violations.is_empty() {
         progress(Progress::Line(&format!(
@@ -365,8 +382,11 @@ pub(crate) fn for_each_seed(
     let take = || {
         while !stop.load(Ordering::Relaxed) {
             let number = taken.fetch_add(1, Ordering::Relaxed);
+            if number >= seeds {
+                return;
+            }
             // Seeds do not wrap around.
-            let Some(seed) = from.checked_add(number).filter(|_| number < seeds) else { return };
+            let Some(seed) = from.checked_add(number) else { return };
             stop.fetch_or(!work(seed), Ordering::Relaxed);
         }
     };
@@ -382,13 +402,13 @@ pub(crate) fn for_each_seed(
 /// runs diverged.
 fn first_difference(capture: Capture, parting: u64, run: impl Fn(Capture) -> Trace) -> String {
     let capture = Capture { window: Some(parting), ..capture };
-    let one = run(capture);
-    let two = run(capture);
-    let mut pairs = one.windowed().iter().zip(two.windowed());
+    let first = run(capture);
+    let second = run(capture);
+    let mut pairs = first.windowed().iter().zip(second.windowed());
     match pairs.find(|(a, b)| a != b) {
         Some((a, b)) => format!("the runs diverge at: {a} | {b}"),
         None => {
-            let events = one.windowed().len();
+            let events = first.windowed().len();
             format!(
                 "two runs diverged after event {parting}, two more agreed there for {events} events"
             )

@@ -1,5 +1,9 @@
 //! The list of workloads. The clients of a workload repeat one kind of operation on a few shared
 //! objects. They record the responses, and the invariants check them.
+//!
+//! The objects are few so that clients compete for them. When the faults have ended, the cluster
+//! must be able to converge. So a workload that can leave an obstacle behind, such as a quota that
+//! blocks pods, has a `clean_up`, which `prepare_convergence` calls.
 mod attachments;
 mod autoscaling;
 mod bindings;
@@ -103,10 +107,10 @@ pub(crate) const NEVER_DRAWN: [&str; 7] = [
     hostile_templates::WORKLOAD.name,
 ];
 
-/// Looks up a workload by its current or its old name.
+/// Looks up a workload by its name.
 ///
 /// # Errors
-/// If the name is unknown. The error lists the valid names.
+/// Fails if the name is unknown. The error lists the valid names.
 pub fn find(name: &str) -> Result<&'static Workload, String> {
     let names = || ALL.map(|workload| workload.name).join(", ");
     ALL.into_iter()

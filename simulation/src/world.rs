@@ -1,5 +1,20 @@
 //! The deterministic executor. It runs the tasks of all nodes in one thread, in virtual time and in
 //! an order drawn from the seed. In a simulation, `rt` uses it instead of tokio.
+//!
+//! # How it works
+//!
+//! A [`Node`] here is any simulated host, such as a member, an agent or a client, and not only a
+//! Node of Kubernetes. Each task and each timer belongs to one, so a fault can kill or pause all
+//! that a host runs. [`World::step`] polls one ready task. When none is ready, the time jumps to
+//! the next timer, so waiting costs no real time.
+//!
+//! # What must stay true
+//!
+//! - Only one task runs at a time, and only the seed decides which one.
+//! - The executor's lock is not held while a task is polled or dropped, because both call back into
+//!   the executor for the time, for timers and for new tasks.
+//! - A killed process does nothing more. Its destructors still run, but they can start no task and
+//!   set no timer.
 pub mod clock;
 pub mod log_capture;
 pub(crate) mod panics;
@@ -33,9 +48,9 @@ const SECOND: Nanos = 1_000_000_000;
 /// Which of the ready tasks runs next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Order {
-    /// The one that has been ready longest.
+    /// The task that has been ready longest runs next.
     Fifo,
-    /// A random one.
+    /// The seed chooses one of the ready tasks.
     Random,
 }
 
@@ -61,6 +76,21 @@ pub struct Panicked {
 }
 
 /// A shared handle to the executor.
+///
+/// ```
+/// use simulation::world::trace::Node;
+/// use simulation::world::{Order, Step, World};
+/// use std::time::Duration;
+///
+/// const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
+///
+/// let world = World::new(1, Order::Fifo);
+/// world.spawn_on(Node(1), "sleeper", async { rt::sleep(Duration::from_secs(3_600)).await });
+///
+/// // The hour passes at once, and then nothing is left to do.
+/// assert_eq!(world.run(2 * HOUR_NANOS, |_| false), Step::Idle);
+/// assert!(world.time() >= HOUR_NANOS);
+/// ```
 #[derive(Clone)]
 pub struct World(Arc<Mutex<Executor>>);
 
@@ -75,6 +105,7 @@ struct Executor {
     tasks_made: u64,
     ready: VecDeque<u64>,
     woken: Arc<Mutex<Vec<u64>>>,
+    /// The timers by their virtual time. Equal times keep the order of their creation.
     timers: BTreeMap<(Nanos, u64), Timer>,
     timers_made: u64,
     nodes: BTreeMap<Node, NodeState>,
@@ -82,6 +113,7 @@ struct Executor {
     current: Option<(Node, u32)>,
     /// The name of the running or most recent task.
     task: &'static str,
+    /// The present virtual second, and the number of polls in it.
     polls: (u64, u64),
     trace: Trace,
     panics: Vec<Panicked>,
@@ -92,7 +124,7 @@ struct Executor {
 struct Task {
     node: Node,
     name: &'static str,
-    /// Absent while it is being polled.
+    /// The task's future. It is absent while it is being polled.
     body: Option<TaskFuture>,
     task_waker: Arc<TaskWaker>,
 }
@@ -126,13 +158,16 @@ struct NodeState {
     incarnation: u32,
     paused: bool,
     suspended: bool,
+    /// The running task has killed its own node, which dies when the poll returns.
     dying: bool,
+    /// The tasks that became ready during a pause.
     parked: Vec<u64>,
     /// Timers that became due during a suspension.
     asleep: Vec<(u64, Timer)>,
 }
 
-/// The watchdog competes for the lock, and parking_lot would then read the host's clock in a task.
+/// Locks a mutex of the standard library. parking_lot's would read the host's clock in a task when
+/// the watchdog competes for the lock.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -178,7 +213,7 @@ impl World {
         rt::enter(std::rc::Rc::new(self.clone()), body)
     }
 
-    /// Virtual time, the same for all.
+    /// Returns the virtual time, which is the same for all nodes.
     #[must_use]
     pub fn time(&self) -> Nanos {
         lock(&self.0).now
@@ -262,13 +297,14 @@ impl World {
         }
     }
 
-    /// Whether the running task has killed its own node. Its further messages must be dropped.
+    /// Returns whether the running task has killed its own node. Its further messages must be
+    /// dropped.
     #[must_use]
     pub fn dying(&self, node: Node) -> bool {
         lock(&self.0).nodes.get(&node).is_some_and(|state| state.dying)
     }
 
-    /// Whether the node is paused or suspended.
+    /// Returns whether the node is paused or suspended.
     #[must_use]
     pub fn paused(&self, node: Node) -> bool {
         lock(&self.0).nodes.get(&node).is_some_and(|state| state.paused)
@@ -349,7 +385,7 @@ impl World {
         body(&mut lock(&self.0).trace)
     }
 
-    /// The tasks that panicked so far.
+    /// Returns the tasks that panicked so far.
     #[must_use]
     pub fn panics(&self) -> Vec<Panicked> {
         lock(&self.0).panics.clone()
@@ -365,6 +401,10 @@ impl World {
     #[must_use]
     pub fn step(&self) -> Step {
         let mut core = lock(&self.0);
+        assert!(core.current.is_none(), "a task does not run the executor");
+
+        // The future is taken out of its task, so that it can be polled without the lock. The mark
+        // `queued` is cleared first, so that a wake-up during the poll queues the task again.
         let Some(id) = core.pick() else { return core.wait() };
         let Some(task) = core.tasks.get_mut(&id) else { return Step::Waited };
         let node = task.node;
@@ -372,6 +412,9 @@ impl World {
         let task_waker = task.task_waker.clone();
         let Some(mut body) = task.body.take() else { return Step::Waited };
         task_waker.queued.store(false, Ordering::Relaxed);
+
+        // From now on, `rt` answers with this node's clocks and random numbers. The poll takes some
+        // virtual time, and too many polls in one virtual second show a busy loop.
         let incarnation = core.node_state(node).incarnation;
         core.current = Some((node, incarnation));
         core.task = name;
@@ -380,8 +423,12 @@ impl World {
         core.polls = if core.polls.0 == second { (second, core.polls.1 + 1) } else { (second, 1) };
         let livelock =
             core.polls.1 > POLLS_A_SECOND_MAX + POLLS_A_NODE_MAX * core.nodes.len() as u64;
+        // The poll becomes a part of the run's trace.
         core.note_of(node, name, id, 0);
         drop(core);
+
+        // A panic ends only its task, and is recorded for the invariants. A panic that the
+        // production code has caught itself is recorded too, but its task goes on.
         let waker = Waker::from(task_waker);
         let result = poll_hook::within(|| {
             panics::catch(|| body.as_mut().poll(&mut Context::from_waker(&waker)))
@@ -397,6 +444,9 @@ impl World {
             task.body = Some(body);
         }
         lock(&self.0).current = None;
+
+        // A node cannot be killed while its own task runs, so that has waited until now. A fault
+        // that kills a process at its n-th await also acts here.
         if self.dying(node) {
             self.kill(node);
         }
@@ -465,7 +515,7 @@ impl Executor {
         self.ready.push_back(id);
     }
 
-    /// The next task to run; those of paused nodes are set aside.
+    /// Returns the next task to run; those of paused nodes are set aside.
     fn pick(&mut self) -> Option<u64> {
         self.ready.extend(lock(&self.woken).drain(..));
         while !self.ready.is_empty() {

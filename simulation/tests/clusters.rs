@@ -1,7 +1,6 @@
 //! The tests that run whole simulated clusters. Each takes seconds or more, so `make quick` leaves
-//! this module out. Loops over seeds, files and bugs are split into tests that run side by side.
-use simulation::{Options, Report, ScenarioFile};
-use std::path::Path;
+//! this module out. Loops over seeds and bugs are split into tests that run side by side.
+use simulation::{Options, Report};
 
 /// Defines one test for each `name = argument`, which calls `$check` with the argument.
 macro_rules! cases {
@@ -11,14 +10,6 @@ macro_rules! cases {
             $check($argument);
         }
     )+};
-}
-
-/// Defines one test for each name, which calls `$check` with the name, and lists them in `TESTS`.
-macro_rules! file_cases {
-    ($check:ident: $($name:ident),+ $(,)?) => {
-        pub(crate) const TESTS: &[&str] = &[$(stringify!($name)),+];
-        cases!($check: $($name = stringify!($name)),+);
-    };
 }
 
 mod backup;
@@ -34,8 +25,6 @@ mod log;
 mod log_size;
 mod member_equivalence;
 mod random;
-pub(crate) mod scenarios;
-pub(crate) mod seeds;
 
 /// Runs the seeds and asserts that all pass.
 fn sweep(options: &Options) -> Report {
@@ -43,13 +32,4 @@ fn sweep(options: &Options) -> Report {
     println!("{report}\n{:?}", report.coverage);
     assert!(report.passed(), "{report}");
     report
-}
-
-/// Returns the text and the settings of the file that a test is named after.
-fn read_file(folder: &str, test: &str) -> (String, ScenarioFile) {
-    let name = format!("{}.txt", test.replace('_', "-"));
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).join(&name);
-    let text = std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{name}: {error}"));
-    let settings = ScenarioFile::read(&text).unwrap_or_else(|error| panic!("{name}: {error}"));
-    (text, settings)
 }

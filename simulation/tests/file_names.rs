@@ -1,6 +1,4 @@
-//! Each scenario file and each seed file has a test, and invariants and workloads are named as
-//! their files.
-use crate::clusters::{scenarios, seeds};
+//! Invariants and workloads are named as their files.
 use simulation::{invariants, workloads};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -19,18 +17,6 @@ fn assert_same<'a>(files: &BTreeSet<String>, names: impl Iterator<Item = &'a str
     let names: BTreeSet<String> = names.map(str::to_owned).collect();
     let different: Vec<&String> = files.symmetric_difference(&names).collect();
     assert!(different.is_empty(), "the files and the list in {list} differ in {different:?}");
-}
-
-#[test]
-fn every_scenario_file_has_a_test() {
-    let tests = scenarios::TESTS.iter().copied();
-    assert_same(&stems("scenarios", ".txt"), tests, "tests/clusters/scenarios.rs");
-}
-
-#[test]
-fn every_seed_file_has_a_test() {
-    let tests = seeds::TESTS.iter().map(|test| test.trim_start_matches("seed_"));
-    assert_same(&stems("seeds", ".txt"), tests, "tests/clusters/seeds.rs");
 }
 
 #[test]

@@ -1,6 +1,16 @@
 //! Applies a log entry to the state (the fold), which yields outcomes and watch events. It only
 //! checks conditions and writes objects, so that every later version replays an old log to the same
 //! bytes. It reads no clock, random number or disk.
+//!
+//! Each command of an entry takes three steps. If the state still has an outcome for its id, the
+//! command is a retry and gets that outcome. Otherwise all its conditions are checked. Only if all
+//! hold are its writes carried out.
+//!
+//! What must stay true:
+//! - Entries are applied in the order of the log.
+//! - A command changes all of its objects or none.
+//! - Each changed object gets the next revision, and each revision has exactly one event.
+//! - A command is not applied again while its outcome is stored.
 use crate::state::{State, StoredOutcome};
 use crate::view::View;
 use bytes::Bytes;
@@ -16,9 +26,9 @@ use std::sync::Arc;
 /// The results of one entry.
 #[derive(Debug, Default)]
 pub struct Applied {
-    /// One for each command, in order.
+    /// The outcome of each command, in the order of the entry.
     pub outcomes: Vec<Outcome>,
-    /// One for each revision, in order.
+    /// The event of each new revision, in ascending order.
     pub events: Vec<Arc<WatchEvent>>,
 }
 
@@ -118,6 +128,8 @@ pub fn outcome(state: &State, id: CommandId) -> Option<Outcome> {
     })
 }
 
+/// Applies the command at position `number` of the entry `index`, and stores its outcome. A command
+/// whose outcome is already stored changes nothing, and gets that outcome again.
 fn command_once(
     state: &mut State,
     index: u64,
@@ -198,6 +210,10 @@ fn spliced(write: &Write, current: Option<&Arc<Object>>) -> Result<Option<Body>,
 
 /// Carries out the writes that `check` allowed. `checked` stays valid, because each write of a
 /// command has another key.
+///
+/// Each write that changes an object gets the next revision, and adds one event to `events`.
+/// `index` and `number` locate the command in the log, from which the uids of new objects are
+/// derived. If nothing changes, `last` of the outcome is below its `first`.
 fn perform(
     state: &mut State,
     (index, number): (u64, usize),
@@ -208,17 +224,26 @@ fn perform(
     let first = state.view.revision.next();
     let mut objects = Vec::with_capacity(command.writes.len());
     for ((position, write), checked) in command.writes.iter().enumerate().zip(checked) {
+        // `before` is the current object. If the log has only the difference from it, `spliced` is
+        // the whole new body.
         let CheckedWrite { before, spliced } = checked;
         let body = spliced.as_ref().or(write.change.body());
+
+        // A check, or an update to the same bytes, gets no revision and wakes no watcher. The
+        // caller still receives the object.
         if let Some(before) = &before
             && (write.change == Change::Check || body.is_some_and(|body| unchanged(before, body)))
         {
             objects.push(before.clone());
             continue;
         }
+
         let revision = state.view.revision.next();
         let (event_type, object) = match body {
             Some(body) => {
+                // An update keeps the object's uid and creation time. A create may bring its own,
+                // which admission has seen. Otherwise they follow from the log, so that all members
+                // and replays choose the same.
                 let time = state.view.time;
                 let new_identity = || match body.identity {
                     Some(chosen) => (chosen.uid, chosen.created(time)),
@@ -243,6 +268,8 @@ fn perform(
                 (EventType::Deleted, Arc::new(before.at(revision)))
             }
         };
+
+        // The revision is taken only now, so that a write without effect leaves no gap.
         state.view.revision = revision;
         objects.push(object.clone());
         events.push(Arc::new(WatchEvent {
@@ -256,7 +283,8 @@ fn perform(
     Outcome::Done { first, last: state.view.revision, objects }
 }
 
-/// A write that changes nothing gets no new revision, as in Kubernetes.
+/// Whether `body` equals the stored object. A write that changes nothing gets no new revision, as
+/// in Kubernetes.
 fn unchanged(before: &Object, body: &Body) -> bool {
     body.hole == before.hole.0 && before.has_text(&body.text)
 }

@@ -14,6 +14,7 @@ use model::revision::Revision;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
+/// The name of a snapshot while it is written. Only a complete file gets its final name.
 const UNFINISHED: &str = "base.new";
 
 /// The log index and revision of a base snapshot.
@@ -28,7 +29,7 @@ impl BasePosition {
         format!("base-{:020}-{:020}.snap", self.index, self.revision.0)
     }
 
-    /// An error of the device counts as damage.
+    /// Adds the name of this snapshot to an error. An error of the device counts as damage.
     fn error(self, error: SnapshotError) -> HistoryError {
         let cause = match &error {
             SnapshotError::Io(error) => error.get_ref().and_then(|error| error.downcast_ref()),
@@ -41,6 +42,7 @@ impl BasePosition {
         HistoryError::Base { name: self.name(), error }
     }
 
+    /// Parses a result of `name`. Returns `None` for any other file.
     fn of(name: &str) -> Option<Self> {
         let (index, revision) =
             name.strip_prefix("base-")?.strip_suffix(".snap")?.split_once('-')?;
@@ -145,6 +147,7 @@ pub(crate) fn verify(disk: &Arc<dyn Disk>, position: BasePosition) -> Result<(),
     snapshot::verify(&mut stream).map_err(|error| position.error(error))
 }
 
+/// Reads the caller's metadata, which follows the snapshot as length, checksum and bytes.
 fn read_note(input: &mut dyn Read) -> Result<Vec<u8>, SnapshotError> {
     let mut head = [0; 8];
     input.read_exact(&mut head)?;

@@ -4,6 +4,10 @@
 //!
 //! Keys: `m` the summary; `o` resource NUL namespace NUL name: an object; `k` number: an outcome.
 //! Numbers in keys are big endian, and values are the items of snapshots.
+//!
+//! A save writes only the difference from the previous save. After a crash, the database must hold
+//! a complete state or none. So the summary has a byte that says whether the save was finished, and
+//! `load` also compares the hash of the objects with the hash in the summary.
 use crate::encoding::{Decoder, Malformed};
 use crate::limits::{CHECKPOINT_BATCH_BYTES, CHECKPOINT_CACHE_BYTES, CHECKPOINT_OPEN_BYTES};
 use crate::log::frame::ChainHash;
@@ -125,10 +129,13 @@ impl Checkpoint {
         if parts.u32()? != VERSION {
             return Err(CheckpointError::Version);
         }
+
+        // This byte is 0 while a save of several batches is unfinished.
         if parts.take(1)? != [1] {
             return Ok(None);
         }
         let (summary, note) = items::take::<(StateSummary, Vec<u8>)>(&mut parts)?;
+
         let mut state = State::default();
         for item in self.database.iterator(IteratorMode::From(b"o", Direction::Forward)) {
             let (key, value) = item?;
@@ -148,6 +155,8 @@ impl Checkpoint {
             }
             items::restore_outcome(&mut Decoder(&value), &mut state)?;
         }
+
+        // Each insert has updated the hash, so a lost or outdated object shows here.
         let (wanted, chain) = summary.restore(&mut state);
         let found = state.view.hash;
         if found != wanted {
@@ -168,8 +177,12 @@ impl Checkpoint {
         chain: ChainHash,
         note: &[u8],
     ) -> Result<(), CheckpointError> {
+        // A large save is `split` into several batches, so that it is not copied into memory as a
+        // whole. The first of them marks the summary as unfinished.
         let mut writer =
             Writer { database: &self.database, batch: WriteBatch::default(), split: false };
+
+        // Write the changed objects. The two views share all others, so the comparison skips them.
         for (before, after) in self.saved.view.diff(&state.view) {
             match (before, after) {
                 (_, Some(after)) => {
@@ -182,6 +195,11 @@ impl Checkpoint {
             }
             writer.write_if_full()?;
         }
+
+        // Outcomes are numbered in the order of their arrival, and expire in that order. So the
+        // difference is two ranges. If the database has 10..20 and the state has 15..30, then
+        // 10..15 are deleted and 20..30 are written. `dropped` counts the expired outcomes, and so
+        // is the number of the first that is kept.
         let old = &self.saved.outcomes;
         let new = &state.outcomes;
         let old_end = old.dropped + old.order.len() as u64;
@@ -198,6 +216,9 @@ impl Checkpoint {
             writer.batch.put(outcome_key(number), value);
             writer.write_if_full()?;
         }
+
+        // The summary comes last, because it marks the checkpoint as complete. Without a
+        // write-ahead log, only the flush makes the batches durable.
         writer.batch.put(SUMMARY, summary(state, chain, note));
         writer.write()?;
         self.database.flush()?;
@@ -224,10 +245,13 @@ impl Checkpoint {
 struct Writer<'a> {
     database: &'a DB,
     batch: WriteBatch,
+    /// Whether a batch of this checkpoint was written before the last one.
     split: bool,
 }
 
 impl Writer<'_> {
+    /// Writes the batch if it has reached its limit, so that a large state is not copied into
+    /// memory as a whole.
     fn write_if_full(&mut self) -> Result<(), CheckpointError> {
         if self.batch.size_in_bytes() < CHECKPOINT_BATCH_BYTES {
             return Ok(());
@@ -249,6 +273,7 @@ impl Writer<'_> {
     }
 }
 
+/// Returns the options that the checkpoint and the history index share.
 pub(crate) fn database_options(table: &BlockBasedOptions) -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
@@ -270,6 +295,7 @@ fn unlogged() -> WriteOptions {
     options
 }
 
+/// Encodes the summary of a finished save.
 fn summary(state: &State, chain: ChainHash, note: &[u8]) -> Vec<u8> {
     let mut value = VERSION.to_le_bytes().to_vec();
     value.push(1);

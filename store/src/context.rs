@@ -12,6 +12,10 @@ pub struct Context<'a> {
     pub now: Millis,
     /// What admission webhooks and policies have said about the writes of this key.
     pub answers: &'a Answers,
+    /// Since when the leader has worked without an outage, or `Millis::EPOCH` if that is unknown.
+    /// The log does not record it, so it may only hold a command back, and never change or cause
+    /// one.
+    pub leading_since: Millis,
 }
 
 impl<'a> Context<'a> {
@@ -22,9 +26,9 @@ impl<'a> Context<'a> {
         Self::at(view, view.time())
     }
 
-    /// A context without answers.
+    /// Creates a context for the time `now`, without answers of webhooks or policies.
     #[must_use]
     pub fn at(view: &'a View, now: Millis) -> Self {
-        Self { view, now, answers: &NO_ANSWERS }
+        Self { view, now, answers: &NO_ANSWERS, leading_since: Millis::EPOCH }
     }
 }

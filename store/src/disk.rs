@@ -17,7 +17,7 @@ pub mod stream;
 /// unknown. The caller must then stop writing and open the file again, because a failed fsync
 /// cannot be retried.
 pub trait Disk: Send + Sync {
-    /// The names of all files, sorted.
+    /// Returns the names of all files, sorted.
     ///
     /// # Errors
     /// If the directory cannot be read.
@@ -26,13 +26,13 @@ pub trait Disk: Send + Sync {
     /// Creates an empty file. Its name is durable when this returns.
     ///
     /// # Errors
-    /// `Exists` if there is one.
+    /// `Exists` if a file has that name.
     fn create(&self, name: &str) -> Result<(), DiskError>;
 
-    /// Bytes in the file, appended but not yet synced ones included.
+    /// Returns the length of the file, including the bytes that are not synced yet.
     ///
     /// # Errors
-    /// `Missing` if there is none.
+    /// `Missing` if the file does not exist.
     fn len(&self, name: &str) -> Result<u64, DiskError>;
 
     /// Appends `bytes`. They are durable after `sync`; a power loss before that may leave any part
@@ -57,7 +57,7 @@ pub trait Disk: Send + Sync {
     /// Cuts the file to `length` bytes, which it must have. Durable when this returns.
     ///
     /// # Errors
-    /// `Missing` if there is none.
+    /// `Missing` if the file does not exist.
     fn truncate(&self, name: &str, length: u64) -> Result<(), DiskError>;
 
     /// Renames a file atomically and durably. It replaces an existing file named `to`.
@@ -118,7 +118,7 @@ pub trait Disk: Send + Sync {
 /// The space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// Its size.
+    /// The size of the file system.
     pub total_bytes: u64,
     /// The bytes that a user without privileges can still write.
     pub free_bytes: u64,

@@ -36,6 +36,7 @@ impl<'a> Decoder<'a> {
         Ok(u128::from_le_bytes(self.take(16)?.try_into().map_err(|_| Malformed)?))
     }
 
+    /// Reads a length of 32 bits, and then that many bytes.
     pub(crate) fn part(&mut self) -> Result<&'a [u8], Malformed> {
         let length = self.u32()? as usize;
         self.take(length)
@@ -45,6 +46,7 @@ impl<'a> Decoder<'a> {
         std::str::from_utf8(self.part()?).map_err(|_| Malformed)
     }
 
+    /// Checks that no bytes are left.
     pub(crate) fn end(&self) -> Result<(), Malformed> {
         if self.0.is_empty() { Ok(()) } else { Err(Malformed) }
     }

@@ -1,6 +1,12 @@
 //! Reads the past: the view at any retained revision or time, and the events after it. It uses the
 //! history index if there is one, and otherwise replays the log from the nearest cached state or
 //! base snapshot. The cache is bounded.
+//!
+//! What must stay true:
+//! - An answer does not depend on its source. The index and the cache only make it faster.
+//! - No read passes the last applied entry, because Raft may still truncate later ones.
+//! - A replay starts only from a state whose next entry is still in the log. The code writes this
+//!   as `index + 1 >= start`.
 mod bases;
 mod changes;
 mod counts;
@@ -27,6 +33,7 @@ use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The past of one log. Cloning it clones the handle.
@@ -37,11 +44,13 @@ pub struct History {
     index: Option<Arc<Index>>,
 }
 
+/// The states from which a replay can start, and the position of the newest state.
 #[derive(Default)]
 struct StateCache {
     /// States of the recent past, oldest first, with the bytes that were replaced since the one
     /// before.
     recent: VecDeque<(State, usize)>,
+    /// The bytes of the objects that were replaced since the newest state of `recent`.
     replaced: usize,
     /// The index of the last applied entry. Later entries may be uncommitted.
     applied: u64,
@@ -51,7 +60,7 @@ struct StateCache {
     rebuilt: VecDeque<State>,
     /// The views after the entries in which the last reads ended, with the entries' events.
     last_entries: VecDeque<(View, Vec<Arc<WatchEvent>>)>,
-    /// States on disk, ascending.
+    /// The base snapshots on disk, oldest first.
     bases: Vec<BasePosition>,
     /// Base snapshots that were found to be damaged, and are not deleted yet.
     damaged_bases: Vec<BasePosition>,
@@ -66,6 +75,8 @@ impl StateCache {
         let recent = &mut self.recent;
         recent.push_back((state, std::mem::take(&mut self.replaced)));
 
+        // Older states are kept at longer intervals. The state that now leaves the newest
+        // `DENSE_STATES` is dropped if it is too near to its predecessor.
         let at = recent.len().saturating_sub(DENSE_STATES + 1);
         if at > 0 && recent[at].0.view.index < recent[at - 1].0.view.index + SPARSE_STATE_INTERVAL {
             recent[at + 1].1 += recent[at].1;
@@ -82,7 +93,7 @@ impl StateCache {
 }
 
 impl History {
-    /// The past of the log that `reader` reads.
+    /// Opens the history of the log that `reader` reads.
     ///
     /// # Errors
     /// If the directory cannot be read.
@@ -130,10 +141,15 @@ impl History {
         cache.timeline = Timeline::default();
     }
 
-    /// Returns the newest state in memory or on disk that satisfies `fits`, and whose next entry is
-    /// still in the log.
+    /// Chooses the state from which a replay starts. It satisfies `fits`, such as "not after
+    /// revision 500", and its next entry is still in the log.
+    ///
+    /// The newest such state in memory is preferred, unless a base snapshot saves more work than it
+    /// costs. If there is neither, a log that still has its beginning starts from the empty state.
     fn nearest(&self, fits: &dyn Fn(&View) -> bool) -> Result<State, HistoryError> {
         let start = self.reader.start();
+
+        // The lock ends before the disk is read, because the state machine takes it for each entry.
         let (bases, best) = {
             let cache = self.cache();
             let kept_states = cache.recent.iter().map(|(state, _)| state).chain(&cache.rebuilt);
@@ -141,17 +157,11 @@ impl History {
                 kept_states.filter(|state| fits(&state.view) && state.view.index + 1 >= start);
             (cache.bases.clone(), fitting.max_by_key(|state| state.view.index).cloned())
         };
+
+        // Try the base snapshots, newest first, as long as they are better than that state.
         let missing = self.reader.missing();
-        // Reading a base snapshot costs about as much as folding one entry for each object.
         let is_nearer = |base: &BasePosition| {
-            best.as_ref().map(|best| &best.view).is_none_or(|best| {
-                let objects: usize = best.kinds.values().map(|kind| kind.objects.len()).sum();
-                base.index > best.index + objects as u64
-                    || missing
-                        .iter()
-                        .any(|lost| best.index + 1 < lost.end && lost.start <= base.index)
-                        && base.index > best.index
-            })
+            best.as_ref().is_none_or(|best| is_better_start(*base, &best.view, &missing))
         };
         let bases = bases.into_iter().rev().filter(|base| base.index + 1 >= start);
         for position in bases.take_while(is_nearer) {
@@ -164,6 +174,7 @@ impl History {
                 return Ok(base.state);
             }
         }
+
         if let Some(best) = best {
             return Ok(best);
         }
@@ -263,6 +274,7 @@ impl History {
         Ok(LogReplay::new(self.reader.clone(), state, self.applied()))
     }
 
+    /// Caches a state that a read has rebuilt, as a start for the next read near it.
     fn rebuilt(&self, state: &State) {
         let mut cache = self.cache();
         cache.rebuilt.retain(|other| other.view.index != state.view.index);
@@ -316,6 +328,19 @@ impl History {
         }
         Ok(gone)
     }
+}
+
+/// Whether a replay should start from `base` instead of the view `cached`, which is in memory.
+/// `missing` lists the entries that cannot be read.
+fn is_better_start(base: BasePosition, cached: &View, missing: &[Range<u64>]) -> bool {
+    // Reading a base snapshot costs about as much as folding one entry for each object.
+    let objects: usize = cached.kinds.values().map(|kind| kind.objects.len()).sum();
+    if base.index > cached.index + objects as u64 {
+        return true;
+    }
+    // A replay from the cached view could not pass damaged entries between the two.
+    base.index > cached.index
+        && missing.iter().any(|lost| cached.index + 1 < lost.end && lost.start <= base.index)
 }
 
 #[cfg(test)]

@@ -3,6 +3,10 @@
 //!
 //! This crate is pure, except for the real disk (feature `files`) and RocksDB (feature `disk`). It
 //! does not know Raft, HTTP or users.
+//!
+//! Start with [`apply`], which turns a log entry into changes of a [`state::State`]. Readers get an
+//! immutable [`view::View`] of that state from [`publish`], and its changes from [`watch`]. [`log`]
+//! keeps the entries in files, and [`history`] rebuilds earlier views from them.
 #![warn(missing_docs)]
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 pub mod apply;

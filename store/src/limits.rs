@@ -24,9 +24,10 @@ pub const TOPICS_SWEPT: usize = 4;
 pub const SNAPSHOT_BLOCK_BYTES_MAX: usize = 2 * model::limits::ENTRY_BYTES_MAX;
 /// Entries between two states that are cached for reads of the past.
 pub const CACHED_STATE_INTERVAL: u64 = 16;
-/// The newest cached states, which have that interval.
+/// The number of newest cached states that are `CACHED_STATE_INTERVAL` entries apart.
 pub const DENSE_STATES: usize = 64;
-/// Entries between two older ones. Each state has its own copies of the changed nodes of all maps.
+/// Entries between two older cached states. They are further apart because each state has its own
+/// copies of the changed nodes of all maps.
 pub const SPARSE_STATE_INTERVAL: u64 = 64;
 /// Bytes of the metadata of a base snapshot.
 pub const BASE_NOTE_BYTES_MAX: u32 = 1024 * 1024;
@@ -73,33 +74,34 @@ pub const INDEX_RECENT_OBJECTS_MAX: usize = 64;
 pub const INDEX_FORWARD_REVISIONS_MAX: u64 = 16 * 1024;
 /// Bytes of the index's block cache.
 pub const INDEX_CACHE_BYTES: usize = 8 * 1024 * 1024;
-/// Bytes of new rows that it keeps in memory before it writes a file.
+/// Bytes of new rows that the index keeps in memory before it writes a file.
 pub const INDEX_BUFFER_BYTES: usize = 8 * 1024 * 1024;
-/// Its newest sorted runs are merged when there are this many.
+/// The number of sorted runs in the index at which RocksDB merges the newest ones.
 pub const INDEX_SORTED_RUNS: i32 = 8;
 /// Bits of a file's Bloom filter for each object.
 pub const INDEX_FILTER_BITS: f64 = 10.0;
 /// Reads that one answer of the index has in progress at once.
 pub const INDEX_READERS_MAX: usize = 16;
-/// The items that make another of those readers worthwhile.
+/// The number of items that makes one more parallel reader worthwhile.
 pub const INDEX_READER_ITEMS: usize = 4;
 /// The most neighbouring items that a reader takes at once.
 pub const INDEX_READER_BATCH_ITEMS_MAX: usize = 32;
 /// Writes that are at most this many bytes apart in the log are read together.
 pub const INDEX_SPAN_GAP_BYTES_MAX: u64 = 16 * 1024;
-/// The bytes after which such a read ends.
+/// The bytes after which a combined read of neighbouring writes ends.
 pub const INDEX_SPAN_BYTES: u64 = 256 * 1024;
-/// The bytes of such writes that one view keeps in memory. It reads the others one by one.
+/// The bytes of writes that are read ahead for one view. Further writes are read one by one.
 pub const INDEX_PREFETCH_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// A list of changes is searched in parts of at least this many revisions.
 pub const INDEX_PART_REVISIONS_MIN: u64 = 64 * 1024;
-/// The most parts of one list.
+/// The most parts into which the search of one list of changes is split.
 pub const INDEX_PARTS_MAX: u64 = 256;
 /// The changes of a search whose entries are read ahead at once.
 pub const INDEX_AHEAD_CHANGES_MAX: usize = 64;
 /// The bytes that are read ahead of each entry.
 pub const INDEX_AHEAD_BYTES: usize = 4 * 1024;
-/// Of this many keys in its files, one is stored whole.
+/// Of this many keys in the index's files, one is stored whole. The others omit the prefix that
+/// they share with their predecessor.
 pub const INDEX_RESTART_INTERVAL: i32 = 64;
 /// Minutes for which the timeline knows the newest revision.
 pub const TIMELINE_MINUTES: u64 = 60;
@@ -123,6 +125,7 @@ pub const RESERVE_STEPS: u64 = 8;
 /// Bytes that are written with a batch: its footer, and perhaps a segment's header.
 pub const BATCH_OVERHEAD_BYTES_MAX: u64 = 2_048;
 
-/// The revisions that a watch reads through the index at once, and the bytes of their objects.
+/// The revisions that a watch reads through the index at once.
 pub(crate) const INDEX_WATCH_REVISIONS: u64 = 4_096;
+/// The bytes of objects after which a watch ends one read through the index.
 pub(crate) const INDEX_WATCH_BYTES: usize = 1024 * 1024;

@@ -1,6 +1,18 @@
 //! The log: Raft's entries, votes and markers as one ordered stream of frames in segment files. It
 //! is also the cluster's history. One owner appends and flushes; this module starts no thread and
 //! no timer.
+//!
+//! An append only adds frames to a batch in memory, where readers see them at once. `flush` writes
+//! the batch to the last segment, which is called *active*, and syncs it. Earlier segments are
+//! *sealed*. Complete batches are never overwritten: even a truncation is one more frame, which
+//! says that earlier entries no longer count.
+//!
+//! What must stay true:
+//! - Each entry has the next index. Only a purge ahead of the log, for a snapshot, leaves a *gap*.
+//! - A batch is synced before the next is written, so a crash can tear only the last one.
+//! - A segment's header has the log's state at that point, so a start scans only the last segment.
+//! - After a failed write or sync, the log refuses all writes, because the file's content is
+//!   unknown.
 use crate::disk::Disk;
 use crate::limits::{FRAME_BYTES_MAX, LOG_CACHE_BYTES, SEGMENT_BYTES, VOTE_BYTES_MAX};
 use crate::log::end_mark::EndMark;
@@ -71,6 +83,34 @@ pub struct Retention {
 }
 
 /// A handle to the log. Other threads may append and read while one thread flushes.
+///
+/// # Examples
+/// ```
+/// use model::revision::Millis;
+/// use std::sync::Arc;
+/// use store::disk::memory::MemoryDisk;
+/// use store::log::frame::{Frame, Kind};
+/// use store::log::{Log, Options};
+///
+/// let disk = Arc::new(MemoryDisk::default());
+/// let log = Log::open(disk.clone(), Options::default())?;
+/// log.append(&[Frame {
+///     index: 0,
+///     term: 1,
+///     leader: 0,
+///     time: Millis(0),
+///     kind: Kind::Blank,
+///     flags: 0,
+///     payload: bytes::Bytes::new(),
+/// }])?;
+///
+/// // Only the flush makes the entry survive a restart.
+/// log.flush()?;
+/// drop(log);
+/// let reopened = Log::open(disk, Options::default())?;
+/// assert_eq!(reopened.reader().entry(0)?.map(|entry| entry.term), Some(1));
+/// # Ok::<(), store::log::error::LogError>(())
+/// ```
 #[derive(Clone)]
 pub struct Log {
     reader: Reader,
@@ -112,6 +152,7 @@ impl Log {
         self.reader.log_index().segments.last().map(end)
     }
 
+    /// Records how far the log is durable, so that a later start notices if it has become shorter.
     fn mark_end(&self) {
         if let Some(end) = self.end()
             && self.options.guards_end
@@ -151,7 +192,8 @@ impl Log {
         self.reader.log_index().time()
     }
 
-    /// Appends entries that follow the last: readable at once, durable after `flush`. All or none.
+    /// Appends entries that follow the last one. They are readable at once, and durable after
+    /// `flush`. If one is refused, none is appended.
     ///
     /// # Errors
     /// `Order` if they do not follow, `TooLarge`, or `Failed` after an earlier error.
@@ -293,11 +335,15 @@ impl Log {
     /// may be lost, and the log refuses all further writes.
     pub fn flush(&self) -> Result<(), LogError> {
         let _writing = lock(&self.writing);
+        // Only the batches that wait now are written, so that steady appends cannot prolong the
+        // call.
         let mut left = self.reader.log_index().pending.len();
         while left > 0 {
             let batch = {
                 let mut log_index = self.reader.log_index();
                 log_index.healthy()?;
+                // The space is allocated before the batch is taken. A full disk then loses nothing,
+                // whereas a failed write would stop the log.
                 if let Some(needed) = log_index.reserve_needed()
                     && self.options.reserve_bytes > 0
                 {
@@ -326,6 +372,10 @@ impl Log {
         Ok(())
     }
 
+    /// Makes one batch durable, at the end of the active segment or in a new segment.
+    ///
+    /// The log's index is not locked during calls to the disk, so appends and reads go on. It
+    /// learns the batch's offsets only after the sync. The caller holds `writing`.
     fn write(&self, batch: &WriteBatch) -> Result<(), LogError> {
         if self.options.read_only {
             return Err(LogError::Disk(crate::disk::DiskError::ReadOnly));
@@ -337,12 +387,9 @@ impl Log {
                 .last()
                 .map(|segment| (segment.name.clone(), segment.bytes, segment.header.clone()))
         };
-        let size = batch.bytes.len() as u64;
+
         if let Some((name, bytes, header)) = &active
-            && !batch.header.gap
-            && batch.header.next >= header.next
-            && (!batch.seals && bytes + size <= self.options.segment_bytes
-                || !self.fits_new_segment(size))
+            && self.continues_segment(batch, header, *bytes)
         {
             self.reader.disk.append(name, &batch.bytes)?;
             if !injected(Bug::SegmentNotSynced) {
@@ -351,9 +398,13 @@ impl Log {
             self.reader.log_index().flushed(batch, *bytes, self.options.cache_bytes);
             return Ok(());
         }
+
+        // Begin a new segment. The old one will not grow any more, so its reserve is freed first.
+        // The new header and the batch share one write and one sync.
         if let Some((name, ..)) = &active {
             self.release_reserve(name)?;
         }
+        // Segments are numbered from 1.
         let sequence = active.map_or(1, |(_, _, header)| header.sequence + 1);
         let header = segment::SegmentHeader { sequence, ..batch.header.clone() };
         let name = segment::name(sequence);
@@ -363,6 +414,8 @@ impl Log {
         self.reader.disk.create(&name)?;
         self.reader.disk.append(&name, &bytes)?;
         self.reader.disk.sync(&name)?;
+
+        // Only now may readers look for entries in the new file.
         let offsets = Some(Offsets { first: header.next, at: Vec::new() });
         let mut log_index = self.reader.log_index();
         log_index.now.sequence = sequence;
@@ -370,6 +423,24 @@ impl Log {
         log_index.segments.push(Segment { offsets, ..Segment::new(name, header, start) });
         log_index.flushed(batch, start, self.options.cache_bytes);
         Ok(())
+    }
+
+    /// Whether `batch` belongs into the active segment, which has this header and length.
+    fn continues_segment(
+        &self,
+        batch: &WriteBatch,
+        active: &segment::SegmentHeader,
+        length: u64,
+    ) -> bool {
+        // A segment's entries are consecutive from the index in its header. So a gap needs a new
+        // header, and so does a truncation to before that index.
+        if batch.header.gap || batch.header.next < active.next {
+            return false;
+        }
+        let size = batch.bytes.len() as u64;
+        let wants_new_segment = batch.seals || length + size > self.options.segment_bytes;
+        // On a full disk the segment grows beyond its size, because it has the reserve.
+        !wants_new_segment || !self.fits_new_segment(size)
     }
 
     /// See `Disk::simulated_latency`.
@@ -449,29 +520,8 @@ struct Expired {
 impl Retention {
     /// Lists the files that exceed the limits, oldest first and never the active segment.
     fn expired(&self, log_index: &LogIndex) -> Vec<Expired> {
-        let last_gap = log_index.last_gap();
         let first = log_index.first();
-        let file = |file: &Segment, end: u64, time: u64| {
-            (Expired { name: file.name.clone(), end, bytes: file.bytes }, time)
-        };
-        let mut fetched = log_index.fetched.iter().peekable();
-        let mut fetched_before = |start: u64| {
-            let earlier = std::iter::from_fn(|| fetched.next_if(|next| next.entries.end <= start));
-            let earlier = earlier.map(|fetched| {
-                let end = if fetched.entries.end <= first { 0 } else { fetched.entries.end };
-                file(&fetched.file, end, fetched.file.header.time)
-            });
-            earlier.collect::<Vec<_>>()
-        };
-        let before_gap = log_index.segments[..last_gap].iter().map(|segment| file(segment, 0, 0));
-        let mut files: Vec<_> = before_gap.chain(fetched_before(log_index.start)).collect();
-        for pair in log_index.segments[last_gap..].windows(2) {
-            // Entries of the first segment end where any later one begins, or lower.
-            let end = pair[1].header.next;
-            let time = pair[1].header.time;
-            files.push(file(&pair[0], end, time));
-            files.extend(fetched_before(end));
-        }
+        let mut files = deletable_files(log_index);
 
         // A file from a time that was set back would keep all later files, so it ages with the
         // next. `since` is later than `now` while the entry that sets the time back is not applied.
@@ -484,19 +534,55 @@ impl Retention {
             }
         }
 
+        // The list ends at the first file that must stay, because the log must have no hole.
         let all = log_index.fetched.iter().map(|fetched| &fetched.file).chain(&log_index.segments);
         let mut left: u64 = all.map(|file| file.bytes).sum();
         let mut start = first;
         let expired = files.into_iter().map_while(|(file, time)| {
             let large = self.bytes_max.is_some_and(|max| left > max);
             let old = self.since.is_some_and(|since| time < since.0);
-            let is_useless = file.end == 0 || start > first && file.end <= start;
+            // The deletions so far have moved the log's start past all entries of this file.
+            let is_passed = start > first && file.end <= start;
+            let is_useless = file.end == 0 || is_passed;
             left -= file.bytes;
             start = start.max(file.end);
             (file.end <= self.needed_from && (large || old || is_useless)).then_some(file)
         });
         expired.collect()
     }
+}
+
+/// Lists the sealed segments and the files of fetched entries in the order in which retention
+/// deletes them. Each has the time of its newest entry.
+fn deletable_files(log_index: &LogIndex) -> Vec<(Expired, u64)> {
+    let last_gap = log_index.last_gap();
+    let first = log_index.first();
+    let file = |file: &Segment, end: u64, time: u64| {
+        (Expired { name: file.name.clone(), end, bytes: file.bytes }, time)
+    };
+    let mut fetched = log_index.fetched.iter().peekable();
+    let mut fetched_before = |start: u64| {
+        let earlier = std::iter::from_fn(|| fetched.next_if(|next| next.entries.end <= start));
+        let earlier = earlier.map(|fetched| {
+            let end = if fetched.entries.end <= first { 0 } else { fetched.entries.end };
+            file(&fetched.file, end, fetched.file.header.time)
+        });
+        earlier.collect::<Vec<_>>()
+    };
+
+    // No replay can use the segments before a gap, so they come first.
+    let before_gap = log_index.segments[..last_gap].iter().map(|segment| file(segment, 0, 0));
+    let mut files: Vec<_> = before_gap.chain(fetched_before(log_index.start)).collect();
+
+    // The next segment's header says where and when a segment ends. Fetched entries that replace
+    // damaged ones follow the segment that they repair.
+    for pair in log_index.segments[last_gap..].windows(2) {
+        let end = pair[1].header.next;
+        let time = pair[1].header.time;
+        files.push(file(&pair[0], end, time));
+        files.extend(fetched_before(end));
+    }
+    files
 }
 
 fn lock(writing: &Mutex<()>) -> MutexGuard<'_, ()> {

@@ -95,6 +95,7 @@ pub struct LogReplay {
     next: u64,
     /// The index of the last entry to apply. Later entries may be uncommitted.
     through: u64,
+    /// The next entries, which are read from the log in batches.
     ahead: VecDeque<(Frame, ChainHash)>,
     /// Events of the last applied entry that were not yet returned.
     pending: Vec<Arc<WatchEvent>>,
@@ -106,7 +107,8 @@ pub struct ReplayedEntry {
     pub frame: Frame,
     /// The log's hash up to and including it, as it was written.
     pub chain: ChainHash,
-    /// As they are stored, with splices. Empty for Raft's blank and membership entries.
+    /// The commands as they are stored, with splices. Raft's blank and membership entries have
+    /// none.
     pub commands: Vec<Command>,
     /// One outcome for each command.
     pub outcomes: Vec<Outcome>,

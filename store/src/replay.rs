@@ -104,7 +104,7 @@ pub struct Line {
     pub revisions: Option<(Revision, Revision)>,
     /// The number of entries directly before this one that were skipped because of damage.
     pub damaged_before: u64,
-    /// In the order in which they were applied.
+    /// The entry's commands, in the order in which they were applied.
     pub commands: Vec<CommandLine>,
 }
 
@@ -125,7 +125,7 @@ pub struct CommandLine {
     pub note: Box<str>,
     /// Whether this entry applied the command.
     pub result: LineResult,
-    /// One for each revision that the command made. A write that changed nothing has none.
+    /// One change for each revision that the command made. A write that changed nothing has none.
     pub changes: Vec<ChangeLine>,
 }
 
@@ -195,7 +195,11 @@ impl Lines {
         }
     }
 
+    /// Applies the next entry, and describes its commands and their changes. Returns `None` at the
+    /// end of the log.
     fn line(&mut self) -> Result<Option<Line>, HistoryError> {
+        // No entry after damaged ones can be applied to this state. So the replay jumps to the next
+        // base snapshot, and the line reports how many entries were skipped.
         let next = self.replay.next_index();
         if let Some(history) = &self.history {
             while let Err(error) = self.replay.peek() {
@@ -203,6 +207,9 @@ impl Lines {
                 self.replay.skip_to(base.state);
             }
         }
+
+        // A retry returns the first outcome, so only the outcomes from before this entry can show
+        // that a command is a retry. The clone takes O(1).
         let before = self.replay.state().outcomes.clone();
         let Some(step) = self.replay.step()? else { return Ok(None) };
         let mut line = Line {
@@ -225,6 +232,8 @@ impl Lines {
             damaged_before: step.frame.index - next,
             commands: Vec::new(),
         };
+
+        // A command and its retry may also be in the same entry.
         let mut seen = BTreeSet::new();
         for (command, outcome) in step.commands.iter().zip(&step.outcomes) {
             let again = before.by_id.contains_key(&command.id) || !seen.insert(command.id);
@@ -244,6 +253,7 @@ impl Iterator for Lines {
     }
 }
 
+/// Describes one command with its share of the entry's `events`. A retry (`again`) has no changes.
 fn command_line(
     command: &Command,
     outcome: &Outcome,
@@ -295,14 +305,14 @@ fn differences(before: &Value, after: &Value, at: &mut String, found: &mut Vec<S
         found.push(at.clone());
         return;
     };
-    let gone = old.keys().filter(|member| !new.contains_key(*member));
-    for member in new.keys().chain(gone) {
+    let removed = old.keys().filter(|field| !new.contains_key(*field));
+    for field in new.keys().chain(removed) {
         let length = at.len();
         at.push('/');
-        at.push_str(&member.replace('~', "~0").replace('/', "~1"));
+        at.push_str(&field.replace('~', "~0").replace('/', "~1"));
         differences(
-            old.get(member).unwrap_or(&Value::Null),
-            new.get(member).unwrap_or(&Value::Null),
+            old.get(field).unwrap_or(&Value::Null),
+            new.get(field).unwrap_or(&Value::Null),
             at,
             found,
         );

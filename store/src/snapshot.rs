@@ -91,6 +91,7 @@ pub fn write(state: &State, chain: ChainHash, out: &mut dyn Write) -> io::Result
     flush_block(out, &mut block, 1)
 }
 
+/// Writes and empties `block` if it has at least `at` bytes.
 fn flush_block(out: &mut dyn Write, block: &mut Vec<u8>, at: usize) -> io::Result<()> {
     if block.len() >= at {
         write_block(out, block)?;
@@ -211,6 +212,7 @@ fn read_lead(input: &mut dyn Read) -> Result<u32, SnapshotError> {
     }
 }
 
+/// Reads blocks until `item` has decoded `count` items. No item spans two blocks.
 fn read_items(
     input: &mut dyn Read,
     count: u64,

@@ -1,5 +1,10 @@
 //! The state that log entries change: the newest view, and the outcomes that are stored for
 //! retries. One writer owns it, and readers get its views.
+//!
+//! Objects change only through `insert` and `remove`, which also update the view's hash, counts and
+//! indexes. Those must depend only on the current objects, because a state that is restored from a
+//! snapshot must equal one that was replayed. Outcomes expire by the log's time, so all members
+//! agree on which command is a retry.
 use crate::view::{INDEXED_FIELDS, ResourceObjects, View, label_hash, map_key, selector_hash};
 use model::command::{CommandId, Refusal};
 use model::limits::{OUTCOMES_KEPT, OUTCOMES_KEPT_MS, OUTCOMES_MAX};
@@ -29,6 +34,7 @@ pub(crate) struct Outcomes {
     pub(crate) by_id: imbl::OrdMap<CommandId, StoredOutcome>,
 }
 
+/// An outcome without its objects, which would otherwise stay in memory with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StoredOutcome {
     Done { first: Revision, last: Revision },
@@ -46,12 +52,14 @@ impl Outcomes {
         assert_eq!(self.order.len(), self.by_id.len(), "each id in order has one outcome");
 
         for _ in 0..DROPPED_AT_ONCE {
-            let many = self.order.len();
-            let old = self
+            let count = self.order.len();
+            let is_old = self
                 .order
                 .front()
                 .is_some_and(|(_, time)| now.0.saturating_sub(time.0) > OUTCOMES_KEPT_MS);
-            if !(many > OUTCOMES_MAX || many > OUTCOMES_KEPT && old) {
+            // The newest `OUTCOMES_KEPT` stay at any age, and `OUTCOMES_MAX` bounds the memory.
+            let has_expired = count > OUTCOMES_KEPT && is_old;
+            if !has_expired && count <= OUTCOMES_MAX {
                 return;
             }
             if let Some((oldest, _)) = self.order.pop_front() {
@@ -232,11 +240,8 @@ fn index_labels(
     {
         return;
     }
-    let hashes = |object: &Object| -> BTreeSet<u32> {
-        let labels = object.facet.labels.iter();
-        labels.map(|(key, value)| label_hash(&object.key.namespace, key, value)).collect()
-    };
-    let [mut old, mut new] = [old, new].map(|object| object.map(hashes).unwrap_or_default());
+
+    let [mut old, mut new] = [old, new].map(|object| object.map(label_hashes).unwrap_or_default());
     old.extend(old_selector);
     new.extend(new_selector);
 
@@ -246,6 +251,12 @@ fn index_labels(
     for hash in new.difference(&old) {
         kind.labels.insert((*hash, at.clone()), ());
     }
+}
+
+/// Returns the positions of the object's labels in the index of labels.
+fn label_hashes(object: &Object) -> BTreeSet<u32> {
+    let labels = object.facet.labels.iter();
+    labels.map(|(key, value)| label_hash(&object.key.namespace, key, value)).collect()
 }
 
 #[cfg(test)]

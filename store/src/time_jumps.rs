@@ -2,6 +2,9 @@
 //!
 //! Between two jumps the time never decreases. Such a part of the log is a *range*, and its number
 //! is the count of the jumps before it.
+//!
+//! Suppose that the clocks are set back from 12:00 to 11:00. The log then has the time 11:30 twice,
+//! in range 0 and in range 1. So entries are ordered by the pair of range and time.
 use crate::limits::TIME_JUMPS_KEPT;
 use crate::view::View;
 use model::cluster;
@@ -19,9 +22,9 @@ pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(30);
 /// An entry with `sets_time` moved the log's time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeJump {
-    /// The time of the entry before it.
+    /// The time of the entry before the jump.
     pub from: Millis,
-    /// Its own time.
+    /// The time of the entry that makes the jump.
     pub to: Millis,
 }
 

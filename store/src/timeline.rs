@@ -14,7 +14,7 @@ pub(crate) struct Timeline {
 const MINUTE_MS: u64 = 60_000;
 
 impl Timeline {
-    /// Called with each new state.
+    /// Records the revision of a new state, and forgets the minutes that are too old.
     pub(crate) fn note(&mut self, state: &State) {
         let minute = state.view.time.0 / MINUTE_MS;
         let revision = state.view.revision;

@@ -1,5 +1,12 @@
 //! `View` holds all objects at one revision. It is immutable, cloned in O(1) and read without
 //! locks.
+//!
+//! All its maps are persistent: a change copies only the path to the changed item, and shares the
+//! rest with earlier views. So an old view costs only the memory of what has changed since, and a
+//! comparison of two views skips all that they share.
+//!
+//! The indexes of owners, fields and labels hold only keys. Labels are indexed by a hash, which two
+//! labels may share, so the objects found there must be checked again.
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use model::cluster::{self, Cluster};
@@ -36,6 +43,32 @@ impl std::fmt::Display for StateHash {
 }
 
 /// All objects at one revision.
+///
+/// # Examples
+/// ```
+/// use model::command::{Change, Condition, Write};
+/// use model::object::{Body, facet::Facet, key::Key};
+/// use model::revision::{Millis, Revision};
+/// use store::testing::ViewBuilder;
+///
+/// let json = serde_json::json!({
+///     "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "settings"},
+/// });
+/// let create = Write {
+///     key: Key::new("configmaps", "default", "settings"),
+///     condition: Condition::Absent,
+///     change: Change::Put(Body::new(&json, Facet::default()).expect("the object is valid")),
+/// };
+/// let mut builder = ViewBuilder::default();
+/// let before = builder.view();
+/// builder.apply(Millis(1_000), vec![create]);
+/// let after = builder.view();
+///
+/// assert_eq!(after.revision(), Revision(1));
+/// assert!(after.get("configmaps", "default", "settings").is_some());
+/// // The write has not changed the earlier view.
+/// assert_eq!(before.count("configmaps", None), 0);
+/// ```
 #[derive(Clone, Debug, Default)]
 pub struct View {
     pub(crate) revision: Revision,
@@ -43,6 +76,7 @@ pub struct View {
     pub(crate) time: Millis,
     pub(crate) hash: StateHash,
     pub(crate) kinds: OrdMap<Arc<str>, ResourceObjects>,
+    /// The uid of each owner, paired with the key of each object that it owns.
     pub(crate) owned: OrdMap<(Uid, Key), ()>,
 }
 
@@ -58,6 +92,7 @@ pub(crate) struct ResourceObjects {
     /// For each label of each object, and for its `selector_hash`: the `label_hash`, and the
     /// object's map key.
     pub(crate) labels: OrdMap<(u32, Arc<str>), ()>,
+    /// The number of objects in each namespace that has any.
     pub(crate) counts: OrdMap<Arc<str>, usize>,
 }
 
@@ -116,19 +151,19 @@ pub(crate) fn map_key(namespace: &str, name: &str) -> String {
 const MAP_KEY_BYTES: usize = 63 + 1 + 253;
 
 impl View {
-    /// The revision of the newest change in it.
+    /// Returns the revision of the newest change in the view.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.revision
     }
 
-    /// The log index of the newest entry in it.
+    /// Returns the log index of the newest entry in the view.
     #[must_use]
     pub fn index(&self) -> u64 {
         self.index
     }
 
-    /// The log's time after the newest entry in it.
+    /// Returns the log's time after the newest entry in the view.
     #[must_use]
     pub fn time(&self) -> Millis {
         self.time
@@ -215,6 +250,7 @@ impl View {
                 (None, Some(namespace)) => Bound::Included(Arc::from(map_key(namespace, ""))),
                 (None, None) => Bound::Unbounded,
             };
+            // In a map key, NUL follows the namespace. So the byte 1 sorts after all its names.
             let end = match namespace {
                 Some(namespace) => Bound::Excluded(Arc::from(format!("{namespace}\u{1}"))),
                 None => Bound::Unbounded,

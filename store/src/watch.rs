@@ -1,6 +1,17 @@
 //! Delivers events to watchers. Watchers with the same filter share a topic, which is a ring of the
 //! matching events. An event costs time only for matching topics. A slow watcher is only a cursor
 //! and never blocks the writer.
+//!
+//! The writer puts each event into one ring of all recent events, and into the ring of each
+//! matching topic. A new topic fills its ring from the shared one. A watcher whose events have left
+//! the memory gets `RevisionTooOld`, and its caller continues from the log.
+//!
+//! What must stay true:
+//! - A ring has every matching event after its revision `after`, in order.
+//! - `newest` grows only after the events are in their rings, and a watcher reads it before its
+//!   ring. So a watcher never passes an event that it has not received. `tests/loom_watch.rs`
+//!   checks this.
+//! - The registry is locked before a topic, and watchers are woken without any lock.
 use crate::limits::{RING_BYTES_MAX, RING_EVENTS_MAX, TOPICS_SWEPT, WATCH_BATCH_BYTES};
 use crate::sync::{AtomicU64, Mutex, MutexGuard};
 use model::injected_bugs::{Bug, injected};
@@ -16,11 +27,11 @@ use std::task::{Context, Poll, Waker};
 /// the change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WatchFilter {
-    /// `None` selects all resources, as the controllers do.
+    /// The resource to watch. `None` selects all resources, as the controllers do.
     pub resource: Option<Arc<str>>,
-    /// `None` selects all namespaces, and cluster-scoped objects.
+    /// The namespace to watch. `None` selects all namespaces, and cluster-scoped objects.
     pub namespace: Option<Arc<str>>,
-    /// `None` selects all names.
+    /// The name to watch. `None` selects all names.
     pub name: Option<Arc<str>>,
     /// Facet field and value, e.g. (`spec.nodeName`, `n1`).
     pub field: Option<(Arc<str>, Arc<str>)>,
@@ -74,6 +85,7 @@ struct Registry {
     /// The shapes of the filters in use, with their numbers of topics. Only these shapes are looked
     /// up for an event.
     shapes: BTreeMap<FilterShape, usize>,
+    /// The number of watchers that were ever created, which gives each one its id.
     watchers: u64,
     /// The topic after which the next sweep begins.
     swept: Option<WatchFilter>,
@@ -113,7 +125,7 @@ struct TopicState {
 
 #[derive(Debug, Default)]
 struct Ring {
-    /// It holds every event after this revision.
+    /// The revision after which the ring lacks no event.
     after: Revision,
     events: VecDeque<Arc<WatchEvent>>,
     /// Bytes of the events' new objects. Replaced objects were counted with an earlier event.
@@ -142,8 +154,9 @@ impl Ring {
         self.events.range(lacking.map_or_else(search, |lacking| self.events.len() - lacking)..)
     }
 
-    fn drop_while(&mut self, mut gone: impl FnMut(&Self) -> bool) {
-        while gone(self) {
+    /// Drops the oldest event as long as `must_drop` says so.
+    fn drop_while(&mut self, mut must_drop: impl FnMut(&Self) -> bool) {
+        while must_drop(self) {
             let Some(event) = self.events.pop_front() else { return };
             self.bytes -= event.object.bytes.len();
             if !injected(Bug::WatchGapSkipped) {
@@ -169,7 +182,7 @@ pub struct Watcher {
 /// Events for a watcher, and the revision that it has reached.
 #[derive(Clone, Debug)]
 pub struct Batch {
-    /// In the order of their revisions.
+    /// The matching events, in the order of their revisions.
     pub events: Vec<Arc<WatchEvent>>,
     /// All matching events up to this revision were delivered.
     pub through: Revision,
@@ -192,7 +205,9 @@ impl Hub {
         hub
     }
 
-    /// Called by the one writer, after the view of `through` is published.
+    /// Adds events to their topics, and wakes the watchers of those topics. The one writer calls it
+    /// after it has published the view of `through`, so that a woken watcher finds the change
+    /// there.
     pub fn publish(&self, events: &[Arc<WatchEvent>], through: Revision) {
         let mut registry = lock(&self.shared.registry);
         let events_max = registry.events_max;
@@ -221,7 +236,9 @@ impl Hub {
         registry.sweep();
         self.shared.newest.store(through.0, Ordering::Release);
         drop(registry);
-        woken.into_iter().for_each(Waker::wake);
+        for waker in woken {
+            waker.wake();
+        }
     }
 
     /// Jumps to `revision` without events, after a snapshot was installed. Watchers before it get
@@ -237,7 +254,9 @@ impl Hub {
         }
         self.shared.newest.store(revision.0, Ordering::Release);
         drop(registry);
-        woken.into_iter().for_each(Waker::wake);
+        for waker in woken {
+            waker.wake();
+        }
     }
 
     /// Returns the last events up to `through` that are in memory, at most `max`, oldest first.
@@ -288,7 +307,9 @@ impl Registry {
             let lacking = self.recent.after(from).take_while(|event| event.revision <= end);
             let lacking: Vec<_> = lacking.filter(|event| filter.matches(event)).cloned().collect();
             if !injected(Bug::WatchStartsLate) {
-                lacking.into_iter().rev().for_each(|event| state.ring.push_before(event));
+                for event in lacking.into_iter().rev() {
+                    state.ring.push_before(event);
+                }
             }
             state.ring.after = from;
         }
@@ -297,6 +318,10 @@ impl Registry {
     }
 
     /// Returns each topic that matches `event` once.
+    ///
+    /// It does not test each filter. For each shape in use, it builds the filter that the event
+    /// would match, and looks that up. So thousands of watches for the pods of one node each cost
+    /// one lookup, or two if the event changes the field.
     fn topics_of(&self, event: &WatchEvent) -> Vec<Arc<Topic>> {
         let mut found: Vec<Arc<Topic>> = Vec::new();
         let key = &event.object.key;
@@ -345,7 +370,8 @@ impl FilterShape {
 }
 
 impl Watcher {
-    /// Polls for the next matching events: at most `max`, and about `WATCH_BATCH_BYTES`.
+    /// Polls for the next matching events: at most `max`, and about `WATCH_BATCH_BYTES`. A batch
+    /// always has at least one event, whatever these limits say.
     ///
     /// # Errors
     /// `RevisionTooOld` if the events after the cursor are no longer in memory.
@@ -361,6 +387,8 @@ impl Watcher {
         if self.cursor < state.ring.after {
             return Poll::Ready(Err(RevisionTooOld { oldest: state.ring.after }));
         }
+
+        // Only the bytes before an event count, so even a very large event is delivered.
         let mut bytes = 0;
         let fits = |event: &&Arc<WatchEvent>| {
             let had = bytes;
@@ -369,6 +397,8 @@ impl Watcher {
         };
         let events: Vec<_> =
             state.ring.after(self.cursor).take(max.max(1)).take_while(fits).cloned().collect();
+
+        // This feature reads `newest` too late on purpose, to show that loom's model finds the bug.
         let newest = if cfg!(feature = "weakened") {
             drop(state);
             let later = Revision(self.shared.newest.load(Ordering::Acquire));
@@ -377,9 +407,12 @@ impl Watcher {
         } else {
             newest
         };
+
+        // If the batch reaches the end of the ring, the cursor also passes the later revisions that
+        // did not match. So a watch of a quiet resource still advances.
         let last = events.last().map_or(self.cursor, |event| event.revision);
-        let all = state.ring.events.back().is_none_or(|event| event.revision <= last);
-        let through = if all { last.max(newest) } else { last };
+        let has_all = state.ring.events.back().is_none_or(|event| event.revision <= last);
+        let through = if has_all { last.max(newest) } else { last };
         self.cursor = self.cursor.max(through);
         if events.is_empty() {
             // The topic is locked, so every event that was not seen above will wake this watcher.
@@ -389,7 +422,9 @@ impl Watcher {
         if injected(Bug::WatchEventRepeated) && events.len() > 1 {
             self.cursor = events[events.len() - 2].revision;
         }
-        // With thousands of topics, the sweep would keep replaced objects for many seconds.
+
+        // No other watcher needs the delivered events, so they are dropped now. With thousands of
+        // topics, the sweep would keep their objects in memory for many seconds.
         if state.watchers == 1 {
             state.ring.drop_up_to(self.cursor);
         }

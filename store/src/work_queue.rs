@@ -43,12 +43,12 @@ impl<T> WorkQueue<T> {
     ///
     /// # Errors
     /// Returns the item and the reason if the worker has failed.
-    pub fn push(&self, one: T) -> Result<(), (T, String)> {
+    pub fn push(&self, item: T) -> Result<(), (T, String)> {
         let mut inner = self.lock();
         if let Some(error) = inner.failed.clone() {
-            return Err((one, error));
+            return Err((item, error));
         }
-        inner.waiting.push(one);
+        inner.waiting.push(item);
         wake(inner);
         Ok(())
     }

@@ -107,7 +107,7 @@ impl Routes {
         self.all().filter(|api| !api.stays_local)
     }
 
-    /// Those whose objects a terminating namespace waits for.
+    /// Returns the APIs for whose objects a terminating namespace waits.
     pub(crate) fn with_content(&self) -> impl Iterator<Item = &Arc<RemoteApi>> {
         self.all().filter(|api| api.may_have_content)
     }

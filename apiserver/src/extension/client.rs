@@ -46,9 +46,9 @@ pub enum Address {
 /// The server certificates that are accepted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trust {
-    /// Those of a `caBundle` (PEM).
+    /// Trusts the authorities of a `caBundle` (PEM).
     Bundle(Bytes),
-    /// Those of this machine's authorities: there is no `caBundle`.
+    /// Trusts this machine's authorities, because there is no `caBundle`.
     Machine,
     /// All: `insecureSkipTLSVerify`.
     Anyone,

@@ -78,6 +78,8 @@ pub(crate) async fn begin(
         return Ok(Confirmation::Complete);
     }
 
+    // A view that was confirmed recently can save the round trip to a majority. The leader then
+    // leaves the confirmation to `finish`, which often needs none.
     let freshness = member.freshness();
     if need != Need::Current && freshness == Freshness::Recent {
         match (need, member.as_leader()) {
@@ -99,8 +101,8 @@ pub(crate) async fn begin(
     Ok(Confirmation::Complete)
 }
 
-/// A stale member also tries a read, because its majority may have just returned. It gives up
-/// early, so that its clients soon go to another member.
+/// Makes a linearizable read. A stale member also tries a read, because its majority may have just
+/// returned. It gives up early, so that its clients soon go to another member.
 async fn confirm(state: &ServerState, freshness: Freshness) -> Result<(), Status> {
     let read = consistency::newest(state);
     let confirmed = match freshness {
@@ -152,6 +154,7 @@ impl Confirmation {
 }
 
 impl RequestHead<'_> {
+    /// Classifies the request. Whatever is not known to need less needs a current view.
     fn need(&self, state: &ServerState) -> Need {
         // Such a client gets a health check, the version, or 401.
         if self.http.user.is_none() && bearer::token(&self.http.headers).is_none() {
@@ -167,6 +170,7 @@ impl RequestHead<'_> {
         }
     }
 
+    /// Returns what a GET of a non-resource URL needs.
     fn need_of_url(&self, state: &ServerState) -> Need {
         match (info::trim_path(self.path), self.as_of) {
             _ if public_paths::allows_anonymous(self.path) => Need::Nothing,
@@ -186,6 +190,7 @@ impl RequestHead<'_> {
         }
     }
 
+    /// Returns what a request for a resource needs, from the handler that will answer it.
     fn need_of_resource(&self, state: &ServerState, target: &RequestInfo) -> Need {
         let handler = Handler::of(&self.http.method, target, self.query);
         if handler == Handler::Get && history::is_moment(target) {
@@ -220,6 +225,8 @@ impl RequestHead<'_> {
         }
     }
 
+    /// Returns what a get, list or watch needs. Only a `resourceVersion` that this member has
+    /// reached, such as 0, allows an old state.
     fn need_of_read(&self, state: &ServerState, handler: Handler) -> Need {
         let revision = number(self.query.get("resourceVersion"));
         // A continue token may come from a member that is ahead of this one.
@@ -232,7 +239,8 @@ impl RequestHead<'_> {
         Need::Recent
     }
 
-    /// A revision never changes, but the right to read it can be revoked.
+    /// Returns what a read of a past revision needs. A revision never changes, but the right to
+    /// read it can be revoked.
     fn need_of_past(&self, state: &ServerState, revision: Option<u64>) -> Need {
         if !has_revision(state, revision) {
             Need::Current
@@ -250,7 +258,7 @@ impl RequestHead<'_> {
     }
 }
 
-/// An invalid number allows no exception, and its handler reports it.
+/// Parses a revision. An invalid number allows no exception, and its handler reports it.
 fn number(text: Option<&str>) -> Option<u64> {
     text.filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()))?.parse().ok()
 }

@@ -30,6 +30,9 @@ struct ImpersonationHeaders {
 /// Authorizes impersonation and returns the impersonated user; `None` without `Impersonate-User`
 /// (see `reject_without_user`).
 ///
+/// As in Kubernetes, each part of the identity needs its own permission. Otherwise the right to act
+/// as one user would let a client add the group `system:masters`.
+///
 /// # Errors
 /// 400 for unreadable or empty headers, 403 if `user` may not impersonate any part of the identity.
 pub async fn impersonated_user(
@@ -41,44 +44,49 @@ pub async fn impersonated_user(
     if headers.name.is_empty() {
         return Ok(None);
     }
-    let check = |group: &'static str,
-                 resource: &'static str,
-                 subresource: String,
-                 namespace: String,
-                 name: String| async move {
-        let attributes = AuthorizationAttributes {
-            verb: "impersonate",
-            group,
-            resource,
-            subresource: &subresource,
-            namespace: &namespace,
-            name: &name,
-            ..AuthorizationAttributes::default()
-        };
-        authorize(state, user, &attributes).await
-    };
-    let none = String::new;
-    match split_service_account(&headers.name) {
+
+    // A service account is a resource of its namespace, so a Role there can allow it.
+    let attributes = match split_service_account(&headers.name) {
         Some((namespace, name)) => {
-            check("", "serviceaccounts", none(), namespace.into(), name.into()).await?
+            AuthorizationAttributes { namespace, ..impersonate("", "serviceaccounts", name) }
         }
-        None => check("", "users", none(), none(), headers.name.clone()).await?,
+        None => impersonate("", "users", &headers.name),
     };
+    authorize(state, user, &attributes).await?;
     for group in &headers.groups {
-        check("", "groups", none(), none(), group.clone()).await?;
+        authorize(state, user, &impersonate("", "groups", group)).await?;
     }
     for (key, values) in &headers.extra {
         for value in values {
-            check(AUTHENTICATION, "userextras", key.clone(), none(), value.clone()).await?;
+            let extra = AuthorizationAttributes {
+                subresource: key,
+                ..impersonate(AUTHENTICATION, "userextras", value)
+            };
+            authorize(state, user, &extra).await?;
         }
     }
     if !headers.uid.is_empty() {
-        check(AUTHENTICATION, "uids", none(), none(), headers.uid.clone()).await?;
+        authorize(state, user, &impersonate(AUTHENTICATION, "uids", &headers.uid)).await?;
     }
     Ok(Some(to_user(headers)))
 }
 
-/// Returns `None` if the request has no impersonation header.
+/// Returns the permission to impersonate one part of an identity.
+fn impersonate<'a>(
+    group: &'a str,
+    resource: &'a str,
+    name: &'a str,
+) -> AuthorizationAttributes<'a> {
+    AuthorizationAttributes {
+        verb: "impersonate",
+        group,
+        resource,
+        name,
+        ..AuthorizationAttributes::default()
+    }
+}
+
+/// Reads the identity in the headers. Returns `None` if the request has no impersonation header.
 fn parse_headers(request: &Request) -> Result<Option<ImpersonationHeaders>, Status> {
     let mut names =
         request.headers.keys().filter(|name| name.as_str().starts_with(PREFIX)).peekable();
@@ -123,6 +131,7 @@ fn split_service_account(user: &str) -> Option<(&str, &str)> {
     valid.then_some((namespace, name))
 }
 
+/// Builds the impersonated user, with the groups that authentication would have added.
 fn to_user(headers: ImpersonationHeaders) -> UserInfo {
     let mut groups: Vec<Box<str>> =
         headers.groups.iter().map(|group| group.as_str().into()).collect();

@@ -1,4 +1,7 @@
 //! Runs the handler that a request has a permit for, if the request's kind has that handler.
+//!
+//! The handler is taken from the `Permit`, and is not derived from the request again. So a request
+//! cannot be authorized as one thing and served as another.
 use crate::authorization::permit::Permit;
 use crate::handlers::{
     binding, component_status, eviction, history, resource_metrics, reviews, scale, token,
@@ -24,6 +27,7 @@ pub async fn dispatch(request: ResourceRequest, permit: Permit) -> Result<Respon
     }
     check_supported(&request, handler)?;
 
+    // A future is as large as its largest branch, so all handlers but the plain get are boxed.
     let response = match handler {
         Handler::Get => get_object(&request).await,
         Handler::List => Box::pin(list_objects(&request)).await,
@@ -111,6 +115,8 @@ async fn list_objects(request: &ResourceRequest) -> Result<Response, Status> {
     }
 }
 
+/// Serves a POST to a collection. For a kind that is not stored, such as a Binding or a
+/// TokenReview, it is a call and creates nothing.
 async fn create_object(request: &ResourceRequest) -> Result<Response, Status> {
     let kind = &request.kind;
     if matches!(source(request), Source::History) {

@@ -1,4 +1,9 @@
 //! GET of a collection, with pagination.
+//!
+//! All pages of a list must show the same revision, so that a watch from that revision misses
+//! nothing. The continue token therefore holds the revision and the last key. A member keeps the
+//! views of recent lists, and otherwise rebuilds the view from its log, so any member can serve the
+//! next page.
 mod encoder;
 
 use crate::authorization::history::{self, SecretRedactor};
@@ -45,7 +50,7 @@ impl ListPage {
 /// Serves a list, or one page of it.
 ///
 /// # Errors
-/// As `Selection::new` and `consistency::view`; 410 for an expired continue token.
+/// As `Selection::new`, `page` and `encoder::respond`.
 pub async fn list(request: &ResourceRequest, options: &ListOptions) -> Result<Response, Status> {
     let selection = Selection::new(request, options)?;
     let mut pace = request.pace();
@@ -111,6 +116,8 @@ async fn select_converted(
 ) -> Result<Vec<Arc<Object>>, Status> {
     let mut objects = Vec::new();
     while objects.len() < limit {
+        // Custom fields are known only after the conversion, so the number of objects that fills
+        // the page is unknown, and whole batches are converted.
         let wanted = if selection.has_custom_fields() { usize::MAX } else { limit - objects.len() };
         let mut batch = Vec::new();
         while batch.len() < wanted.min(CONVERSION_OBJECTS_MAX)
@@ -147,11 +154,9 @@ fn candidates<'a>(
     after: Option<(&str, &str)>,
 ) -> Candidates<'a> {
     let resource = &*request.kind.resource;
-    if let (Some(namespace), Some(name), None) = (
-        selection.namespace().or((!request.kind.namespaced).then_some("")),
-        selection.name(),
-        after,
-    ) {
+    // A selection of one name is a single lookup. A cluster-scoped object has the namespace "".
+    let namespace = selection.namespace().or((!request.kind.namespaced).then_some(""));
+    if let (Some(namespace), Some(name), None) = (namespace, selection.name(), after) {
         return Box::new(view.get(resource, namespace, name).into_iter());
     }
     if let (Some(node), "pods", None) = (selection.node(), resource, after) {
@@ -160,22 +165,30 @@ fn candidates<'a>(
     Box::new(view.list_after(resource, selection.namespace(), after))
 }
 
-/// Selects the objects of one page.
+/// Selects the objects of one page, and makes the continue token if more follow.
+///
+/// `pace` lets other requests run during a long selection. `request.past` is the view of a request
+/// under `/asof/`.
 ///
 /// # Errors
-/// As `list`.
+/// 400 for a malformed continue token, 504 for a revision in the future, and 503 if the log cannot
+/// be read. 410 for an expired token, and for a revision that is no longer retained or that the
+/// user may not read. Also the errors of `select`.
 pub(crate) async fn page(
     request: &ResourceRequest,
     options: &ListOptions,
     selection: &Selection,
     pace: &mut Pace<Holder>,
 ) -> Result<ListPage, Status> {
+    // 1. Choose the view. A later page reads the revision in its token, so that all pages together
+    //    show one moment.
     let token = options.continuing.as_deref().map(ContinueToken::parse).transpose()?;
     let view = match (&request.past, &token) {
         (Some(past), _) => past.clone(),
         (None, Some(token)) => token.view(request).await?,
         (None, None) => match options.freshness {
             ResourceVersionMatch::Exactly(revision) => {
+                // A revision in the future must fail with 504 here, and not as expired below.
                 consistency::view(&request.state, ResourceVersionMatch::NotBefore(revision))
                     .await?;
                 history::exact_view(request, revision)
@@ -185,6 +198,8 @@ pub(crate) async fn page(
             freshness => consistency::view(&request.state, freshness).await?,
         },
     };
+
+    // 2. Select the objects that follow the previous page.
     let after = token.as_ref().map(|token| (token.namespace.as_str(), token.name.as_str()));
     // With `resourceVersion=0` the limit is ignored, as by kube-apiserver's watch cache.
     let limit = if token.is_none() && options.freshness == ResourceVersionMatch::Any {
@@ -198,12 +213,18 @@ pub(crate) async fn page(
     let mut objects = select(request, &view, selection, range, pace).await?;
     let more = objects.len() > limit;
     objects.truncate(limit);
+
+    // 3. Prepare the next page.
     let mut page = ListPage { view, objects, continuing: None, remaining: None };
-    if let (true, Some(last)) = (more, page.objects.last()) {
+    if more && let Some(last) = page.objects.last() {
         let before = token.as_ref().map_or(0, |token| token.returned);
-        let returned = before + page.objects.len();
+        let returned = before.saturating_add(page.objects.len());
         let namespace = last.key.namespace.to_string();
         let name = last.key.name.to_string();
+
+        // The age of a token counts from the first page of its revision, so paging does not extend
+        // it. A token without a revision comes from a 410, and continues in the newest view, so its
+        // age begins anew.
         let issued = token
             .as_ref()
             .filter(|token| token.revision.is_some())
@@ -216,10 +237,14 @@ pub(crate) async fn page(
             returned,
         };
         page.continuing = Some(next.text());
-        // A view under `/asof/` is exact only for this request.
+
+        // Keeping the view spares the next page its rebuilding. A view under `/asof/` is not kept,
+        // because it is exact only for this request.
         if request.past.is_none() {
             request.state.keep_page(&page.view);
         }
+
+        // With a selector, counting the remaining objects would mean reading them all.
         if selection.is_all() {
             let whole = page.view.count(&request.kind.resource, selection.namespace());
             page.remaining =
@@ -253,25 +278,27 @@ impl ContinueToken {
         URL_SAFE_NO_PAD.encode(token.to_string())
     }
 
+    /// Reads a token that `text` has written. Anything else is a 400.
     fn parse(text: &str) -> Result<Self, Status> {
-        let bad = |error: &str| {
-            Status::bad_request(format!(
-                "invalid continue token: continue key is not valid: {error}"
-            ))
-        };
         let bytes = URL_SAFE_NO_PAD
             .decode(text.trim_end_matches('='))
-            .map_err(|error| bad(&error.to_string()))?;
+            .map_err(|error| invalid_token(&error.to_string()))?;
         let token: Value =
-            serde_json::from_slice(&bytes).map_err(|error| bad(&error.to_string()))?;
-        let mut start =
-            token["start"].as_str().ok_or_else(|| bad("the start key is missing"))?.split('\u{0}');
-        let (namespace, name) =
-            start.next().zip(start.next()).ok_or_else(|| bad("the start key is malformed"))?;
+            serde_json::from_slice(&bytes).map_err(|error| invalid_token(&error.to_string()))?;
+        let mut start = token["start"]
+            .as_str()
+            .ok_or_else(|| invalid_token("the start key is missing"))?
+            .split('\u{0}');
+        let (namespace, name) = start
+            .next()
+            .zip(start.next())
+            .ok_or_else(|| invalid_token("the start key is malformed"))?;
         let number = |field: &str| token[field].as_u64();
         let revision = match token["rv"].as_i64() {
             Some(-1) => None,
-            _ => Some(Revision(number("rv").ok_or_else(|| bad("the revision is missing"))?)),
+            _ => Some(Revision(
+                number("rv").ok_or_else(|| invalid_token("the revision is missing"))?,
+            )),
         };
         let returned = number("n").and_then(|n| usize::try_from(n).ok()).unwrap_or(0);
         let namespace = namespace.to_owned();
@@ -279,11 +306,14 @@ impl ContinueToken {
         Ok(Self { revision, namespace, name, issued: number("t").unwrap_or(0), returned })
     }
 
-    /// Tokens expire long before history does, so that a client that pauses for minutes sees
-    /// current data.
+    /// Returns the view in which the list continues. Tokens expire long before history does, so
+    /// that a client that pauses for minutes sees current data. The 410 then has a token that
+    /// continues in the newest view.
     async fn view(&self, request: &ResourceRequest) -> Result<Arc<View>, Status> {
-        let revision = self.revision.filter(|_| !injected(Bug::ListRevisionIgnored));
-        let Some(revision) = revision else { return Ok(request.view()) };
+        let revision = match self.revision {
+            Some(revision) if !injected(Bug::ListRevisionIgnored) => revision,
+            _ => return Ok(request.view()),
+        };
         let fresh = rt::wall().0.saturating_sub(self.issued) <= CONTINUE_MILLIS_MAX;
         let view = if fresh { history::exact_view(request, revision).await? } else { None };
         view.ok_or_else(|| {
@@ -299,6 +329,11 @@ impl ContinueToken {
             status
         })
     }
+}
+
+/// Returns Kubernetes' 400 for a continue token that cannot be read.
+fn invalid_token(error: &str) -> Status {
+    Status::bad_request(format!("invalid continue token: continue key is not valid: {error}"))
 }
 
 #[cfg(test)]

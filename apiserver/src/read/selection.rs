@@ -47,11 +47,13 @@ impl CustomFields {
 }
 
 impl Selection {
-    /// Reads the selectors of a list or watch.
+    /// Combines the path and the selectors of a list or watch into one selection. It does this
+    /// once, so that the test of each object is cheap.
     ///
     /// # Errors
     /// 400 for a selector that cannot be read or names an unknown field.
     pub fn new(request: &ResourceRequest, options: &ListOptions) -> Result<Self, Status> {
+        // 1. Parse the selectors. A field selector may name only the kind's selectable fields.
         let labels = LabelSelector::parse(&options.labels)?;
         let named = api::kinds::field_labels(&request.kind);
         let mut known: Vec<&str> = named.iter().map(|(path, _)| *path).collect();
@@ -62,6 +64,8 @@ impl Selection {
             known.push("metadata.name");
         }
         let mut fields = FieldSelector::parse(&options.fields, &known)?;
+
+        // The facet may store a field under another path than the one that clients use.
         for term in &mut fields.terms {
             if let Some((_, stored)) =
                 named.iter().find(|(path, stored)| *path == &*term.path && path != stored)
@@ -69,6 +73,9 @@ impl Selection {
                 term.path = (*stored).into();
             }
         }
+
+        // 2. Take out a required name and namespace, with which the store can skip other objects.
+        //    The path counts before the selector.
         let exact = |path: &str| fields.exact(path).map(Arc::from);
         let namespace = (!request.target.namespace.is_empty())
             .then(|| Arc::from(request.target.namespace.as_str()));
@@ -80,6 +87,9 @@ impl Selection {
         let all =
             options.labels.trim().is_empty() && options.fields.trim().is_empty() && name.is_none();
         let namespace = namespace.or_else(|| exact("metadata.namespace"));
+
+        // 3. Set the fields of a custom kind apart. They depend on the requested version, so they
+        //    need the decoded object, while all other terms need only its key and facet.
         let mut terms = Vec::new();
         if request.kind.custom() {
             (fields.terms, terms) =
@@ -87,6 +97,9 @@ impl Selection {
         }
         let custom = (!terms.is_empty())
             .then(|| CustomFields { version: VersionEncoder::of(request), terms });
+
+        // 4. A conversion webhook is needed only if the selector or the response goes beyond the
+        //    metadata.
         let mut converter = None;
         if custom.is_some() || Converter::is_needed_for(request.format) {
             converter = Converter::of(request).map(Arc::new);
@@ -128,15 +141,18 @@ impl Selection {
         self.custom.is_some()
     }
 
-    /// As `matches`, without those fields.
+    /// Whether the object meets all conditions that need no decoding, which leaves out the fields
+    /// of a custom kind.
     #[must_use]
     pub fn may_match(&self, object: &Object) -> bool {
+        if self.all && self.namespace.is_none() {
+            return true;
+        }
         let key = &object.key;
-        self.all && self.namespace.is_none()
-            || (self.namespace.as_ref().is_none_or(|namespace| *namespace == key.namespace)
-                && self.name.as_ref().is_none_or(|name| *name == key.name)
-                && self.labels.matches(&object.facet)
-                && self.fields.matches(key, &object.facet))
+        self.namespace.as_ref().is_none_or(|namespace| *namespace == key.namespace)
+            && self.name.as_ref().is_none_or(|name| *name == key.name)
+            && self.labels.matches(&object.facet)
+            && self.fields.matches(key, &object.facet)
     }
 
     /// The part of the selection that the store applies to a watch.

@@ -2,6 +2,14 @@
 //!
 //! A watcher is a cursor into the store's events and has no queue of its own. Events that are ready
 //! are sent in one write, or as one WebSocket message each.
+//!
+//! A watch may begin with the objects of one view as ADDED events, and then continues at exactly
+//! that view's revision. A client builds its cache from the events, so these rules must stay true:
+//!
+//! - Events arrive in the order of their revisions. If the history is no longer available, the
+//!   watch ends with 410, and the client lists again.
+//! - A bookmark is sent only when all events before it were sent, because the client resumes there.
+//! - Silence means that nothing has changed. A member that is cut off therefore ends its watches.
 mod chunk;
 mod definition;
 mod encoder;
@@ -44,20 +52,35 @@ use tokio_tungstenite::tungstenite::Message;
 
 /// Starts a watch, whose events are the response's body.
 ///
+/// This function only prepares a `WatchStream`. The connection then pulls one chunk after another,
+/// so a slow client makes its watch fall behind, and fills no queue.
+///
 /// # Errors
-/// As `Selection::new` and `consistency::view`. An expired revision is reported as an ERROR event,
-/// as in Kubernetes.
+/// 400 for an invalid selector or `includeObject`, 429 if too many watches are open, 500 if the
+/// kind lacks the format, 503 if the member cannot confirm whether the user may read older history,
+/// and 504 for a revision in the future. The initial objects can fail as in `list::select`. A
+/// revision that has expired, or from which the user may not watch, is no error here: it becomes an
+/// ERROR event with 410, as in Kubernetes.
 pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Response, Status> {
+    // The cheap refusals come first: invalid options, and too many open watches.
     let selection = Selection::new(&request, options)?;
     let encoder = EventEncoder::of(&request)?;
     let guard =
         request.state.enter_watch(request.holder.clone(), request.kind.resource.clone().into())?;
+
+    // The events begin at the revision of the initial objects, so there is no gap between them.
     let (initial, from) = start(&request, options, &selection).await?;
+    // `source` also limits how far back this user may watch: older history needs a further
+    // permission, and that of Secrets has a fixed limit. The events up to `hidden_through` may be
+    // from an earlier namespace of the same name, so the first of them ends the watch with 410.
     let (source, hidden_through) = source(&request, &selection, from).await?;
+
+    // The default timeout is random, so that clients do not all reconnect at the same moment.
     let seconds = options
         .timeout_seconds
         .unwrap_or_else(|| WATCH_SECONDS_MIN + rt::random() % WATCH_SECONDS_MIN);
     let deadline = rt::now().after(Duration::from_secs(seconds));
+
     let state = request.state.clone();
     let handshake = Handshake::of(&request.http);
     let protobuf =
@@ -74,6 +97,8 @@ pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Re
         encoder,
         bookmarks: options.bookmarks,
         deadline,
+        // Besides events, these wake the watch: a due bookmark or the deadline, the server's stop
+        // or the loss of the slot, a member that is cut off, and a changed definition of the kind.
         alarms: FuturesUnordered::from_iter([
             timer(deadline, options.bookmarks),
             stopped(state.clone(), guard.slot.clone()),
@@ -88,7 +113,9 @@ pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Re
         state,
         guard,
     };
-    // `unfold` moves its state several times per chunk, and a box is cheap to move.
+
+    // `is_sending` lets a metric count the watches that wait for their client. `unfold` moves its
+    // state several times per chunk, and a box is cheap to move.
     let chunks: Chunks =
         Box::pin(futures::stream::unfold(Box::new(stream), |mut stream| async move {
             stream.guard.is_sending.store(false, Ordering::Relaxed);
@@ -96,6 +123,8 @@ pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Re
             stream.guard.is_sending.store(true, Ordering::Relaxed);
             Some((chunk, stream))
         }));
+
+    // A client that has asked for a WebSocket gets one message for each event.
     if let Some(handshake) = handshake {
         // Watches define no subprotocol. Echo the client's, as Kubernetes does.
         let messages =
@@ -110,7 +139,7 @@ pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Re
 fn messages(mut chunk: Bytes, protobuf: bool) -> Vec<Message> {
     let mut messages = Vec::new();
     while !chunk.is_empty() {
-        if let (true, Some((length, _))) = (protobuf, chunk.split_first_chunk::<4>()) {
+        if protobuf && let Some((length, _)) = chunk.split_first_chunk::<4>() {
             let end = usize::try_from(u32::from_be_bytes(*length))
                 .unwrap_or(usize::MAX)
                 .saturating_add(4);
@@ -139,7 +168,7 @@ enum EventSource {
 }
 
 impl EventSource {
-    /// As `Watch::next`.
+    /// Waits for the next events. Under `/asof/` it waits for ever.
     async fn next(&mut self) -> Result<Batch, RevisionTooOld> {
         match self {
             Self::Live(watch) => watch.next().await,
@@ -148,7 +177,7 @@ impl EventSource {
         }
     }
 
-    /// Every event up to here was sent or is not selected.
+    /// Returns the revision up to which all events were taken from this source.
     fn cursor(&self) -> Option<Revision> {
         match self {
             Self::Live(watch) => Some(watch.cursor()),
@@ -158,7 +187,9 @@ impl EventSource {
     }
 }
 
-/// The events after `from`, and `WatchBounds::hidden_through`.
+/// Returns the source of the events after `from`, and `WatchBounds::hidden_through`. The source is
+/// `Expired` if those events are no longer retained, or if the user may not watch from that far
+/// back.
 async fn source(
     request: &ResourceRequest,
     selection: &Selection,
@@ -214,6 +245,7 @@ fn next_wake(deadline: rt::Instant, bookmarks: bool) -> rt::Instant {
     rt::now().after(BOOKMARK_EVERY.min(left.saturating_sub(BOOKMARK_BEFORE_END)))
 }
 
+/// The state of one open watch.
 struct WatchStream {
     initial: std::vec::IntoIter<Arc<Object>>,
     /// The initial events take turns with lists.
@@ -222,7 +254,7 @@ struct WatchStream {
     initial_bookmark_due: bool,
     from: Revision,
     source: EventSource,
-    /// As `WatchBounds::hidden_through`.
+    /// The events up to this revision may be those of an earlier namespace of the same name.
     hidden_through: Revision,
     selection: Selection,
     encoder: EventEncoder,
@@ -231,10 +263,11 @@ struct WatchStream {
     /// Wake-ups other than events. In this set they are polled only when they fire, not after every
     /// event.
     alarms: FuturesUnordered<BoxFuture<'static, WakeReason>>,
+    /// The events that were taken from `source` and are not encoded yet.
     waiting: std::vec::IntoIter<Arc<WatchEvent>>,
     /// The objects of `waiting` have yet to pass the conversion webhook.
     unconverted: bool,
-    /// The objects of events must be opened.
+    /// The objects are Secrets, which must be decrypted before they are sent.
     is_encrypted: bool,
     /// The revision at which the kind's definition changed. Events up to it are still sent.
     last: Option<Revision>,
@@ -254,13 +287,21 @@ enum WakeReason {
 }
 
 impl WatchStream {
+    /// Returns the next bytes for the client, or `None` when the watch has ended.
+    ///
+    /// Each call continues where the last one stopped. The response has already begun, so a failure
+    /// is sent as a last event of the type ERROR, and the following call ends the watch.
     async fn next(&mut self) -> Option<Bytes> {
-        // A watch that always has events never looks at its alarms.
+        // A watch that always has events never looks at its alarms, so it checks here whether
+        // another client has taken its slot.
         if self.finished || self.guard.slot.is_evicted() {
             return None;
         }
+
+        // 1. Send the initial objects, one chunk for each call, and the bookmark that ends them.
         let mut chunk = Chunk::default();
         if self.initial.len() > OBJECTS_PER_STEP {
+            // The extra eighth is for the object that crosses the limit.
             chunk.buffer().reserve(CHUNK_BYTES + CHUNK_BYTES / 8);
         }
         for object in self.initial.by_ref() {
@@ -271,23 +312,29 @@ impl WatchStream {
             }
         }
         if std::mem::take(&mut self.initial_bookmark_due) {
+            // `true` marks this bookmark as the end of the initial events.
             self.encoder.bookmark(chunk.buffer(), self.from, true);
         }
         if !chunk.is_empty() {
             return Some(chunk.bytes());
         }
+
         loop {
+            // 2. Send the events that were received. None is left when the next step begins, so a
+            //    bookmark never runs ahead of them. `unconverted` says that they must first pass
+            //    the kind's conversion webhook.
             if self.unconverted
                 && let Err(status) = Box::pin(self.convert_waiting()).await
             {
-                self.finished = true;
-                self.encoder.error(chunk.buffer(), &status);
-                return Some(chunk.bytes());
+                return Some(self.fail(chunk, &status));
             }
             self.drain(&mut chunk);
             if !chunk.is_empty() {
                 return Some(chunk.bytes());
             }
+
+            // 3. Wait for more events or an alarm. After a change of the kind's definition, only
+            //    the events up to that change are still read.
             let reason = match self.last {
                 Some(last) => Box::pin(self.rest(last)).await?,
                 None => self.wake().await,
@@ -298,17 +345,11 @@ impl WatchStream {
                     self.finished = true;
                     return self.bookmark(chunk);
                 }
-                WakeReason::Stale(age) => {
-                    self.finished = true;
-                    self.encoder.error(chunk.buffer(), &consistency::stale(age));
-                    return Some(chunk.bytes());
-                }
+                WakeReason::Stale(age) => return Some(self.fail(chunk, &consistency::stale(age))),
                 WakeReason::Ended(revision) => self.last = Some(revision),
                 WakeReason::Batch(Ok(batch)) => self.receive(batch.events),
                 WakeReason::Batch(Err(too_old)) => {
-                    self.finished = true;
-                    self.encoder.error(chunk.buffer(), &expired(too_old));
-                    return Some(chunk.bytes());
+                    return Some(self.fail(chunk, &expired(too_old)));
                 }
                 WakeReason::Timer if rt::now() >= self.deadline => return None,
                 WakeReason::Timer => {
@@ -319,6 +360,13 @@ impl WatchStream {
                 }
             }
         }
+    }
+
+    /// Ends the watch, and returns its last chunk with an ERROR event.
+    fn fail(&mut self, mut chunk: Chunk, status: &Status) -> Bytes {
+        self.finished = true;
+        self.encoder.error(chunk.buffer(), status);
+        chunk.bytes()
     }
 
     fn receive(&mut self, events: Vec<Arc<WatchEvent>>) {
@@ -352,7 +400,10 @@ impl WatchStream {
 
     /// Appends a bookmark; `None` if the client does not allow bookmarks.
     fn bookmark(&self, mut chunk: Chunk) -> Option<Bytes> {
-        let cursor = self.source.cursor().filter(|_| self.bookmarks)?;
+        let cursor = self.source.cursor()?;
+        if !self.bookmarks {
+            return None;
+        }
         self.encoder.bookmark(chunk.buffer(), cursor, false);
         Some(chunk.bytes())
     }
@@ -365,25 +416,35 @@ impl WatchStream {
         self.state.metrics.count_watch_events(written);
     }
 
+    /// Encodes waiting events until the chunk is full.
+    ///
+    /// The client caches only the selected objects, so an event's type says what happens to that
+    /// cache. With the selector `app=web`, a pod that gains this label is ADDED, and one that loses
+    /// it is DELETED, although both were only modified. An event that cannot be shown ends the
+    /// watch with 410, because skipping it would leave the cache wrong.
     fn write_waiting(&mut self, chunk: &mut Chunk) {
         for event in self.waiting.by_ref() {
             if event.revision <= self.hidden_through {
-                // Make the client relist, so that it sees only the current namespace.
+                // The event may be from an earlier namespace of the same name. The client must list
+                // again, so that it sees only the current one.
                 self.finished = true;
                 return self
                     .encoder
                     .error(chunk.buffer(), &expired(RevisionTooOld { oldest: event.revision }));
             }
-            let now = self.selection.matches(&event.object);
+
+            let matches = self.selection.matches(&event.object);
             let before = || event.before.as_deref().filter(|before| self.selection.matches(before));
             let left;
             let (event_type, object) = match event.event_type {
-                EventType::Added if now => ("ADDED", &event.object),
-                EventType::Deleted if now => ("DELETED", &event.object),
-                EventType::Modified if now && (self.selection.is_all() || before().is_some()) => {
+                EventType::Added if matches => ("ADDED", &event.object),
+                EventType::Deleted if matches => ("DELETED", &event.object),
+                EventType::Modified
+                    if matches && (self.selection.is_all() || before().is_some()) =>
+                {
                     ("MODIFIED", &event.object)
                 }
-                EventType::Modified if now => ("ADDED", &event.object),
+                EventType::Modified if matches => ("ADDED", &event.object),
                 // The object no longer matches: send its previous state as DELETED at this
                 // revision.
                 EventType::Modified => {
@@ -393,6 +454,8 @@ impl WatchStream {
                 }
                 EventType::Added | EventType::Deleted => continue,
             };
+
+            // Secrets are stored encrypted, and are opened only for the events that are sent.
             if !self.is_encrypted {
                 chunk.add(self.encoder.event(event_type, object));
             } else if let Ok(opened) = self.state.config.keys.open(object) {
@@ -426,6 +489,7 @@ impl WatchStream {
         Some(WakeReason::Batch(batch))
     }
 
+    /// Waits for events or an alarm. Events come first if both are ready.
     async fn wake(&mut self) -> WakeReason {
         match select(std::pin::pin!(self.source.next()), self.alarms.next()).await {
             Either::Left((batch, _)) => WakeReason::Batch(batch),
@@ -444,7 +508,8 @@ fn stopped(state: Arc<ServerState>, slot: Slot<Holder>) -> BoxFuture<'static, Wa
         .boxed()
 }
 
-/// Without this alarm, the client of a member that is cut off would take silence for "no changes".
+/// Fires when no majority has confirmed the member's view for too long. Without this alarm, the
+/// client of a member that is cut off would take silence for "no changes".
 fn stale(state: Arc<ServerState>) -> BoxFuture<'static, WakeReason> {
     async move { WakeReason::Stale(state.member().stale().await) }.boxed()
 }

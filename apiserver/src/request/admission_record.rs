@@ -8,7 +8,8 @@ use std::sync::Arc;
 /// Marks the name of a policy among those of webhooks, which have no slash.
 pub(crate) const POLICY_PREFIX: &str = "policy/";
 
-/// Clones share their content, so the filters see it even if the request fails.
+/// The remarks of admission on one request. Clones share their content, so the filters see it even
+/// if the request fails.
 #[derive(Clone, Debug, Default)]
 pub struct AdmissionRecord(Arc<Mutex<Recorded>>);
 
@@ -59,7 +60,8 @@ impl AdmissionRecord {
         self.0.lock().annotations.clone()
     }
 
-    /// Such as `changed by policy/a and webhook b, c`; `None` if nothing changed the object.
+    /// Returns a text such as `changed by policy/a and webhook b, c`, or `None` if nothing changed
+    /// the object.
     pub(crate) fn changes(&self) -> Option<String> {
         let content = self.0.lock();
         if content.changed_by.is_empty() {

@@ -33,7 +33,7 @@ pub struct RequestOrigin {
     /// The authenticated user, if the request uses impersonation.
     pub impersonator: Option<Box<str>>,
     pub admission: AdmissionRecord,
-    /// As `RequestContext::unconfirmed`.
+    /// Set if the request is a write whose first command must confirm the member's view.
     pub unconfirmed: Option<Arc<UnconfirmedWrite>>,
 }
 
@@ -53,7 +53,7 @@ impl RequestOrigin {
     }
 }
 
-/// Filled in as the request passes through the filters.
+/// The facts about one request, which are filled in as it passes through the filters.
 pub struct RequestContext {
     pub audit_id: Arc<str>,
     pub uri: Uri,
@@ -61,7 +61,7 @@ pub struct RequestContext {
     pub from: Option<IpAddr>,
     pub content_type: Option<HeaderValue>,
     pub body: Bytes,
-    /// Milliseconds since the epoch.
+    /// When the request arrived, in milliseconds since the epoch.
     pub received: u64,
     pub began: rt::Instant,
     /// The authenticated user; `None` before authentication.
@@ -84,11 +84,14 @@ pub struct RequestContext {
     pub unconfirmed: Option<Arc<UnconfirmedWrite>>,
     /// The request passes the filters for the second time, because the leader has changed.
     pub is_repeated: bool,
-    /// Enabled at the level `debug`. It has neither query nor headers, which may contain secrets.
+    /// The request's span, at the level `debug`. It has neither query nor headers, which may
+    /// contain secrets.
     pub span: Span,
 }
 
 impl RequestContext {
+    /// Notes what is known before any filter has run, so that even a request that is refused at
+    /// once can be audited and counted.
     #[must_use]
     pub fn new(request: &Request) -> Self {
         let supplied =

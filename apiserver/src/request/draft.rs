@@ -1,4 +1,8 @@
 //! The private copy of the state in which a transaction collects its writes.
+//!
+//! Each part of a transaction passes the ordinary write path, but its writes go to `stage` instead
+//! of the log, so later parts see them. `writes` then gives one command for the whole difference.
+//! Its conditions name the versions of the base, so the log refuses it if one of these has changed.
 use model::command::{Change, Condition, Refusal, Write};
 use model::object::key::Key;
 use model::object::{Body, Identity, Object};
@@ -23,11 +27,11 @@ pub(crate) struct Draft {
 }
 
 struct Staged {
-    /// Its Secrets are not sealed yet.
+    /// The base with the writes so far. Its Secrets are not sealed yet.
     view: Arc<View>,
     /// The written keys in the order of their first writes, possibly repeated.
     keys: Vec<Key>,
-    /// Those that admission has seen.
+    /// The uids and creation times that admission has seen for the new objects.
     identities: BTreeMap<Key, Identity>,
 }
 
@@ -86,22 +90,30 @@ impl Draft {
 
         let mut seen = BTreeSet::new();
         let keys = keys.iter().cloned().chain(namespaces).filter(|key| seen.insert(key.clone()));
-        let write = |key: Key| {
-            let old = self.base.get_key(&key);
-            let new = view.get_key(&key);
-            let change = match (old, new) {
-                (None, None) => return None,
-                (Some(old), Some(new)) if old.hash == new.hash => Change::Check,
-                (Some(_), Some(new)) => Change::Put(new.body()),
-                (None, Some(new)) => {
-                    let identity = identities.get(&key).copied();
-                    Change::Put(Body { identity, ..new.body() })
-                }
-                (Some(_), None) => Change::Delete,
-            };
-            let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
-            Some(Write { key, condition, change })
+        keys.filter_map(|key| self.difference(key, view, identities)).collect()
+    }
+
+    /// Returns the write that takes `key` from the base to `view`, which for an unchanged object
+    /// only checks its revision. Returns `None` if neither has the object.
+    fn difference(
+        &self,
+        key: Key,
+        view: &View,
+        identities: &BTreeMap<Key, Identity>,
+    ) -> Option<Write> {
+        let old = self.base.get_key(&key);
+        let new = view.get_key(&key);
+        let change = match (old, new) {
+            (None, None) => return None,
+            (Some(old), Some(new)) if old.hash == new.hash => Change::Check,
+            (Some(_), Some(new)) => Change::Put(new.body()),
+            (None, Some(new)) => {
+                let identity = identities.get(&key).copied();
+                Change::Put(Body { identity, ..new.body() })
+            }
+            (Some(_), None) => Change::Delete,
         };
-        keys.filter_map(write).collect()
+        let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
+        Some(Write { key, condition, change })
     }
 }

@@ -230,7 +230,8 @@ impl Verb {
     }
 }
 
-/// Below `/watch/` there is only GET of a collection or an object.
+/// Returns the refusal of a request below `/watch/`, unless it is a GET of a collection or an
+/// object.
 fn refuse_watch_prefix(method: &Method, target: &RequestInfo) -> Option<Handler> {
     if !target.watch_prefix {
         return None;

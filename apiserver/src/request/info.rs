@@ -44,7 +44,8 @@ pub struct RequestInfo {
     pub watch_prefix: bool,
 }
 
-/// Returns `None` for a malformed path (invalid escapes, empty or too many segments).
+/// Parses a path that has no `/asof/` prefix. Returns `None` for a malformed path (invalid escapes,
+/// empty or too many segments).
 #[must_use]
 pub fn parse(path: &str) -> Option<Route> {
     let trimmed = path.trim_end_matches('/');
@@ -81,6 +82,7 @@ pub fn parse(path: &str) -> Option<Route> {
     target(group, version, rest).map(Route::Resource)
 }
 
+/// Parses the segments after the version, such as `namespaces/default/pods/web/log`.
 fn target(group: String, version: String, mut parts: Vec<String>) -> Option<RequestInfo> {
     let mut target = RequestInfo { group, version, ..RequestInfo::default() };
     if parts.first().is_some_and(|part| part == "watch") && parts.len() > 1 {
@@ -89,9 +91,9 @@ fn target(group: String, version: String, mut parts: Vec<String>) -> Option<Requ
     }
     // `namespaces/n/pods/p` is a pod, but `namespaces/n`, `namespaces/n/status` and
     // `namespaces/n/finalize` are a namespace.
-    let own = parts.len() <= 2
+    let is_namespace_itself = parts.len() <= 2
         || (parts.len() == 3 && matches!(parts[2].as_str(), "status" | "finalize"));
-    if parts[0] == "namespaces" && !own {
+    if parts[0] == "namespaces" && !is_namespace_itself {
         // An empty segment must not stand for all namespaces.
         target.namespace = Some(parts.remove(1)).filter(|name| !name.is_empty())?;
         parts.remove(0);
@@ -104,9 +106,14 @@ fn target(group: String, version: String, mut parts: Vec<String>) -> Option<Requ
         target.rest.push('/');
         target.rest.push_str(&part);
     }
-    let empty =
+    let has_empty_segment =
         target.resource.is_empty() || (target.name.is_empty() && !target.subresource.is_empty());
-    (!empty && (target.is_local_path() || !is_builtin_group(&target.group))).then_some(target)
+    // Only an aggregated API server or a proxy can have further segments after the subresource.
+    let is_too_long = !target.is_local_path() && is_builtin_group(&target.group);
+    if has_empty_segment || is_too_long {
+        return None;
+    }
+    Some(target)
 }
 
 impl RequestInfo {

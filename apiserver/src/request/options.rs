@@ -34,7 +34,7 @@ impl Parameters {
         Ok(Self(list))
     }
 
-    /// The first value; empty and absent are the same.
+    /// Returns the first value of `name`. An empty value counts as absent.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.all(name).next().filter(|value| !value.is_empty())
@@ -53,7 +53,8 @@ impl Parameters {
         self.0.iter().any(|(have, _)| have == name)
     }
 
-    /// As Go's conversion does: present and not `0` or `false` is true.
+    /// Reads a boolean as Kubernetes does: any value but `0` and `false` is true, even an empty
+    /// one.
     #[must_use]
     pub(crate) fn flag(&self, name: &str) -> bool {
         self.all(name)
@@ -104,7 +105,8 @@ pub(crate) enum FieldValidation {
     Strict,
 }
 
-/// Parses the options of `kind` (`CreateOptions`, `UpdateOptions`, `PatchOptions`).
+/// Parses the query of a create, update or patch. `kind` is `CreateOptions`, `UpdateOptions` or
+/// `PatchOptions`, because Kubernetes reports a wrong parameter as an invalid object of that kind.
 ///
 /// # Errors
 /// 422 with Kubernetes' message.
@@ -127,6 +129,9 @@ pub(crate) fn write_options(kind: &str, query: &Parameters) -> Result<WriteOptio
             ));
         }
     };
+
+    // The name is stored in the object's managed fields. As in Kubernetes, it must be short and
+    // printable.
     let manager = query.get("fieldManager").unwrap_or_default().to_owned();
     if manager.len() > 128 {
         return Err(invalid(
@@ -146,9 +151,12 @@ pub(crate) fn write_options(kind: &str, query: &Parameters) -> Result<WriteOptio
         );
         return Err(invalid(kind, "fieldManager", CauseReason::FieldValueInvalid, &message));
     }
+
+    // Whether a patch is an apply depends on its media type, which the query does not show.
     Ok(WriteOptions { dry_run, validation, manager, force: query.flag("force"), applies: false })
 }
 
+/// Whether a dry run is requested. An unknown value is refused, because ignoring it would write.
 fn dry_run<'a>(kind: &str, values: impl Iterator<Item = &'a str>) -> Result<bool, Status> {
     let mut requested = false;
     for value in values {
@@ -185,7 +193,8 @@ pub(crate) struct DeleteOptions {
 /// `dryRun` from both. `decode::message` has checked the body's types.
 ///
 /// # Errors
-/// 400 for values of the wrong type, 422 for unsupported or conflicting values.
+/// 400 for a body of another kind and for values of the wrong type, 422 for unsupported or
+/// conflicting values.
 pub(crate) fn delete_options(
     query: &Parameters,
     body: Option<&Value>,
@@ -199,6 +208,7 @@ pub(crate) fn delete_options(
             format!("the body is of kind {kind:?}, and cannot be converted to DeleteOptions");
         return Err(Status::bad_request(message));
     }
+
     let (grace, policy, orphan) = match body {
         None => {
             let grace = query.signed("gracePeriodSeconds")?;
@@ -206,19 +216,10 @@ pub(crate) fn delete_options(
             (grace, query.all("propagationPolicy").next().map(str::to_owned), orphan)
         }
         Some(body) => {
-            let number = |value: &Value| {
-                value.as_i64().ok_or_else(|| {
-                    let reason = format!(
-                        "gracePeriodSeconds: Invalid value: {value}: must be a whole \
-                            number of seconds"
-                    );
-                    Status::bad_request(reason)
-                })
-            };
             let grace = body
                 .get("gracePeriodSeconds")
                 .filter(|value| !value.is_null())
-                .map(number)
+                .map(grace_seconds)
                 .transpose()?;
             (
                 grace,
@@ -227,6 +228,9 @@ pub(crate) fn delete_options(
             )
         }
     };
+
+    // `orphanDependents` is the older form of `propagationPolicy`. A client may use only one of
+    // them, and both lead to the same value.
     if let (Some(policy), Some(_)) = (policy.as_deref(), orphan) {
         let message = format!(
             "Invalid value: {policy:?}: orphanDependents and deletionPropagation cannot be both set"
@@ -253,19 +257,35 @@ pub(crate) fn delete_options(
             if orphan { DeletionPropagation::Orphan } else { DeletionPropagation::Background }
         }),
     };
+
     let precondition = |name: &str| match body {
         Some(body) => text(&body["preconditions"][name]),
         None => query.get(name).map(str::to_owned),
     };
+
+    // A dry run counts wherever it is asked for, because ignoring it would delete the object.
     let dry_in_body = body.and_then(|body| body.get("dryRun")).and_then(Value::as_array);
     let dry_in_body = dry_in_body.into_iter().flatten().filter_map(Value::as_str);
     Ok(DeleteOptions {
         dry_run: dry_run(KIND, query.all("dryRun").chain(dry_in_body))?,
+        // As in Kubernetes, a negative grace period counts as one second.
         grace_seconds: grace.map(|seconds| u64::try_from(seconds).unwrap_or(1)),
         propagation,
         uid: precondition("uid"),
         revision: precondition("resourceVersion"),
+        // Only with `orphanDependents=false` does a deletion that leaves the object in place answer
+        // 202 (Accepted) instead of 200.
         accepts: orphan == Some(false),
+    })
+}
+
+/// Reads `gracePeriodSeconds` from the body of a delete.
+fn grace_seconds(value: &Value) -> Result<i64, Status> {
+    value.as_i64().ok_or_else(|| {
+        let reason = format!(
+            "gracePeriodSeconds: Invalid value: {value}: must be a whole number of seconds"
+        );
+        Status::bad_request(reason)
     })
 }
 
@@ -276,7 +296,9 @@ pub(crate) enum ResourceVersionMatch {
     Newest,
     /// This member's current view, which may be stale.
     Any,
+    /// The view must have at least this revision.
     NotBefore(Revision),
+    /// The view must be that of this revision, which may have to be rebuilt from the log.
     Exactly(Revision),
 }
 
@@ -294,12 +316,14 @@ pub(crate) struct ListOptions {
     pub fields: String,
 }
 
-/// Reads and validates the options of a list or watch.
+/// Reads and validates the options of a list or watch. The rules and messages are Kubernetes',
+/// because clients rely on them. `watch_prefix` makes the request a watch, whatever its query says.
+/// It is true for every request that is served as a watch, and not only for a path with `/watch/`.
 ///
 /// # Errors
 /// 400 or 422 with Kubernetes' message.
 pub(crate) fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOptions, Status> {
-    // A negative limit means no limit.
+    // A limit of zero or less means no limit.
     let limit = query
         .signed("limit")?
         .and_then(|limit| usize::try_from(limit).ok())
@@ -310,6 +334,9 @@ pub(crate) fn list_options(query: &Parameters, watch_prefix: bool) -> Result<Lis
     let matching = query.get("resourceVersionMatch");
     let initial_events = query.has("sendInitialEvents").then(|| query.flag("sendInitialEvents"));
     let continuing = query.get("continue").map(str::to_owned);
+
+    // Refuse the combinations that contradict each other. For example, a continue token already
+    // names its revision.
     if continuing.is_some() && version.is_some_and(|version| version != "0") {
         return Err(Status::bad_request(
             "specifying resource version is not allowed when using continue",
@@ -327,6 +354,9 @@ pub(crate) fn list_options(query: &Parameters, watch_prefix: bool) -> Result<Lis
         let reason = "resourceVersionMatch is forbidden unless resourceVersion is provided";
         return Err(forbid("resourceVersionMatch", reason));
     }
+
+    // Reduce `resourceVersion` and `resourceVersionMatch` to one value. No version asks for the
+    // newest state, 0 for any state, and another number for at least that revision.
     let freshness = match (matching, revision) {
         (Some("Exact"), Some(Revision(0))) => {
             let reason = "resourceVersionMatch \"exact\" is forbidden for resourceVersion \"0\"";
@@ -335,6 +365,7 @@ pub(crate) fn list_options(query: &Parameters, watch_prefix: bool) -> Result<Lis
         (Some("Exact"), Some(revision)) => ResourceVersionMatch::Exactly(revision),
         (Some("NotOlderThan") | None, _) if revision.is_none() => ResourceVersionMatch::Newest,
         (Some("NotOlderThan") | None, Some(Revision(0))) => ResourceVersionMatch::Any,
+        // In Kubernetes, a list with a limit and without a match reads exactly its version.
         (None, Some(revision)) if limit.is_some() && !watch => {
             ResourceVersionMatch::Exactly(revision)
         }
@@ -352,6 +383,7 @@ pub(crate) fn list_options(query: &Parameters, watch_prefix: bool) -> Result<Lis
             ));
         }
     };
+
     Ok(ListOptions {
         freshness,
         limit,
@@ -375,7 +407,8 @@ fn forbid(field: &str, reason: &str) -> Status {
     invalid(LIST_OPTIONS, field, CauseReason::FieldValueForbidden, &format!("Forbidden: {reason}"))
 }
 
-/// A watch has `sendInitialEvents` and `resourceVersionMatch=NotOlderThan` together, or neither.
+/// Checks that a watch has `sendInitialEvents` and `resourceVersionMatch=NotOlderThan` together, or
+/// neither.
 fn check_watch_options(initial_events: Option<bool>, matching: Option<&str>) -> Result<(), Status> {
     match (initial_events, matching) {
         (None, Some(_)) => {

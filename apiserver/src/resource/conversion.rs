@@ -1,5 +1,9 @@
 //! Converts custom resources between versions with their kind's conversion webhook. Reads convert
 //! before they encode, and writes before they commit, so encoders and the log never call a webhook.
+//!
+//! A conversion of a stored object is cached under the revisions of the object and its definition,
+//! and the wanted version. Readers that need the same objects at the same time share one call, so a
+//! change does not call the webhook once for each watcher.
 use crate::encoding::negotiation::ResponseFormat;
 use crate::extension::conversion_cache::{Call, Key};
 use crate::extension::webhook_client::{PostError, WebhookClient};
@@ -101,7 +105,7 @@ pub struct Converter {
 }
 
 impl Converter {
-    /// `None` if the request's kind has no conversion webhook.
+    /// Returns the converter to the request's version, or `None` if its kind has no webhook.
     pub fn of(request: &ResourceRequest) -> Option<Self> {
         Some(Self {
             webhook: request.kind.conversion.clone()?,
@@ -179,7 +183,8 @@ impl Converter {
         value
     }
 
-    /// Converts in a task, which a watcher that is not polled cannot hold up for the others.
+    /// Starts to convert stored objects, or joins an open call for the same ones. The call runs in
+    /// a task, so that a watcher that is not polled cannot hold it up for the others.
     fn start(&self, objects: Vec<Arc<Object>>) -> Result<Call, Status> {
         let keys: Vec<Key> = objects.iter().map(|object| self.key(object)).collect();
         let mut cache = self.state.conversions.lock();
@@ -187,6 +192,8 @@ impl Converter {
         if let Some((call, _)) = open.get(&keys) {
             return Ok(call.clone());
         }
+
+        // Each client keeps a few calls even at the limit, so that one cannot shut out the others.
         let own = open.values().filter(|(_, holder)| *holder == self.holder).count();
         if open.len() >= CONVERSION_CALLS_MAX && own >= CONVERSION_CALLS_RESERVED {
             let reason = format!("failed: {}", PostError::Overloaded);
@@ -213,6 +220,7 @@ impl Converter {
         Ok(call)
     }
 
+    /// Decodes stored objects, converts them in one call, and encodes them with their defaults.
     async fn convert_stored(&self, objects: &[Arc<Object>]) -> Result<Vec<Arc<Object>>, Status> {
         let mut values = Vec::new();
         let mut pace = self.pace();
@@ -237,7 +245,8 @@ impl Converter {
         Ok(converted)
     }
 
-    /// Sends one review. The result has one object for each of `objects`.
+    /// Sends one ConversionReview to the webhook, and returns `objects` in the API version `to`, in
+    /// the same order. A batch can be large, so `pace` lets other requests run between two objects.
     async fn call(
         &self,
         objects: Vec<Value>,
@@ -249,6 +258,8 @@ impl Converter {
         let failed =
             |reason: &dyn std::fmt::Display| self.error(&from, &format!("failed: {reason}"));
         let gone = "the kind has no conversion webhook now: read it in the version that was stored";
+        // A read of the past calls today's webhook, because the address in an old definition may
+        // belong to somebody else now.
         let webhook = self.current_webhook().ok_or_else(|| failed(&gone))?;
         let uid = Uid(rt::unique()).to_string();
         let api_version = webhook.review_version;
@@ -258,6 +269,8 @@ impl Converter {
             kind: &self.kind.kind,
             desired_api_version: to,
         };
+
+        // 1. Encode the objects. Their metadata is kept, to compare the answer with it.
         let mut texts = Vec::new();
         let mut metadata = Vec::new();
         for mut object in objects {
@@ -266,6 +279,7 @@ impl Converter {
             metadata.push(object["metadata"].take());
         }
 
+        // 2. Call the webhook. Its objects are matched by position, so their number must be right.
         let question = review.encode(&texts);
         drop(texts);
         let answer = self.post(&webhook, question).await.map_err(|error| failed(&error))?;
@@ -276,6 +290,8 @@ impl Converter {
             return Err(self.error(&from, &reason));
         }
 
+        // 3. Take only what a webhook may change. Of the metadata, that is labels and annotations,
+        //    and fields that the new version's schema lacks are pruned.
         let mut converted = Vec::new();
         for (index, (metadata, object)) in metadata.into_iter().zip(returned).enumerate() {
             pace.step().await;
@@ -290,6 +306,7 @@ impl Converter {
         Ok(converted)
     }
 
+    /// Sends a review. The wait for a free call counts towards the same timeout as the call.
     async fn post(
         &self,
         webhook: &ConversionWebhook,
@@ -308,7 +325,8 @@ impl Converter {
         client.post(extensions, answers, question.into(), remaining, bytes_max).await
     }
 
-    /// The address in a past definition may belong to somebody else now, so it is never called.
+    /// Returns the webhook of the kind's present definition. The address in a past definition may
+    /// belong to somebody else now, so it is never called.
     fn current_webhook(&self) -> Option<Arc<ConversionWebhook>> {
         if !self.is_past {
             return Some(self.webhook.clone());
@@ -317,8 +335,9 @@ impl Converter {
         kinds.by_resource(&self.kind.resource)?.conversion.clone()
     }
 
-    /// Without a webhook, objects are stored in the version of their request. If that version no
-    /// longer exists, they count as objects of the storage version, as they would in Kubernetes.
+    /// Returns the API version of a stored object. Without a webhook, objects are stored in the
+    /// version of their request. If that version no longer exists, they count as objects of the
+    /// storage version, as they would in Kubernetes.
     fn version_of(&self, object: &Object) -> String {
         match object.value_at(&["apiVersion"]) {
             Value::String(version) if self.webhook.versions.schemas.contains_key(&version) => {

@@ -17,18 +17,21 @@ pub fn fields_mut<'a>(
     kind: &Kind,
     value: &'a mut Value,
 ) -> Result<&'a mut Map<String, Value>, Status> {
-    let wrong = || {
-        Status::bad_request(format!(
-            "{} in version {:?} cannot be handled as a {}",
-            kind.kind, kind.version, kind.kind
-        ))
-    };
+    let wrong = || wrong_type(kind);
     let object = value.as_object_mut().ok_or_else(wrong)?;
     let meta = object.entry("metadata").or_insert(Value::Null);
     if meta.is_null() {
         *meta = json!({});
     }
     meta.as_object_mut().ok_or_else(wrong)
+}
+
+/// Returns Kubernetes' 400 for a body that does not have the form of its kind.
+fn wrong_type(kind: &Kind) -> Status {
+    Status::bad_request(format!(
+        "{} in version {:?} cannot be handled as a {}",
+        kind.kind, kind.version, kind.kind
+    ))
 }
 
 /// A string field of the metadata; empty if it is absent.
@@ -50,6 +53,8 @@ pub fn check_type_meta(kind: &Kind, value: &mut Value) -> Result<(), Status> {
         );
         Status::bad_request(message)
     })?;
+
+    // Null and an empty text count as missing.
     for (field, want) in [("apiVersion", api_version.as_str()), ("kind", &*kind.kind)] {
         match object.get(field) {
             None | Some(Value::Null) => {
@@ -244,6 +249,8 @@ pub fn increment_generation(old: &Value, new: &mut Value) {
     new["metadata"]["generation"] = (generation + 1).into();
 }
 
+/// Whether an update changes the desired state. The status is a part of that only for a custom kind
+/// without the subresource `status`.
 fn desired_differs(kind: &Kind, old: &Value, new: &Value) -> bool {
     let (Some(old), Some(new)) = (old.as_object(), new.as_object()) else { return true };
     let split = kind.subresource("status").is_some() || !kind.custom();
@@ -277,14 +284,9 @@ pub fn check_no_new_finalizers(kind: &Kind, old: &Value, new: &Value) -> Result<
     if text(old, "deletionTimestamp").is_empty() {
         return Ok(());
     }
-    let list = |value: &Value| -> Vec<String> {
-        let list =
-            value.get("metadata").and_then(|meta| meta.get("finalizers")).and_then(Value::as_array);
-        list.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
-    };
-    let known = list(old);
+    let known = finalizers(old);
     let added: Vec<String> =
-        list(new).into_iter().filter(|finalizer| !known.contains(finalizer)).collect();
+        finalizers(new).into_iter().filter(|finalizer| !known.contains(finalizer)).collect();
     if added.is_empty() {
         return Ok(());
     }
@@ -301,6 +303,13 @@ pub fn check_no_new_finalizers(kind: &Kind, old: &Value, new: &Value) -> Result<
     Err(invalid(kind, text(new, "name"), vec![cause]))
 }
 
+/// Returns the names in `metadata.finalizers`.
+fn finalizers(value: &Value) -> Vec<String> {
+    let list =
+        value.get("metadata").and_then(|meta| meta.get("finalizers")).and_then(Value::as_array);
+    list.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
 /// The object's key in Kubernetes' etcd, which one error message contains.
 fn etcd_key(request: &ResourceRequest) -> String {
     let group =
@@ -315,7 +324,7 @@ fn etcd_key(request: &ResourceRequest) -> String {
 /// Treats the `uid` and `resourceVersion` of a body as preconditions on the stored object.
 ///
 /// # Errors
-/// 409 if one differs, 400 if the `resourceVersion` is not a number.
+/// 409 if one differs, 500 if the `resourceVersion` is not a number.
 pub fn check_preconditions(
     request: &ResourceRequest,
     current: &Object,
@@ -339,7 +348,7 @@ pub fn check_preconditions(
 /// field.
 ///
 /// # Errors
-/// 422 if the `uid` would change; 409 and 400 as `check_preconditions`.
+/// 422 if the `uid` would change; 409 and 500 as `check_preconditions`.
 pub fn check_uid_unchanged(
     request: &ResourceRequest,
     current: &Object,
@@ -352,6 +361,7 @@ pub fn check_uid_unchanged(
     check_update(request, current, patched)
 }
 
+/// Checks the body's `resourceVersion`, and that the update does not begin a deletion.
 fn check_update(request: &ResourceRequest, current: &Object, body: &Value) -> Result<(), Status> {
     let version = text(body, "resourceVersion");
     if has_resource_version(body) && crate::request::options::revision(version)? != current.revision
@@ -359,11 +369,8 @@ fn check_update(request: &ResourceRequest, current: &Object, body: &Value) -> Re
         return Err(request.conflict(crate::resource::MODIFIED));
     }
     let deletion = text(body, "deletionTimestamp");
-    if !deletion.is_empty()
-        && current.facet.deleting.is_none()
-        && request.target.subresource.is_empty()
-        && request.draft.is_none()
-    {
+    let begins_deletion = !deletion.is_empty() && current.facet.deleting.is_none();
+    if begins_deletion && request.target.subresource.is_empty() && request.draft.is_none() {
         return Err(invalid_field(request, "deletionTimestamp", deletion, IMMUTABLE));
     }
     Ok(())

@@ -43,6 +43,8 @@ impl VersionEncoder {
         serde_json::to_vec(&self.value(object)).unwrap_or_default().into()
     }
 
+    /// Decodes a stored object in the requested version. Stored objects are not rewritten for a new
+    /// schema, so those of a custom kind are defaulted and pruned here.
     #[must_use]
     pub fn value(&self, object: &Object) -> Value {
         let value = object.value();
@@ -77,7 +79,7 @@ pub fn value(request: &ResourceRequest, object: &Object) -> Value {
     VersionEncoder::of(request).value(object)
 }
 
-/// `PartialObjectMetadata`.
+/// Returns the `PartialObjectMetadata` of a stored object.
 #[must_use]
 pub fn metadata(meta_version: MetaVersion, object: &Object) -> Value {
     partial_metadata(meta_version, &object.value())
@@ -159,14 +161,13 @@ pub fn respond_unconverted(
     value: &Value,
 ) -> Result<Response, Status> {
     let protobuf = matches!(format, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf);
-    let names = (
-        value["apiVersion"].as_str().unwrap_or_default(),
-        value["kind"].as_str().unwrap_or_default(),
-    );
-    match if protobuf { Encoder::of_kind(names.0, names.1) } else { None } {
+    let api_version = value["apiVersion"].as_str().unwrap_or_default();
+    let kind = value["kind"].as_str().unwrap_or_default();
+    let printer = if protobuf { Encoder::of_kind(api_version, kind) } else { None };
+    match printer {
         Some(printer) => {
             let json = serde_json::to_vec(value).unwrap_or_default();
-            Ok(Response::protobuf(code, printer.object(names.0, names.1, &json)?))
+            Ok(Response::protobuf(code, printer.object(api_version, kind, &json)?))
         }
         None if format == ResponseFormat::Yaml => yaml(code, value),
         None => Ok(Response::value(code, value)),
@@ -200,7 +201,8 @@ pub struct ProtobufEncoder {
     api_version: String,
     kind: String,
     list_kind: String,
-    /// `None` if objects may be decrypted, redacted or converted on their way here.
+    /// The items that earlier lists have encoded. It is `None` if objects may be decrypted,
+    /// redacted or converted on their way here.
     cache: Option<Arc<ItemCache>>,
 }
 

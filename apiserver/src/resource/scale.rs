@@ -32,13 +32,16 @@ pub(crate) fn to_scale(request: &ResourceRequest, object: &Value) -> Value {
     out
 }
 
-/// The object with the replicas that a Scale asks for.
+/// Returns a copy of `object` with the replicas that a Scale asks for. A Scale is not stored, so
+/// writing one is an update of this one field of its object.
 pub(crate) fn with_replicas(
     request: &ResourceRequest,
     object: &Value,
     scale: &Value,
 ) -> Result<Value, Status> {
     let mut new = object.clone();
+
+    // Go clients leave out a zero, so a missing number means zero replicas.
     let requested = scale.get("spec").and_then(|spec| spec.get("replicas"));
     let replicas = match requested {
         None | Some(Value::Null) => 0,
@@ -46,6 +49,8 @@ pub(crate) fn with_replicas(
             .as_i64()
             .ok_or_else(|| Status::bad_request("spec.replicas of a Scale must be an integer"))?,
     };
+
+    // The client has sent a Scale, so the error names that and not the scaled object.
     if !(0..=i64::from(i32::MAX)).contains(&replicas) {
         let message = format!("Invalid value: {replicas}: must be greater than or equal to 0");
         let cause = Cause {
@@ -60,6 +65,9 @@ pub(crate) fn with_replicas(
         status.causes = vec![cause];
         return Err(status);
     }
+
+    // A custom kind chooses where its replicas are. Missing parents of that field are created.
+    // `path` is a JSON pointer such as `/spec/replicas`.
     let (path, ..) = paths(request);
     let mut at = &mut new;
     for part in path[1..].split('/') {

@@ -81,10 +81,9 @@ pub async fn past(
                 return Err(Status::bad_request(message));
             }
             let found = scoped(state, Point::Revision(Revision(revision)), scopes).await?;
-            let found = found.filter(|_| revision > 0);
             return match found {
-                Some(found) => Ok(found),
-                None => Err(before_history(state, &format!("revision {revision}")).await),
+                Some(found) if revision > 0 => Ok(found),
+                _ => Err(before_history(state, &format!("revision {revision}")).await),
             };
         }
         AsOf::At(time) => Millis(time),
@@ -133,6 +132,8 @@ pub async fn at(state: &ServerState, revision: Revision) -> Result<Option<Arc<Vi
     scoped(state, Point::Revision(revision), vec![Scope::default()]).await
 }
 
+/// Returns a view at `point` that is exact for `scopes`, or `None` if it is not retained. The kept
+/// view of a paged list saves reading the log.
 async fn scoped(
     state: &ServerState,
     point: Point,
@@ -157,6 +158,7 @@ pub fn expired(state: &ServerState) -> Status {
     Status::new(410, Reason::Expired, message)
 }
 
+/// Returns a view with at least `revision`. A follower waits a moment for it.
 async fn not_before(state: &ServerState, revision: Revision) -> Result<Arc<View>, Status> {
     let view = state.member().view();
     if view.revision() >= revision {
@@ -168,6 +170,7 @@ async fn not_before(state: &ServerState, revision: Revision) -> Result<Arc<View>
     reached.ok_or_else(|| too_large(revision, state.member().view().revision()))
 }
 
+/// Returns Kubernetes' 504 for a revision that this member has not reached.
 #[must_use]
 pub fn too_large(requested: Revision, current: Revision) -> Status {
     let message = format!("Timeout: Too large resource version: {requested}, current: {current}");

@@ -15,7 +15,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 /// Limits the costly work that runs at once, and its memory.
 pub(crate) struct WorkerThreads {
     expressions: SharedLimit,
-    /// A large request may wait for a thread of `expressions`, so one limit could deadlock.
+    /// The threads of large requests. Such a request may wait for a thread of `expressions`, so one
+    /// limit for both could deadlock.
     requests: SharedLimit,
     pub(crate) decoded_bytes: SharedLimit,
 }
@@ -82,7 +83,8 @@ impl Wake for Wakeup {
     }
 }
 
-/// A client waits in its own queue first, so its flood of requests cannot take the whole limit.
+/// A limit that all clients share. A client waits in its own queue first, so its flood of requests
+/// cannot take the whole limit.
 pub(crate) struct SharedLimit {
     all: Arc<Semaphore>,
     queues: [Arc<Semaphore>; WORKER_QUEUES],
@@ -95,6 +97,7 @@ impl SharedLimit {
         Self { all: Arc::new(Semaphore::new(all)), queues, per_queue }
     }
 
+    /// Runs `work` on a blocking thread, once `holder` may have one.
     async fn on_thread<T: Send + 'static>(
         &self,
         holder: &Holder,

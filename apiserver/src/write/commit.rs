@@ -76,7 +76,7 @@ pub(super) fn create_dry_run(
 }
 
 /// Stores a new object. Returns `None` if another object has taken one of its random allocations,
-/// which the caller must then draw again.
+/// which the caller must then draw again. `new.draws` says how often it has drawn them so far.
 ///
 /// A conflict on a quota is retried here with a newer view. The object stays the same in that case,
 /// so admission need not see it again.
@@ -106,6 +106,7 @@ pub(super) async fn create(
                 continue;
             }
         };
+        // `late_charges` is empty unless a test has injected the bug of charging after the write.
         let (charges, late_charges) = quota::split(charges);
 
         // Build the command. The initial objects are those that a new namespace starts with, such
@@ -181,6 +182,10 @@ pub(super) struct PendingUpdate<'a> {
 /// Replaces the object if it is unchanged since it was read; removes it if `new` lacks the last
 /// finalizer of a deleted object. Returns `None` if the caller must read the object again and
 /// retry.
+///
+/// In `pending`, `current` is the stored object, and `old` is its decoded form. `number` counts the
+/// attempts from 1, and `conditional` says that the client has named a `resourceVersion`, so that a
+/// conflict on the object is not retried.
 pub(super) async fn update(
     request: &ResourceRequest,
     pending: PendingUpdate<'_>,

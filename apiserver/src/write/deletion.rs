@@ -110,7 +110,9 @@ pub fn check_preconditions(
 /// the result with other writes in one command, as an eviction does with its disruption budget.
 ///
 /// # Errors
-/// The rejection of admission, 400 for an object with damaged metadata.
+/// The rejection of admission, 400 for an object with damaged metadata, and 409 if the kind's
+/// definition has changed. A Secret that cannot be decrypted fails in a dry run, and if a webhook
+/// or policy must see it.
 pub async fn plan(
     request: &ResourceRequest,
     view: &View,
@@ -158,7 +160,8 @@ pub async fn plan(
         options.propagation.or(orphans.then_some(DeletionPropagation::Orphan)),
     );
 
-    // Remove the object at once if it has nothing to wait for.
+    // Remove the object at once if it has nothing to wait for. `is_blocked` finds the finalizers
+    // that a kind keeps outside its metadata, as a Namespace does.
     let has_finalizers =
         meta.get("finalizers").and_then(Value::as_array).is_some_and(|list| !list.is_empty());
     let blocked =

@@ -169,7 +169,8 @@ async fn submit_command(
 }
 
 /// Passes a command to the member, and sorts the result into success, a failed condition that the
-/// caller may handle, and an error for the client.
+/// caller may handle, and an error for the client. `unconfirmed` is set if the request has relied
+/// on a leader's view that no majority has confirmed.
 async fn await_outcome(
     state: &ServerState,
     unconfirmed: Option<&UnconfirmedWrite>,

@@ -99,17 +99,19 @@ pub async fn patch(request: &ResourceRequest) -> Result<Response, Status> {
 /// Handles a server-side apply, which updates the object, or creates it if it does not exist.
 ///
 /// Other clients may create or delete the object between these two tries, so they alternate until
-/// one of them finds the state that it expects.
+/// one of them finds the state that it expects. After too many attempts, the client gets 409.
 async fn apply(request: &ResourceRequest, mut patch: PatchRequest) -> Result<Response, Status> {
     let body_warnings = patch.check_configuration(request)?;
     let configuration = &patch.document;
     let options = &patch.options;
+    // The apply is conditional if its configuration names a `resourceVersion`.
     let conditional = patch.is_conditional();
     let change = |current: &Object, _: &Value| {
         metadata::check_uid_unchanged(request, current, configuration)?;
         Ok((configuration.clone(), Vec::new()))
     };
-    // In a transaction, a version is a precondition also for an object that is missing.
+    // In a transaction, whose requests have a `draft`, a version is a precondition also for an
+    // object that is missing.
     let may_create = !(conditional && request.draft.is_some());
 
     for attempt in 1..=WRITE_ATTEMPTS {

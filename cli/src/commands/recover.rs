@@ -91,7 +91,7 @@ pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> 
     }
     if flags.consent.dry_run {
         output::print(output, &json!(report), |_| format!("{losses}Nothing was changed.\n"));
-        return verify_backup(&prepared);
+        return verify_backup(&prepared, &report);
     }
 
     prepared.check_peers().await?;
@@ -128,9 +128,10 @@ pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> 
 }
 
 /// A dry run is the test of a backup, so it must fail if any part of the backup is damaged.
-fn verify_backup(prepared: &Prepared) -> Result<(), Failure> {
+fn verify_backup(prepared: &Prepared, report: &Report) -> Result<(), Failure> {
     let damage = prepared.find_backup_damage()?;
-    let Some(first) = damage.first() else { return Ok(()) };
+    let lost_end = report.truncated_from.map(|reached| format!("it once had revision {reached}"));
+    let Some(first) = damage.first().map(ToString::to_string).or(lost_end) else { return Ok(()) };
     Err(Failure::new(
         format!("the backup can be recovered as reported, but it is not intact: {first}"),
         "if the cluster still runs, start `rutter backup` again, which repairs it",

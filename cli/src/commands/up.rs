@@ -128,6 +128,13 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     check_flags(up)?;
     check_default_dir(&up.dir)?;
     let dir = absolute(&up.dir)?;
+    // A new, empty cluster beside a member's files would look like the loss of all their objects.
+    if dir.join("identity.json").exists() && !dir.join("members").exists() {
+        return Err(Failure::new(
+            format!("{} is the directory of a single member, not of `rutter up`", dir.display()),
+            "start it with `rutter control`, or choose another --dir",
+        ));
+    }
     let _lock = lock(&dir)?;
     node_linux::oom::protect();
     let _registration = Registration::new(&dir);

@@ -33,6 +33,9 @@ async fn routes(member: &Member) -> Routes {
         include_str!("../../../apiserver/src/authentication/issuer_discovery.rs"),
         include_str!("../../../control/src/operator/request.rs"),
     );
+    // An example in a docstring is no route.
+    let is_code = |line: &&str| !line.trim_start().starts_with("//");
+    let code: String = code.split_inclusive('\n').filter(is_code).collect();
     let others = [
         "/console/",
         "/asof/-0s/api/v1/namespaces/default/pods",

@@ -114,7 +114,13 @@ async fn forward(mut client: TcpStream, port: u16, balancer: Arc<Balancer>) -> O
                 .set_nodelay(true)
                 .and(node.set_nodelay(true))
                 .ignore_error("a failure only costs latency");
-            return tokio::io::copy_bidirectional(&mut client, &mut node).await.ok().map(drop);
+            // A reset keeps the other peer from taking a part of the data for the whole.
+            if tokio::io::copy_bidirectional(&mut client, &mut node).await.is_err() {
+                for stream in [client, node] {
+                    stream.set_zero_linger().ignore_error("an open socket accepts this option");
+                }
+            }
+            return Some(());
         }
     }
     None

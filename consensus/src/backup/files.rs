@@ -16,7 +16,8 @@ use store::log::{Log, Options, first_index_of};
 /// The bytes at the start of a segment that contain its header.
 const HEADER_BYTES_MAX: usize = 4096;
 
-/// Files are repaired in this order, because a segment continues the file before it.
+/// One file of a backup's log. Files are repaired in this order, because a segment continues the
+/// file before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum BackupFile {
     /// The base snapshot after the entry with this index.
@@ -163,6 +164,8 @@ impl<'a> Files<'a> {
         Ok(reason.map(|reason| format!("{file} is damaged: {reason}")))
     }
 
+    /// Returns why a segment is damaged, or `None` if its checksums match and it has all its
+    /// entries.
     fn segment_damage(&self, number: u64, reached: u64) -> Result<Option<String>, RecoveryError> {
         if self.first_index(number)?.is_none() {
             return Ok(Some("it is missing, or its header is unreadable".to_owned()));

@@ -28,6 +28,9 @@ pub fn import_log(from: &Log, founder: &MemberInfo, to: Arc<dyn Disk>) -> io::Re
     let standalone = standalone.map_err(io::Error::other)?;
     let log = Log::open(to, Options::default()).map_err(io::Error::other)?;
     let end = from.committed().map_or(0, |position| position.index + 1);
+
+    // Copy the base snapshot, if the log needs one, and then the committed entries. Old memberships
+    // become blank entries, so that the former members vanish and all indexes stay the same.
     let (mut next, mut term) = begin(from, &log, &standalone, founder.id)?.unwrap_or((0, 1));
     while next < end {
         let part = from.reader().entries(next, end, READ_BYTES_MAX).map_err(io::Error::other)?;
@@ -43,20 +46,17 @@ pub fn import_log(from: &Log, founder: &MemberInfo, to: Arc<dyn Disk>) -> io::Re
         term = last.term.max(1);
         log.append(&frames).map_err(io::Error::other)?;
     }
+
+    // End the log with the new membership, and a vote in the last entry's term. The founder is a
+    // majority by itself, so all that it has is committed.
     let (_, time, payload) = encode_payload(&Payload::Membership(standalone));
-    log.append(&[Frame {
-        index: next,
-        term,
-        leader: 0,
-        time,
-        kind: Kind::Membership,
-        flags: 0,
-        payload,
-    }])
-    .and_then(|()| log.save_vote(&encode_vote(&Vote::new(term, founder.id))))
-    .and_then(|()| log.save_committed(Some(Position { index: next, term, leader: 0 })))
-    .and_then(|()| log.flush())
-    .map_err(io::Error::other)
+    let membership =
+        Frame { index: next, term, leader: 0, time, kind: Kind::Membership, flags: 0, payload };
+    log.append(&[membership])
+        .and_then(|()| log.save_vote(&encode_vote(&Vote::new(term, founder.id))))
+        .and_then(|()| log.save_committed(Some(Position { index: next, term, leader: 0 })))
+        .and_then(|()| log.flush())
+        .map_err(io::Error::other)
 }
 
 /// Copies the base snapshot if `from` no longer has its first entries. Returns the next index and

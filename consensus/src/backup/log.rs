@@ -63,7 +63,7 @@ impl BackupLog {
         Ok(Self { log, history, checkpoints, newest, saved, based_bytes })
     }
 
-    /// Where the copy continues.
+    /// Returns the index and the hash at which the copy continues.
     #[must_use]
     pub fn end(&self) -> LogEnd {
         self.newest.end()
@@ -104,6 +104,7 @@ impl BackupLog {
     /// If an entry is invalid or does not continue the copy. The entries before it may be kept.
     pub fn append(&mut self, bytes: Bytes) -> Result<(), AppendError> {
         for (frame, chain) in decode_entries(bytes, self.end())? {
+            // The entry is applied first, so that one that cannot be decoded is never stored.
             self.newest.apply(frame.clone(), chain).map_err(unreadable)?;
             self.log.append(&[frame])?;
         }

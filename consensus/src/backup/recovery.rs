@@ -28,17 +28,29 @@ use store::view::View;
 /// The last moment whose changes a recovery keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
-    /// An entry that also made a later revision is left out as a whole.
+    /// The last revision to keep. An entry that also made a later revision is left out as a whole.
     Revision(Revision),
-    /// Compared with the timestamps of the entries. If the clock was set back, a time that occurred
+    /// The latest timestamp of an entry to keep. If the clock was set back, a time that occurred
     /// twice means its later occurrence.
     Time(Millis),
+}
+
+impl Moment {
+    /// Whether all changes of `view` were made up to this moment. `jumps` are those of the whole
+    /// log.
+    fn includes(self, view: &View, jumps: &TimeJumps) -> bool {
+        match self {
+            Self::Revision(revision) => view.revision() <= revision,
+            // Times are ordered only between two jumps of the clock.
+            Self::Time(time) => (range_of(view), view.time()) <= (jumps.range_at(time), time),
+        }
+    }
 }
 
 /// Which part of a backup is recovered.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Extent {
-    /// `None` is the backup's end.
+    /// The last moment to keep, or `None` for the backup's end.
     pub until: Option<Moment>,
     /// The backup must have the entries before this index, even if it has not marked them as
     /// committed.
@@ -159,10 +171,15 @@ impl Recovery {
         }
     }
 
-    /// Reads the log of a backup of `cluster`.
+    /// Reads the log of a backup of `cluster`, or of any cluster if that is `None`.
+    ///
+    /// It always rebuilds the newest state first, because the members, the cluster's own objects
+    /// and the jumps of the clock come from there. If `extent` asks for an earlier moment or for
+    /// all history, it then folds the log a second time.
     ///
     /// # Errors
-    /// If it has a gap, does not have the moment, or is damaged before it.
+    /// If the log is empty, has a gap, does not have the moment, or is damaged before it. Also if
+    /// the disk fails, or if the data is of another cluster or of a later version.
     pub fn of_backup(
         disk: &Arc<dyn Disk>,
         cluster: Option<u128>,
@@ -172,7 +189,9 @@ impl Recovery {
         let options = Options { cluster, ..Options::default() };
         let (source, intact) = match Source::open(disk, options, checkpoint.clone()) {
             Ok(source) => {
-                // Later entries are from a write that the backup has not finished.
+                // Entries after the committed one are from a write that the backup has not
+                // finished. Those before `next_min` count all the same, because the caller requires
+                // them.
                 let committed = source.log.committed().max(source.log.purged());
                 let next = committed.map_or(0, |last| last.index + 1).max(extent.next_min);
                 let intact = source.newest(next);
@@ -181,6 +200,9 @@ impl Recovery {
             // The newest state may still be salvaged, but no earlier moment can be.
             Err(error) => (Err(error.clone()), Err(error)),
         };
+
+        // If bytes are damaged, keep the entries before them. Any other error, such as a gap, ends
+        // the recovery.
         let mut recovery = match intact {
             Ok((start, newest)) => {
                 Self::new(source.as_ref().ok().map(|source| (source.log.clone(), start)), newest)?
@@ -192,6 +214,7 @@ impl Recovery {
             return Ok(recovery);
         }
 
+        // The second fold needs a log that could be opened, and that has reached the moment.
         let source = source?;
         let revision = recovery.newest().revision();
         let next = recovery.newest.end().next;
@@ -200,18 +223,16 @@ impl Recovery {
         }
         let newest = recovery.newest();
         let jumps = TimeJumps::of(newest.cluster_object(time_jumps::NAME));
-        let fits = |view: &View| match extent.until {
-            Some(Moment::Revision(revision)) => view.revision() <= revision,
-            Some(Moment::Time(time)) => {
-                // Times are ordered only between two jumps of the clock.
-                (range_of(view), view.time()) <= (jumps.range_at(time), time)
-            }
-            None => true,
-        };
+        let fits = |view: &View| extent.until.is_none_or(|moment| moment.includes(view, &jumps));
+
+        // The new cluster's history begins at `start`. The nearest snapshot is the fastest choice,
+        // and the log's beginning keeps the most.
         let nearest = if extent.all_history { None } else { source.nearest(next, &fits)? };
         let start = nearest.map_or_else(|| source.beginning(), Ok)?;
         recovery.recovered = source.fold(start.clone(), next, Some(&fits))?;
         let view = recovery.view();
+        // The fold stops before it passes the moment, so only its start can have been too late.
+        // Revision 0 means that the moment lies before the first write.
         if !fits(&view) || view.revision() == Revision(0) {
             return Err(RecoveryError::TooEarly(view.revision()));
         }
@@ -219,6 +240,7 @@ impl Recovery {
         Ok(recovery)
     }
 
+    /// Creates a recovery that keeps all of `newest`. A state without members has no usable entry.
     fn new(
         history: Option<(Log, StateSnapshot)>,
         newest: StateSnapshot,
@@ -289,7 +311,7 @@ impl Recovery {
         self.newest.highest_member
     }
 
-    /// `None` if no damage was found.
+    /// Returns the damage that the recovery has read around, or `None` if no damage was found.
     #[must_use]
     pub fn damage(&self) -> Option<&Damage> {
         self.damage.as_ref()

@@ -19,6 +19,7 @@ use store::log::{Log, Options, salvage};
 
 const UNFINISHED: &str = "repaired.new";
 
+/// The repair of one segment.
 pub(super) struct SegmentRewrite {
     number: u64,
     /// A copy of the damaged segment, and the highest index that can be read in it.
@@ -33,12 +34,14 @@ pub(super) struct SegmentRewrite {
 }
 
 impl SegmentRewrite {
-    /// Fails if the file before the segment is damaged too.
+    /// Begins the repair of segment `number` with the entries before its damage. Fails if the file
+    /// before the segment is damaged too.
     pub(super) fn begin(
         files: &Files<'_>,
         number: u64,
         options: Options,
     ) -> Result<Self, RecoveryError> {
+        // A log that continues a copy of the previous file gives the new segment the right header.
         let scratch = files.isolate(number - 1)?;
         let log = Log::open(Arc::new(scratch.clone()), options)?;
         if number > 1 {

@@ -56,7 +56,7 @@ enum Repair {
 }
 
 impl BackupVerifier {
-    /// At first, all files are due.
+    /// Creates a verifier for which all files are due.
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, options: Options) -> Self {
         Self {
@@ -104,6 +104,8 @@ impl BackupVerifier {
             return Ok(false);
         };
 
+        // An intact file only gets the time of its next check. The last segment is read most often,
+        // because damage there would cost the newest writes.
         let is_last = file == BackupFile::Segment(files.last_segment());
         let reached = log.as_ref().map_or(0, |log| log.end().next);
         let Some(damage) = files.damage(file, reached)? else {
@@ -121,7 +123,8 @@ impl BackupVerifier {
         self.integrity = Integrity::Damaged;
         let is_new = self.damage.insert(file, damage).is_none();
         if let Some(log) = log {
-            // The newest state must not depend on this file, because the repair may fail.
+            // The repair may fail, so the newest state must not depend on this file. New entries go
+            // into a new segment, and a checkpoint covers all earlier ones.
             if is_last {
                 log.seal()?;
             }
@@ -129,12 +132,13 @@ impl BackupVerifier {
                 log.save_checkpoint()?;
             }
         }
+
         let begun = self.begin_repair(file, reading);
         self.continue_repair(file, begun);
         Ok(true)
     }
 
-    /// `None` if no repair waits for a member.
+    /// Returns what the current repair needs from a member, or `None` if no repair waits.
     #[must_use]
     pub fn wanted(&self) -> Option<RepairRequest> {
         self.repair.as_ref().map(|(_, repair)| match repair {
@@ -161,6 +165,7 @@ impl BackupVerifier {
         self.continue_repair(file, Err(RecoveryError::Other(reason.to_owned())));
     }
 
+    /// Returns the first file that is due, in the order in which files must be repaired.
     fn next_file(&mut self, files: &Files<'_>) -> Result<Option<BackupFile>, RecoveryError> {
         if injected(Bug::BackupNotVerified) {
             return Ok(None);
@@ -177,7 +182,7 @@ impl BackupVerifier {
         Ok(expected.into_iter().find(|file| self.due.get(file).is_none_or(|at| *at <= now)))
     }
 
-    /// Returns `None` if the repair has needed no member, and is finished.
+    /// Begins to repair `file`. Returns `None` if the repair has needed no member, and is finished.
     fn begin_repair(
         &self,
         file: BackupFile,
@@ -211,6 +216,7 @@ impl BackupVerifier {
         }
     }
 
+    /// Keeps a repair that waits for a member, or records its end and plans the file's next check.
     /// A failed repair is only logged, because the backup must go on copying new entries.
     fn continue_repair(
         &mut self,
@@ -239,7 +245,8 @@ impl BackupVerifier {
         }
     }
 
-    /// A disk that has damaged a file may damage its replacement too.
+    /// Verifies a file after its repair. A disk that has damaged a file may damage its replacement
+    /// too.
     fn read_back(&self, file: BackupFile) -> Result<(), RecoveryError> {
         let files = Files::list(&*self.disk)?;
         if !files.names.contains_key(&file) {

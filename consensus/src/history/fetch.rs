@@ -64,6 +64,7 @@ enum Wanted {
     Base(Range<u64>),
 }
 
+/// Chooses the missing parts of the history, and asks other members for them.
 pub(crate) struct Fetcher {
     peers: Peers,
     log: Log,
@@ -87,6 +88,9 @@ impl Fetcher {
         bytes_max: Option<u64>,
     ) -> io::Result<bool> {
         let wanted = self.wanted(bytes_max);
+
+        // While the same parts are missing, ask in the rounds 0, 1, 2, 4, 8 and so on, up to the
+        // longest pause. It may be that no member has them any more.
         let rounds = if self.failed.0 == wanted { self.failed.1 + 1 } else { 0 };
         self.failed = (wanted.clone(), rounds);
         let is_due = rounds.is_power_of_two() && rounds < FETCH_PAUSE_ROUNDS_MAX
@@ -111,6 +115,8 @@ impl Fetcher {
         Ok(false)
     }
 
+    /// Lists what to fetch, in this order: damaged entries, a base snapshot from which the oldest
+    /// entries can be replayed, and entries from before the log's start.
     fn wanted(&mut self, bytes_max: Option<u64>) -> Vec<Wanted> {
         let reader = self.log.reader();
         let start = reader.start();
@@ -136,11 +142,14 @@ impl Fetcher {
         wanted
     }
 
-    /// Fetches up to a segment's size of the last of `indexes`.
+    /// Fetches the last entries of `indexes` from `member`, up to about a segment's size, and saves
+    /// them as one file. Returns whether any arrived.
+    ///
+    /// It works backwards, because this member knows only the hash at the end of the range. That
+    /// hash verifies the first message, whose own starting hash verifies the next, and so on.
     async fn fetch_entries(&self, member: u64, indexes: Range<u64>) -> io::Result<bool> {
-        let Some(chain) = self.chain_before(indexes.end).await? else { return Ok(false) };
+        let Some(mut chain) = self.chain_before(indexes.end).await? else { return Ok(false) };
         let mut end = indexes.end;
-        let mut chain = chain;
         let mut bytes = 0;
         let mut fetched: Option<Excerpt> = None;
         while end > indexes.start && bytes < self.log.segment_bytes() {
@@ -148,6 +157,7 @@ impl Fetcher {
             let response = self.peers.call_id(member, &request, SNAPSHOT_CHUNK_WAIT_MAX).await;
             let Ok(Response::Entries(sent)) = response else { break };
             let Some(mut earlier) = Excerpt::decode(&sent, end, chain) else {
+                // An empty answer only means that the member lacks the entries too.
                 if !sent.is_empty() {
                     tracing::warn!(
                         member,
@@ -166,6 +176,7 @@ impl Fetcher {
             fetched = Some(earlier);
         }
 
+        // All that has arrived is verified, so it is saved even if a later request has failed.
         let Some(excerpt) = fetched else { return Ok(false) };
         let reader = self.log.reader().clone();
         blocking("save history", move || reader.save_excerpt(&excerpt).map_err(io::Error::other))
@@ -179,6 +190,8 @@ impl Fetcher {
         Ok(true)
     }
 
+    /// Fetches the newest base snapshot within `indexes` from `member`, and saves it if its hash is
+    /// that of this log. Returns whether it was saved.
     async fn fetch_base(&self, member: u64, mut indexes: Range<u64>) -> io::Result<bool> {
         let mut bytes = Vec::new();
         loop {
@@ -188,6 +201,7 @@ impl Fetcher {
             if !indexes.contains(&index) || (bytes.len() + part.len()) as u64 > SNAPSHOT_BYTES_MAX {
                 return Ok(false);
             }
+            // All further parts must come from the same snapshot.
             indexes = index..index + 1;
             if part.is_empty() {
                 break;

@@ -13,7 +13,8 @@ use std::sync::Arc;
 use store::history::History;
 use store::log::Log;
 
-/// The retention task runs it, so that no file is deleted meanwhile.
+/// The regular work on a member's old files. The retention task runs it, so that no file is deleted
+/// meanwhile.
 pub(crate) struct Maintenance {
     pub(crate) me: u64,
     pub(crate) shared: Arc<MemberState>,
@@ -61,6 +62,8 @@ impl Maintenance {
             return Ok(());
         }
 
+        // A start needs an intact active segment, and a checkpoint after all damaged entries. So
+        // damage makes both due at once.
         let reader = self.log.reader();
         let damaged = reader.last_damaged().map(|(last, _)| last.index);
         let is_due = rt::now() >= self.schedule.seal_at && self.log.has_unsealed_entries();
@@ -82,6 +85,8 @@ impl Maintenance {
         Ok(())
     }
 
+    /// Whether the newest checkpoint has reached its age limit, and entries have been applied
+    /// since.
     fn is_checkpoint_old(&mut self) -> bool {
         let newest = self.snapshots.index();
         let (index, due) = &mut self.schedule.checkpoint;
@@ -101,6 +106,8 @@ impl Maintenance {
         self.fetcher.step(&others, bytes_max).await
     }
 
+    /// Verifies the next few old files. A pass over all files takes many rounds, so that each round
+    /// reads only about `VERIFY_ROUND_BYTES`.
     async fn verify(&mut self) -> io::Result<()> {
         let schedule = &mut self.schedule;
         if schedule.unverified.is_empty() && rt::now() >= schedule.verification_at {
@@ -147,8 +154,13 @@ impl Maintenance {
         if index <= base.unwrap_or(0) {
             return Ok(());
         }
-        let is_needed = base.is_none() && self.log.reader().start() > 0
-            || damaged.is_some_and(|last| base < Some(last) && last <= index);
+
+        // Without a new snapshot, no replay could start at all, or pass the damaged entries.
+        let lacks_start = base.is_none() && self.log.reader().start() > 0;
+        let passes_damage = damaged.is_some_and(|last| base < Some(last) && last <= index);
+        let is_needed = lacks_start || passes_damage;
+
+        // Any other snapshot waits until it is small compared with the entries since the last one.
         let since_base = self.log.bytes_from(base.map_or(0, |base| base + 1));
         let log_bytes = since_base.saturating_sub(self.log.bytes_from(index + 1));
         let base_bytes = self.history.base_bytes().map_err(io_error)?;

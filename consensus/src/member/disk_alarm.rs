@@ -35,7 +35,10 @@ impl AlarmTask {
         }
     }
 
+    /// Repeats the alarm until this member's disk has space again. The last round ends the alarm.
     async fn while_full(&self) {
+        // The cluster needs this voter if the others with space are no majority. Only their first
+        // answers show that, so until then only a leader limits the writes.
         let mut is_needed = false;
         let mut transfer_at = rt::now();
         while self.shared.unhealthy_reason().is_none() {
@@ -59,6 +62,7 @@ impl AlarmTask {
                 // A failed transfer is repeated.
                 rt::timeout(ALARM_INTERVAL, Box::pin(transfer)).await;
             }
+            // A member that has just learned that it is needed raises the alarm without a pause.
             if was_needed || !is_needed {
                 rt::sleep(began.after(ALARM_INTERVAL).since(rt::now())).await;
                 self.shared.measure_disk(&self.log).await;

@@ -44,13 +44,13 @@ impl Leader {
             || rt::timeout(wait_max, shared.applied.wait(announced)).await.is_some()
     }
 
-    /// See `Member::view`.
+    /// Returns the member's newest view, as `Member::view` does.
     #[must_use]
     pub fn view(&self) -> Arc<View> {
         self.member.view()
     }
 
-    /// See `Member::now`.
+    /// Returns the cluster's time, as `Member::now` does.
     #[must_use]
     pub fn now(&self) -> Millis {
         self.member.now()
@@ -70,19 +70,19 @@ impl Leader {
         ids
     }
 
-    /// See `Member::monitor`.
+    /// Returns the member's metrics and problems.
     #[must_use]
     pub fn monitor(&self) -> &rt::monitor::Monitor {
         self.member.monitor()
     }
 
-    /// See `Member::leadership`.
+    /// Subscribes to changes of the leader.
     #[must_use]
     pub fn leadership(&self) -> super::LeadershipWatch {
         self.member.leadership()
     }
 
-    /// See `Member::watch`.
+    /// Watches the changes after the revision `after`, as `Member::watch` does.
     ///
     /// # Errors
     /// If the revision is no longer retained.
@@ -90,7 +90,7 @@ impl Leader {
         self.member.watch(filter, after)
     }
 
-    /// See `Hub::last_events`.
+    /// Returns the last events up to `through` that are in memory, at most `max`, oldest first.
     #[must_use]
     pub fn last_events(&self, through: Revision, max: usize) -> Vec<Arc<WatchEvent>> {
         self.member.shared.hub.last_events(through, max)

@@ -45,7 +45,7 @@ pub struct Status {
     pub id: u64,
     /// The name from its [`MemberInfo`].
     pub name: String,
-    /// A member that is cut off may still report that it leads.
+    /// The member's role. One that is cut off may still report that it leads.
     pub role: Role,
     /// The highest term that it has seen.
     pub term: u64,
@@ -118,6 +118,10 @@ impl RaftNode {
     }
 
     /// Carries out a membership change, or forwards it to the leader.
+    ///
+    /// It returns the id of the affected member. Until the deadline, it repeats each attempt that
+    /// no leader has accepted, because an election may be in progress. A refusal is final. So is an
+    /// attempt that may have had an effect: the caller gets `Unknown`, and can list the members.
     pub(crate) async fn change(&self, wanted: MembershipChange) -> Result<u64, ChangeError> {
         let deadline = rt::now().after(MEMBERSHIP_WAIT_MAX);
         let mut leaderships = self.shared.leaderships();
@@ -126,6 +130,9 @@ impl RaftNode {
             if let Some(reason) = self.shared.unhealthy_reason() {
                 return Err(ChangeError::Unavailable(reason));
             }
+
+            // Each arm returns a final result, or yields the reason for another attempt.
+            // `lead.here` says that this member leads and has caught up.
             let left = deadline.since(rt::now());
             let error = match lead.leader {
                 _ if lead.here => match change(&self.raft, &self.shared, wanted.clone()).await {
@@ -133,6 +140,7 @@ impl RaftNode {
                     done => return done,
                 },
                 None => "there is no leader".to_owned(),
+                // This member is elected, but has not applied the entries of earlier terms yet.
                 Some(leader) if leader == self.info.id => "the leader is not ready yet".to_owned(),
                 Some(leader) => {
                     match self.peers.call_id(leader, &Request::Change(wanted.clone()), left).await {
@@ -148,6 +156,8 @@ impl RaftNode {
                                 "the leader sent an unexpected response".into(),
                             ));
                         }
+                        // The leader may have received the request, and only its answer may be
+                        // lost.
                         Err(error) if error.delivered() => {
                             return Err(ChangeError::Unknown(error.to_string()));
                         }
@@ -155,6 +165,8 @@ impl RaftNode {
                     }
                 }
             };
+
+            // Pause before the next attempt. A change of the leader ends the pause early.
             let left = deadline.since(rt::now());
             if left.is_zero() {
                 return Err(ChangeError::Unavailable(error));
@@ -220,6 +232,8 @@ impl RaftNode {
         lines(self.log.store().reader(), from, to).map_err(|error| Unavailable(error.to_string()))
     }
 
+    /// Checks a command against full disks and the limits of the state. Its growth counts until the
+    /// result is dropped, so the caller keeps that until the command has an outcome.
     fn admit(&self, command: &Command) -> Result<Admitted<'_>, SubmitError> {
         let view = self.shared.published.view();
         let disk = self.shared.disk_alarms.cluster();

@@ -11,7 +11,11 @@ use rt::IgnoreError as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Runs while the member is healthy.
+/// Checks regularly whether this member can serve clients, as long as it is healthy.
+///
+/// Each round tests reads and writes, and stores the results for the metrics. A leader whose own
+/// disk blocks the writes then transfers its leadership. A follower reports to the leader, which
+/// decides to which members clients are sent.
 pub(super) async fn run(
     shared: Arc<MemberState>,
     reader: ReadIndexClient,
@@ -26,7 +30,8 @@ pub(super) async fn run(
         let can_read = reader.linearizable().await.is_ok();
         service.cannot_read.store(!can_read, Relaxed);
 
-        // A majority with a stalled disk still confirms reads.
+        // A majority with a stalled disk still confirms reads, so writes need their own test. They
+        // are stuck if the log has had unapplied entries for seconds, and none was applied.
         let applied = shared.published.view().index();
         let has_more =
             shared.history().is_some_and(|history| history.reader().next() > applied + 1);
@@ -38,21 +43,24 @@ pub(super) async fn run(
 
         let is_disk_stalled = shared.metrics.sync_running() > SUBMIT_TIMEOUT / 2;
         let lead = shared.leadership();
-        // Its heartbeats prevent an election, although the others may be able to commit without it.
-        if is_stuck
-            && lead.leader == Some(shared.me)
-            && is_disk_stalled
+        // A leader's heartbeats prevent an election, although the others may be able to commit
+        // without it. With the target `None`, the other voter with the longest log takes over.
+        let blocks_cluster = is_stuck && lead.leader == Some(shared.me) && is_disk_stalled;
+        if blocks_cluster
             && let Some(Ok(to)) =
                 rt::timeout(SERVICE_CHECK_INTERVAL, transfer_leadership(&raft, None)).await
         {
             tracing::warn!(to, "this leader's disk is stalled; transferring the leadership");
         }
 
+        // Report, and wait for the next round. A change of the leader starts that round at once,
+        // because the new leader needs a report too.
         let report = async {
             if let Some(leader) = lead.leader
                 && leader != shared.me
             {
-                // With a stalled disk it falls behind at some point, although it can still read.
+                // With a stalled disk it falls behind at some point, although it can still read. A
+                // member that has withdrawn is about to stop.
                 let serves = can_read && !is_disk_stalled && !service.is_withdrawn.load(Relaxed);
                 let request = Request::Serving(serves);
                 peers

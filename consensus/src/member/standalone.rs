@@ -49,6 +49,7 @@ impl StandaloneMember {
         Ok((Self { state: Mutex::new(state), log, indexer: Mutex::default() }, shared))
     }
 
+    /// Opens the history of the log, with an index in memory.
     pub(crate) fn history(&self) -> Option<History> {
         let mut history = History::open(self.log.reader().clone()).ok()?;
         let indexer = history.attach_index(Arc::new(MemoryIndex::default()));
@@ -56,17 +57,25 @@ impl StandaloneMember {
         Some(history)
     }
 
+    /// Appends the command as an entry of its own, applies it, and publishes the result.
+    ///
+    /// It takes the same steps as a member with Raft, so that tests see real records, history and
+    /// watches. The state is locked throughout, which orders concurrent commands in place of Raft.
     pub(crate) fn submit(
         &self,
         shared: &MemberState,
         command: Command,
     ) -> Result<Outcome, SubmitError> {
+        // This member only reads the log of a stopped cluster.
         if shared.is_stopped {
             let error = "no cluster runs in this directory; start it, or try the change in a fork";
             return Err(SubmitError::Unavailable(error.into()));
         }
         let unknown = |error: &dyn std::fmt::Display| SubmitError::Unknown(error.to_string());
         let mut state = self.state.lock();
+
+        // Write the entry. The log's time must not go back, even if the clock does. There are no
+        // elections, so the term is always 1.
         let time = rt::wall().max(state.view().time());
         let commands = as_stored([&command], &state.view());
         let payload = record::encode(&Entry::new(time, 1, commands));
@@ -79,6 +88,7 @@ impl StandaloneMember {
             flags: 0,
             payload,
         };
+        // Index 0 is always Raft's own entry, and the fold refuses commands there.
         if self.log.reader().next() == 0 {
             self.log
                 .append(&[frame(0, Kind::Blank, bytes::Bytes::new())])
@@ -89,6 +99,8 @@ impl StandaloneMember {
             .append(&[frame(index, Kind::Normal, payload.clone())])
             .and_then(|()| self.log.flush())
             .map_err(|error| unknown(&error))?;
+
+        // Apply the encoded entry. No background task runs, so the index is updated here too.
         let (commands, mut applied) =
             apply_entry(&mut state, index, Some(&payload)).map_err(|error| unknown(&error))?;
         if let Some(history) = shared.history() {
@@ -98,6 +110,8 @@ impl StandaloneMember {
         if let Some(indexer) = &mut *self.indexer.lock() {
             indexer.step().map_err(|error| unknown(&error))?;
         }
+
+        // Publish the view first, so that each task that is woken afterwards finds the change.
         let view = state.view();
         let revision = view.revision();
         shared.published.publish(view);

@@ -123,10 +123,18 @@ fn start_reads(
 }
 
 impl RaftNode {
+    /// Starts a member from its log: restores the state, starts Raft on it, and then starts the
+    /// tasks that need Raft's handle.
+    ///
+    /// A member that is known to have diverged, or whose state has an unknown format, is refused
+    /// before Raft runs, so it never votes.
     pub(crate) async fn start(options: Options) -> Result<Self, StartError> {
         let Options { info, log, disk, checkpoints, index, transport, raft_tasks, tuning } =
             options;
         check_divergence_marker(&*disk)?;
+
+        // Restore the state from the newest checkpoint. The index is attached first, because
+        // earlier clones of the history would lack it.
         let mut history =
             History::open(log.reader().clone()).map_err(io_error).map_err(start_error)?;
         let indexer = index.map(|store| history.attach_index(store));
@@ -141,19 +149,25 @@ impl RaftNode {
         if let Health::Outdated(error) = shared.health() {
             return Err(StartError::Outdated(error));
         }
+
+        // Give openraft its storage, its network and its state machine.
         let inner = log.clone();
         let log = LogStorage::new(log, snapshots.clone(), tuning, shared.clone());
         let config =
             config(&tuning).validate().map_err(|error| StartError::Raft(error.to_string()))?;
         let peers = Peers::new(transport, shared.clone(), tuning.snapshot_part_bytes);
         let raft = Raft::new(info.id, Arc::new(config), peers.clone(), log.clone(), machine);
-        // openraft starts its tasks on the runtime of this call.
+
+        // openraft starts its tasks on the runtime of this call. That must be Raft's own thread, so
+        // that load on the member delays no heartbeat.
         let raft = raft_tasks.spawn("raft start", raft).await;
         let raft = raft.map_err(|_| StartError::Raft("Raft's thread has stopped".into()))?;
         let raft = raft.map_err(|error| raft_error(&shared, &error))?;
         // Raft answers this call after it has published its metrics, so the membership is known
         // afterwards.
         raft.is_initialized().await.map_err(|error| StartError::Raft(error.to_string()))?;
+
+        // Start the paths of writes and reads, and the tasks that follow and elect the leader.
         let submitter = Submitter::start(info.id, shared.clone(), raft.clone(), peers.clone());
         let reader = start_reads(&shared, &raft, &peers, &tuning);
         let role = role::watch(&raft, &raft_tasks);
@@ -163,6 +177,8 @@ impl RaftNode {
         );
         let elections = Elections::new(raft.clone(), role.clone(), tuning.election_timeout);
         raft_tasks.spawn("elections", elections.clone().run());
+
+        // Start the tasks that look after the member's health and its files.
         rt::spawn("health", stop_when_unhealthy(shared.clone(), raft.clone()));
         let comparing = divergence::run(info.id, shared.clone(), raft.clone(), peers.clone());
         rt::spawn("compare states", comparing);
@@ -173,6 +189,8 @@ impl RaftNode {
             crate::metrics::gauges::register(info.id, &shared, &raft, &inner),
             start_storage_tasks(info.id, &shared, &raft, &peers, &snapshots).await,
         ];
+
+        // The server passes the requests of other members to these parts.
         let server = RpcServer {
             shared: shared.clone(),
             raft: raft.clone(),
@@ -237,6 +255,8 @@ fn check_divergence_marker(disk: &dyn Disk) -> Result<(), StartError> {
     marker.map_or(Ok(()), |error| Err(StartError::Diverged(error)))
 }
 
+/// Explains why Raft did not start. The member's health has the exact cause if the log or the state
+/// machine has failed.
 fn raft_error(shared: &MemberState, error: &dyn std::fmt::Display) -> StartError {
     match shared.health() {
         Health::Damaged(error) => StartError::Lost(error),
@@ -253,6 +273,10 @@ fn start_error(error: std::io::Error) -> StartError {
 }
 
 /// Copies the current leader and the membership from Raft's metrics, until Raft stops.
+///
+/// This member counts as leading (`here`) only after it has applied an entry of its own term.
+/// Before that, its view may lack writes that an earlier leader has acknowledged. So the task wakes
+/// both for a new role and for a new applied term.
 async fn track_leadership(
     shared: Arc<MemberState>,
     raft: Raft,
@@ -273,6 +297,7 @@ async fn track_leadership(
                 here: leads && caught_up && shared.unhealthy_reason().is_none(),
             }
         };
+
         if now.leader != shared.leadership().leader {
             match now.leader {
                 Some(leader_id) => {
@@ -286,11 +311,16 @@ async fn track_leadership(
             }
         }
         shared.leadership.send_if_different(now);
+
+        // Wait for either change. The race yields true only if Raft has stopped.
         let raft_stopped = metrics.changed().map(|changed| changed.is_err());
         if rt::race(raft_stopped, applied_term.changed().map(|_| false)).await {
             break;
         }
     }
+
+    // Raft has stopped, so the view will never advance again. The member must neither name a leader
+    // nor serve clients.
     let end = raft.metrics().borrow_watched().running_state.clone();
     shared.leadership.send_if_modified(|leadership| {
         leadership.leader = None;

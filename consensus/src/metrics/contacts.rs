@@ -72,7 +72,8 @@ impl Contacts {
         rt::now().0 < self.leader_until.load(Relaxed)
     }
 
-    /// It goes by the first failure, because a leader without a majority may send nothing more.
+    /// Whether the member counts as reachable. The time since its first failure decides that,
+    /// because a leader without a majority may send nothing more.
     pub(super) fn answers(&self, id: u64) -> bool {
         self.lock().get(&id).is_none_or(|failing| rt::now().since(failing.since) < PEER_SILENCE)
     }

@@ -66,8 +66,9 @@ pub(crate) fn register(me: u64, shared: &Arc<MemberState>, raft: &Raft, log: &Lo
     })
 }
 
-/// Returns whether the member has a leader. Raft remembers a leader until another is elected, and
-/// does not depose a leader that is cut off, so this depends on recent messages.
+/// Reports the voters and, on a leader, how each other member keeps up. Returns whether the member
+/// has a leader. Raft remembers a leader until another is elected, and does not depose a leader
+/// that is cut off, so this depends on recent messages.
 fn report_peers(me: u64, shared: &MemberState, raft: &Raft, report: &mut Report) -> bool {
     let state = raft.metrics().borrow_watched().clone();
     let members = members_of(state.membership_config.membership());
@@ -77,7 +78,7 @@ fn report_peers(me: u64, shared: &MemberState, raft: &Raft, report: &mut Report)
     for metric in [&REACHABLE, &PEER_UP, &PEER_LAG] {
         report.declare(metric);
     }
-    let Some(replication) = state.replication.filter(|_| state.state.is_leader()) else {
+    let (true, Some(replication)) = (state.state.is_leader(), state.replication) else {
         return state.current_leader.is_some() && contacts.hears_leader();
     };
 

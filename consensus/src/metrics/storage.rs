@@ -42,7 +42,7 @@ const REFUSED_WRITES: Metric = Metric::counter(
     "Commands that this member refused because of a full disk or a limit on the state.",
 );
 
-/// Reports until the result is dropped.
+/// Adds the metrics of storage to the member's monitor, until the result is dropped.
 pub(crate) fn register(
     shared: &Arc<MemberState>,
     log: &Log,
@@ -107,7 +107,8 @@ fn report_sizes(report: &mut Report, shared: &MemberState) {
     }
 }
 
-/// Writes are refused before they would exceed a limit, so the limit itself is never reached.
+/// Whether `bytes` is at least 95 % of `limit`. Writes are refused before they would exceed a
+/// limit, so the limit itself is never reached.
 fn is_near(bytes: u64, limit: u64) -> bool {
     bytes >= limit - limit / 20
 }

@@ -99,8 +99,8 @@ impl Elections {
         }
     }
 
-    /// Candidates split the vote unless they begin a round trip apart, so the timeouts spread
-    /// further in each term without a leader.
+    /// Returns a random election timeout. Candidates split the vote unless they begin a round trip
+    /// apart, so the timeouts spread further in each term without a leader.
     fn draw_timeout(&self, terms_without_leader: u64) -> Duration {
         let grown = terms_without_leader.checked_sub(1).map(|splits| {
             let splits = splits.try_into().unwrap_or(u32::MAX);
@@ -110,6 +110,8 @@ impl Elections {
         self.lower + Duration::from_micros(rt::random() % spread.as_micros() as u64)
     }
 
+    /// Waits until the leader has not counted as running for `timeout`. Each append prolongs the
+    /// wait.
     async fn await_silence(&self, timeout: Duration) {
         rt::sleep(timeout).await;
         while rt::now() < self.leader_until().after(timeout) {
@@ -121,7 +123,9 @@ impl Elections {
         rt::Instant(self.leader_until.load(Ordering::Relaxed))
     }
 
-    /// On a follower, a transfer from its leader to that same leader has no other effect.
+    /// Ends openraft's lease of the leader that this member follows, so that it can vote or
+    /// campaign. It reports a transfer from that leader to itself, which has no other effect on a
+    /// follower.
     async fn end_lease(&self) -> Result<(), Fatal<Types>> {
         let vote = self.vote();
         let leader = vote.leader_id.voted_for;

@@ -1,5 +1,8 @@
 //! Group commit. One thread flushes all appended entries and notifies their callers; entries that
 //! arrive meanwhile form the next batch. It uses no timer, and a slow disk blocks only this thread.
+//!
+//! A caller must write to the log before it joins the queue. The thread takes the waiting callers
+//! first and flushes afterwards, so the flush covers the writes of all callers that it notifies.
 use crate::limits::NO_SPACE_PAUSE;
 use crate::raft::types::Types;
 use crate::state::{Health, MemberState};
@@ -14,9 +17,11 @@ use tokio::sync::{mpsc, oneshot};
 
 /// A caller to notify when all earlier appends are durable.
 pub(crate) enum FlushWaiter {
+    /// openraft waits to acknowledge appended entries.
     Append(IOFlushed<Types>),
     /// Nobody waits for this flush.
     NoCaller,
+    /// A task waits in `until_durable`.
     Caller(oneshot::Sender<io::Result<()>>),
 }
 
@@ -80,8 +85,12 @@ pub(crate) async fn run(
     pauses: Pauses,
 ) {
     loop {
+        // All callers that arrived during the previous flush share this one. An empty batch means
+        // that the queue is closed, and gets one last flush.
         let waiting = queue.next().await;
         let last = waiting.is_empty();
+
+        // After `NoSpace` nothing was lost, so the flush can be repeated.
         shared.metrics.begin_sync();
         let mut result = log.flush();
         shared.note_disk(&log);
@@ -90,24 +99,34 @@ pub(crate) async fn run(
             result = log.flush();
             shared.note_disk(&log);
         }
+        // A simulated disk cannot block, so its time passes here, before any caller is notified.
         let latency = log.simulated_latency();
         if !latency.is_zero() {
             rt::sleep(latency).await;
         }
         shared.metrics.end_sync();
+
         match result {
-            Ok(()) => waiting.into_iter().for_each(|waiting| waiting.complete(Ok(()))),
+            Ok(()) => complete_all(waiting, Ok(())),
+            // A failed sync cannot be repeated, so the callers that have arrived since fail too.
             Err(error) => {
                 let error = error.to_string();
                 shared.mark_unhealthy(Health::Disk(error.clone()));
                 let more = queue.fail(&error);
-                waiting.into_iter().chain(more).for_each(|waiting| waiting.complete(Err(&error)));
+                complete_all(waiting.into_iter().chain(more), Err(&error));
             }
         }
         if last {
             const CLOSED: &str = "the log is closed";
-            queue.fail(CLOSED).into_iter().for_each(|waiting| waiting.complete(Err(CLOSED)));
+            complete_all(queue.fail(CLOSED), Err(CLOSED));
             return;
         }
+    }
+}
+
+/// Gives each caller the result of a flush.
+fn complete_all(waiters: impl IntoIterator<Item = FlushWaiter>, result: Result<(), &str>) {
+    for waiter in waiters {
+        waiter.complete(result);
     }
 }

@@ -1,5 +1,9 @@
 //! Implements openraft's log storage over the store's log. Appends return at once, and `flush`
 //! makes them durable in the background.
+//!
+//! Raft's safety needs two things from this module: an append is reported as complete only after
+//! its flush, and a vote is durable before `save_vote` returns. A purge deletes nothing. It only
+//! hides entries from Raft, and they stay as history until retention deletes their segment.
 
 use crate::config::Tuning;
 use crate::limits::{
@@ -151,6 +155,7 @@ fn frame_of(entry: Entry) -> Frame {
     Frame { index, term, leader: 0, time, kind, flags: 0, payload }
 }
 
+/// Returns the first index of `range`, and the index after its last.
 fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,

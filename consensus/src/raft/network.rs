@@ -1,4 +1,8 @@
 //! The client side of requests to other members. Implements openraft's network over `Transport`.
+//!
+//! Every request has a time limit. An error says whether the request may have arrived
+//! (`PeerError::delivered`), because only a request that did not arrive is known to have had no
+//! effect.
 use crate::limits::{
     APPENDS_IN_FLIGHT_MAX, FORWARDER_DURATION, HEARTBEAT_MS, HEARTBEAT_REPEATS_MAX,
     SNAPSHOT_CHUNK_WAIT_MAX,
@@ -107,6 +111,8 @@ impl Peers {
         self.call_as(request.class(), to, request, limit)
     }
 
+    /// Like `call`, on the stream of `class`. A response that says that this member was removed
+    /// also stops the member.
     fn call_as(
         &self,
         class: RequestClass,
@@ -114,6 +120,8 @@ impl Peers {
         request: &Request,
         limit: Duration,
     ) -> impl Future<Output = Result<Response, PeerError>> + Send + use<> {
+        // The follower may apply these entries before this leader does. `Leader::catch_up` waits
+        // for this index, so it is recorded before the request leaves.
         if let Request::Append(AppendRequest { committed: Some(committed), .. }) = request {
             self.shared.announced_commit.fetch_max(committed.index, Ordering::SeqCst);
         }
@@ -137,6 +145,7 @@ impl Peers {
         }
     }
 
+    /// Whether the entry after `previous` is damaged, although Raft still expects to send it.
     fn is_damaged_after(&self, previous: Option<LogId>) -> bool {
         let next = previous.map_or(0, |previous| previous.index + 1);
         self.shared.history().is_some_and(|history| history.reader().is_unpurged_and_missing(next))
@@ -156,6 +165,7 @@ impl Peers {
         self.call_as(class, moved.as_ref().unwrap_or(to), request, limit)
     }
 
+    /// Like `call`, for the member with the id `to`.
     pub(crate) fn call_id(
         &self,
         to: u64,
@@ -196,6 +206,8 @@ impl Peer {
         self.call_as(request.class(), request, limit).await
     }
 
+    /// Sends a request, records whether the member has answered, and converts a failure into
+    /// openraft's error.
     async fn call_as(
         &self,
         class: RequestClass,
@@ -224,9 +236,10 @@ impl Peer {
         }
     }
 
-    /// openraft sends the next heartbeat only after an answer. The repeats keep the interval at a
-    /// distant follower as short as at a near one. They are sent after the original, so any answer
-    /// proves as much as the original's.
+    /// Sends a heartbeat, repeats it while it is unanswered, and returns the first result. openraft
+    /// sends the next heartbeat only after an answer. The repeats keep the interval at a distant
+    /// follower as short as at a near one. They are sent after the original, so any answer proves
+    /// as much as the original's.
     async fn heartbeat(&self, request: &Request, limit: Duration) -> Result<Response, RpcError> {
         let mut calls =
             FuturesUnordered::from_iter([self.call_as(request.class(), request, limit)]);
@@ -241,6 +254,8 @@ impl Peer {
         calls.next().await.expect("no call has ended")
     }
 
+    /// Encodes the snapshot on another thread, and sends it in parts. The follower acknowledges
+    /// each part, and answers the last one when it has installed the snapshot.
     async fn send_snapshot(
         &self,
         vote: Vote,
@@ -347,6 +362,10 @@ impl RaftNetworkV2<Types> for Peer {
 
     /// Pipelines appends: the follower accepts the next one while it writes the previous one to
     /// disk.
+    ///
+    /// Up to `APPENDS_IN_FLIGHT_MAX` requests are in flight, and their results are returned in
+    /// order. The transport may reorder them, so each has a sequence number, by which the follower
+    /// restores the order.
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
@@ -362,15 +381,24 @@ impl RaftNetworkV2<Types> for Peer {
         let stream = append_order::stream_number(self.client, self.streams);
         let mut sequence = 0;
         let in_flight = InFlightAppends::default();
+
+        // An append with only a new commit index waits briefly for the next one to replace it. A
+        // follower that has forwarded commands gets it at once, because its clients wait for it.
         let input = commit_notices::merge(input, {
             let peers = peers.clone();
             let id = info.id;
             move || peers.has_forwarded_recently(id)
         });
+
         let answers = input.map(move |rpc| {
             let previous = rpc.prev_log_id;
-            // Raft purges no entries that a stream waits for, so the stream must end.
+
+            // If the follower needs damaged entries, only a snapshot helps, which Raft sends after
+            // it has purged them. It purges no entries that a stream waits for, so the stream must
+            // end.
             let is_stuck = rpc.entries.is_empty() && peers.is_damaged_after(previous);
+            // The timeout grows with the bytes that are in flight before this request. `load.limit`
+            // is that timeout, and this request's bytes count until `load` is dropped.
             let load = in_flight.load(&rpc.entries);
             let response = append(peers.clone(), info.clone(), rpc, (stream, sequence), load.limit);
             sequence += 1;
@@ -385,6 +413,7 @@ impl RaftNetworkV2<Types> for Peer {
                 response
             }
         });
+
         // Any result but full success ends the stream, because the later appends will not match
         // either.
         let ended = false;

@@ -6,15 +6,11 @@ use crate::raft::types::Types;
 use openraft::metrics::RaftServerMetrics;
 use openraft_rt::{WatchReceiver as _, WatchSender as _};
 
-/// It is closed when Raft stops.
+/// A subscription to a member's vote, role and membership. It is closed when Raft stops.
 pub(crate) type RoleWatch = WatchReceiver<RaftServerMetrics<Types>>;
 
+/// Starts a task that passes on only the real changes of openraft's metrics.
 pub(crate) fn watch(raft: &Raft, tasks: &rt::Spawner) -> RoleWatch {
-    let read = |metrics: &mut RoleWatch| {
-        let mut now = metrics.borrow_and_update().clone();
-        now.last_leader_contact = None;
-        now
-    };
     let mut metrics = raft.server_metrics();
     let (sender, receiver) = watch_channel(read(&mut metrics));
     tasks.spawn("role", async move {
@@ -24,4 +20,11 @@ pub(crate) fn watch(raft: &Raft, tasks: &rt::Spawner) -> RoleWatch {
         }
     });
     receiver
+}
+
+/// Returns the current metrics without the time of the last append, which changes all the time.
+fn read(metrics: &mut RoleWatch) -> RaftServerMetrics<Types> {
+    let mut now = metrics.borrow_and_update().clone();
+    now.last_leader_contact = None;
+    now
 }

@@ -1,6 +1,16 @@
 //! Implements openraft's state machine. It applies committed entries to the state, then publishes
 //! the new view, the watch events and the outcomes. The same entries produce the same state on
 //! every member.
+//!
+//! What openraft calls a snapshot is a checkpoint here, if this member has made it. One that
+//! arrives from the leader is also saved as a base snapshot, because the local log cannot rebuild
+//! it.
+//!
+//! What must stay true:
+//! - No entry is skipped. A member that cannot read one stops.
+//! - A view is published before its events and outcomes, so a caller can read its own write.
+//! - The log is flushed before this member saves its own checkpoint, so that is never ahead of it.
+//! - A snapshot from the leader is durable before the entries that it replaces are purged.
 use crate::config::Tuning;
 use crate::limits::{
     APPLY_BATCH_ENTRIES_MAX, INLINE_APPLY_BYTES_MAX, MEMBERSHIP_WAIT_MAX, NO_SPACE_PAUSE,
@@ -214,8 +224,9 @@ impl SnapshotStore {
         Ok(())
     }
 
-    /// Waits while the disk is full, because an error would stop Raft. Raft takes that for a slow
-    /// disk: it neither acknowledges the snapshot nor purges the log meanwhile.
+    /// Saves a base snapshot. It waits while the disk is full, because an error would stop Raft.
+    /// Raft takes that for a slow disk: it neither acknowledges the snapshot nor purges the log
+    /// meanwhile.
     async fn save_base_when_it_fits(
         self,
         snapshot: StateSnapshot,
@@ -239,7 +250,8 @@ impl SnapshotStore {
     }
 }
 
-/// For an injected bug. The delay stands for a large state: a simulated one is written at once.
+/// Delays a save without waiting for it, which only an injected bug does. The delay stands for a
+/// large state: a simulated one is written at once.
 fn save_in_background(saving: impl Future<Output = ()> + Send + 'static) {
     rt::spawn("unfinished checkpoint", rt::sleep(SEAL_WAIT_MAX).then(|()| saving));
 }
@@ -276,6 +288,9 @@ impl StateMachine {
         if let Some(newest) = &newest {
             snapshots.saved_time.store(newest.state.view().time().0, Ordering::Relaxed);
         }
+
+        // Raft applies the entries after the restored state. So that state must include all entries
+        // that Raft cannot read: the damaged ones, and the purged ones.
         let newest = skip_damage(&snapshots.log, &snapshots.history, newest)?;
         let newest = rebuild(&snapshots.log, &snapshots.history, newest.as_ref())?.or(newest);
         let mut machine = Self {
@@ -293,6 +308,8 @@ impl StateMachine {
         Ok(machine)
     }
 
+    /// Replaces the state with a snapshot, and resets all that was derived from the old state. The
+    /// caller publishes the new view.
     fn restore(&mut self, snapshot: &StateSnapshot) {
         let members = snapshot.meta.last_membership.nodes().map(|(id, _)| *id).collect();
         self.shared.set_members(snapshot.highest_member, members);
@@ -359,8 +376,13 @@ impl StateMachine {
         Ok(())
     }
 
+    /// Applies one committed entry, and adds its events and outcomes to `batch`, which the caller
+    /// publishes. It fails, and marks the member as unhealthy, if this program cannot read the
+    /// entry or the new format, or if the new state differs from the majority's.
     fn apply_committed(&mut self, entry: Entry, batch: &mut AppliedBatch) -> Result<(), io::Error> {
         let id = entry.log_id();
+        // Raft's own entries have no commands. They still pass through the fold, which advances the
+        // view's index.
         let record = match entry.payload {
             Payload::Blank => None,
             Payload::Membership(membership) => {
@@ -379,6 +401,7 @@ impl StateMachine {
                 self.shared.mark_unhealthy(health(error.clone()));
                 io::Error::new(io::ErrorKind::InvalidData, error)
             })?;
+
         // Only such an event can raise the format, and reading it for each entry would cost time.
         if applied.events.iter().any(|event| &*event.object.key.resource == cluster::RESOURCE) {
             self.check_format()?;
@@ -387,6 +410,9 @@ impl StateMachine {
             self.state.forget_outcomes();
         }
         assert_eq!(commands.len(), applied.outcomes.len(), "each command has one outcome");
+
+        // The history and the size limits follow each entry. Outcomes are collected only if a
+        // caller waits on this member.
         self.note(Some((&commands, &applied)));
         self.shared.sizes.note(&applied.events);
         batch.events.extend(applied.events);
@@ -439,9 +465,12 @@ impl StateMachine {
         for (id, outcome) in batch.outcomes {
             self.shared.pending.complete(id, outcome);
         }
-        batch.responders.into_iter().for_each(|responder| responder.send(()));
+        for responder in batch.responders {
+            responder.send(());
+        }
     }
 
+    /// Captures the current state for a checkpoint. The state is cloned in O(1), and written later.
     fn builder(&self) -> SnapshotBuilder {
         let index = self.state.view().index();
         let snapshots = self.snapshots.clone();
@@ -506,8 +535,8 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok(())
     }
 
-    /// The cost of a checkpoint grows with the state, so one is due only after as many entries as
-    /// there are objects.
+    /// Returns a builder if a checkpoint is forced, requested or due. The cost of a checkpoint
+    /// grows with the state, so one is due only after as many entries as there are objects.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         let view = self.state.view();
         let objects: usize = view.resources().map(|resource| view.count(resource, None)).sum();
@@ -531,6 +560,7 @@ impl RaftStateMachine<Types> for StateMachine {
         self.builder()
     }
 
+    /// Replaces the state with a snapshot from the leader: saves it, restores it, and publishes it.
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
@@ -574,7 +604,8 @@ impl RaftStateMachine<Types> for StateMachine {
 /// Builds a snapshot of the state at the time of its creation, while the state machine continues to
 /// apply entries.
 pub(crate) struct SnapshotBuilder {
-    /// An error if the log's hash cannot be read. A follower would continue from a wrong one.
+    /// The captured state, or an error if the log's hash cannot be read. A follower would continue
+    /// from a wrong hash.
     snapshot: Result<StateSnapshot, Arc<LogError>>,
     snapshots: SnapshotStore,
 }

@@ -34,6 +34,7 @@ fn sender(from: u64, id: StreamId) -> ClientId {
 #[derive(Default)]
 struct AppendStream {
     id: StreamId,
+    /// The sequence number of the request that may reach Raft next.
     next: u64,
     waiting: BTreeMap<u64, oneshot::Sender<()>>,
 }

@@ -20,12 +20,9 @@ pub(crate) struct InFlightAppend {
 }
 
 impl InFlightAppends {
+    /// Counts an append of these entries as in flight, and computes its timeout.
     pub(crate) fn load(&self, entries: &[Entry]) -> InFlightAppend {
-        let one = |entry: &Entry| match &entry.payload {
-            Payload::Normal(record) => record.bytes.len() as u64,
-            Payload::Blank | Payload::Membership(_) => 0,
-        };
-        let bytes = entries.iter().map(one).sum();
+        let bytes = entries.iter().map(record_bytes).sum();
         let before = self.0.fetch_add(bytes, Ordering::Relaxed);
         let limit = APPEND_WAIT_MAX
             + Duration::from_millis((before + bytes) * 1_000 / APPEND_BYTES_A_SECOND_MIN);
@@ -36,6 +33,14 @@ impl InFlightAppends {
 impl Drop for InFlightAppend {
     fn drop(&mut self) {
         self.in_flight.0.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+/// Returns the size of an entry's commands. Raft's own entries are too small to count.
+fn record_bytes(entry: &Entry) -> u64 {
+    match &entry.payload {
+        Payload::Normal(record) => record.bytes.len() as u64,
+        Payload::Blank | Payload::Membership(_) => 0,
     }
 }
 

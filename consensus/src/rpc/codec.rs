@@ -62,6 +62,7 @@ pub(crate) enum MembershipChange {
     TransferLeader(Option<u64>),
 }
 
+/// A request from one member to another.
 #[derive(Debug, PartialEq, Archive, Serialize, Deserialize)]
 pub(crate) enum Request {
     Append(AppendRequest),
@@ -114,6 +115,7 @@ pub(crate) enum Request {
 }
 
 impl Request {
+    /// Returns the class by which the transport chooses a stream for this request.
     pub(crate) fn class(&self) -> RequestClass {
         match self {
             Self::Append(append) if append.sequence == 0 && append.entries.is_empty() => {
@@ -127,6 +129,7 @@ impl Request {
     }
 }
 
+/// The answer to a `Request`.
 #[derive(Debug, PartialEq, Archive, Serialize, Deserialize)]
 pub(crate) enum Response {
     Appended,

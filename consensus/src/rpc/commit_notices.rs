@@ -40,15 +40,17 @@ struct SentAppends {
 }
 
 impl SentAppends {
-    /// The first append of a stream is a probe or a heartbeat. And the commit of a membership may
-    /// end the stream, so a removed member would miss a delayed notice.
+    /// Whether the next notice may wait. The first append of a stream is a probe or a heartbeat.
+    /// And the commit of a membership may end the stream, so a removed member would miss a delayed
+    /// notice.
     fn allow_delay(&self) -> bool {
         self.committed.is_some() && self.committed >= self.leadership
     }
 
     fn note(&mut self, append: &Append) {
         self.committed = append.leader_commit.map(|committed| committed.index);
-        let newest = append.entries.iter().rfind(|one| !matches!(one.payload, Payload::Normal(_)));
+        let newest =
+            append.entries.iter().rfind(|entry| !matches!(entry.payload, Payload::Normal(_)));
         self.leadership = newest.map(|entry| entry.log_id.index).or(self.leadership);
     }
 }

@@ -7,15 +7,20 @@ use store::log::Log;
 
 /// Returns the index of a committed entry that a leader of the current or a later term contradicts.
 pub(super) fn contradicted(log: &Log, append: &AppendRequest) -> Option<u64> {
+    // Only one entry is compared: the last that the leader sends although it is committed here, or
+    // else the one that the append continues.
     let committed = log.committed()?;
     let repeated = append.entries.iter().take_while(|entry| entry.log_id.index <= committed.index);
     let repeated = repeated.last();
     let last = repeated.map(|entry| entry.log_id).or(append.previous)?;
-    if last.index > committed.index
-        || repeated.is_none() && (last.index, term_of(&last)) == (committed.index, committed.term)
-    {
+    // Raft may replace an uncommitted entry. And an append that continues exactly at the committed
+    // entry agrees with it, so the log need not be read.
+    let continues_committed =
+        repeated.is_none() && (last.index, term_of(&last)) == (committed.index, committed.term);
+    if last.index > committed.index || continues_committed {
         return None;
     }
+
     // An entry that is no longer retained cannot be compared.
     let own = log.reader().entry(last.index).ok()??;
     // A restored member may also use a term a second time.

@@ -1,4 +1,7 @@
 //! The server side of requests from other members. It validates each request and always responds.
+//!
+//! An unhealthy member refuses all requests, because it must neither vote nor acknowledge entries.
+//! A request from a removed member never reaches Raft: its sender learns of the removal, and stops.
 use crate::history::fetch::{serve_base, serve_entries};
 use crate::limits::{APPEND_WAIT_MAX, READ_ROUND_MAX, SNAPSHOT_BYTES_MAX};
 use crate::membership::{ChangeError, change};
@@ -82,8 +85,11 @@ impl RpcServer {
         encode_response(&response)
     }
 
+    /// Passes a request to the part of this member that answers it. `serve` has checked that this
+    /// member is healthy, and that the sender, whose id is `from`, was not removed.
     async fn handle(&self, from: u64, request: Request) -> Response {
         match request {
+            // Raft's own protocol.
             Request::Append(append) => self.append(from, append).await,
             Request::Vote(request) => self.vote(Round::Vote, request).await,
             Request::PreVote(request) => self.vote(Round::PreVote, request).await,
@@ -104,8 +110,14 @@ impl RpcServer {
             Request::Snapshot { vote, offset, total, part } => {
                 self.snapshot(from, vote, (offset, total), part).await
             }
+
+            // The writes and reads of a follower's clients. Only the leader answers them, and no
+            // request is passed on: after `NotAccepted` the sender tries again.
             Request::Forward { epoch, record } => {
+                // The sender's clients wait for the commit, so it now gets each commit index at
+                // once.
                 self.peers.note_forward(from);
+                // An `epoch` names the only term in which the commands may enter the log.
                 self.forward(epoch, &record).await
             }
             Request::ReadIndex if !self.shared.leadership().here => {
@@ -115,15 +127,21 @@ impl RpcServer {
                 Ok(index) => Response::ReadIndex { index },
                 Err(error) => Response::NotAccepted(error),
             },
+
+            // History that the sender lacks, or that is damaged there.
             Request::Entries(indexes) => {
                 serve_entries(&self.shared, indexes, self.part_bytes).await
             }
             Request::Base { indexes, offset } => {
                 serve_base(&self.shared, indexes, offset, self.part_bytes).await
             }
+
+            // Reports about the sender, and changes of the membership.
             Request::DiskFull(level) => {
                 self.shared.disk_alarms.receive(from, level);
-                // The members may share one disk.
+
+                // The members may share one disk, so this member measures its own before it
+                // answers.
                 self.shared.measure_disk(&self.log).await;
                 Response::DiskLevel(self.shared.disk_alarms.own())
             }
@@ -132,6 +150,8 @@ impl RpcServer {
                 Response::Acknowledged
             }
             Request::Change(wanted) => self.change(wanted).await,
+
+            // The leader's comparison of the members' states.
             Request::Hash { index } => {
                 // Give a slightly lagging follower time to reach the index.
                 rt::timeout(READ_ROUND_MAX / 4, self.shared.applied.wait(index)).await;
@@ -142,6 +162,8 @@ impl RpcServer {
         }
     }
 
+    /// Answers a candidate. While this member hears its leader it refuses, so that a member that
+    /// was cut off cannot depose a working leader. A leadership transfer is exempt.
     async fn vote(&self, round: Round, request: VoteRequest) -> Response {
         let Some(request) = self.elections.admit(request).await else {
             return Response::Voted { vote: self.elections.vote(), granted: false, last: None };
@@ -174,6 +196,8 @@ impl RpcServer {
         Response::Acknowledged
     }
 
+    /// Handles Raft's AppendEntries: checks the request, passes it to openraft in the order in
+    /// which the leader sent it, and answers when the entries are durable.
     async fn append(&self, from: u64, append: AppendRequest) -> Response {
         // openraft assumes that the entries are consecutive.
         let start = append.previous.map_or(Some(0), |previous| previous.index.checked_add(1));
@@ -185,11 +209,16 @@ impl RpcServer {
         if !(start..).zip(&append.entries).all(|(index, entry)| entry.log_id.index == index) {
             return refused("the entries are not consecutive");
         }
+        // If the request contradicts a committed entry, this member may have the only copy of
+        // acknowledged writes, so it stops before openraft could overwrite them.
         if let Some(index) = contradicted(&self.log, &append) {
             self.shared.mark_unhealthy(Health::Ahead { index });
             return refused("the leader lacks committed entries");
         }
+
+        // The election timer restarts before any wait, so that a slow disk causes no election.
         self.elections.heard(&append.vote);
+        // Entries that are committed before they arrive show that this member is behind.
         let catches_up = !append.entries.is_empty() && append.committed > append.previous;
         let rpc = AppendEntriesRequest {
             vote: append.vote,
@@ -197,6 +226,9 @@ impl RpcServer {
             entries: append.entries,
             leader_commit: append.committed,
         };
+
+        // The transport may reorder appends, and openraft would take an early one for a conflict.
+        // Stream 0 marks a single request, which needs no order.
         let stream = (append.vote.leader_id.term, append.stream);
         let sequence = append.sequence;
         let ordered = append.stream != 0;
@@ -215,6 +247,8 @@ impl RpcServer {
             Some(appended) => appended,
             None => appending.await,
         };
+
+        // Even a conflict shows that a leader runs. Only a deposed leader does not count.
         if !matches!(appended, Ok(Err(AppendError::HigherVote(_))) | Err(_)) {
             self.shared.metrics.contacts.heard_leader(arrived);
         }
@@ -236,6 +270,8 @@ impl RpcServer {
         }
     }
 
+    /// Receives one part of a snapshot, and installs the snapshot after its last part. The disk's
+    /// space is checked at the first part, which saves a transfer that could not be stored.
     async fn snapshot(
         &self,
         from: u64,
@@ -265,6 +301,8 @@ impl RpcServer {
         }
     }
 
+    /// Proposes the commands that a follower has forwarded. The response has no outcomes, because
+    /// the follower computes them when it applies the entry.
     async fn forward(&self, epoch: Option<u64>, bytes: &Bytes) -> Response {
         let commands = match record::decode(bytes) {
             Ok(entry) => entry.commands,

@@ -114,6 +114,8 @@ impl Checkpoints {
         receiver.await.map_err(|_| io::Error::other("the checkpoint was not finished"))?
     }
 
+    /// Writes a checkpoint durably, and deletes old ones. A file gets its name only when it is
+    /// complete, so a crash leaves no partial checkpoint. The call blocks.
     pub(crate) fn write(&self, snapshot: &StateSnapshot) -> io::Result<()> {
         if let Some(store) = &self.store {
             return store.save(&Checkpoint {

@@ -79,15 +79,23 @@ pub(crate) fn state_at(
     newest: Option<&StateSnapshot>,
     index: u64,
 ) -> io::Result<StateSnapshot> {
+    // The checkpoint `newest` is usable if it is not after `index`, and the log has its next entry.
     let start = log.reader().start();
     let newest = newest
         .filter(|snapshot| last_index(snapshot).is_some_and(|at| at <= index && at + 1 >= start));
     let base = history.base_before(index).map_err(io_error).and_then(|base| {
         base.map(|base| StateSnapshot::of(base.state, base.chain, &base.note)).transpose()
     });
-    let base = base.inspect_err(|error| tracing::warn!(
-        %error, "a base snapshot cannot be read; trying the checkpoint or the beginning of the log"
-    )).ok().flatten();
+    let base = base.unwrap_or_else(|error| {
+        tracing::warn!(
+            %error,
+            "a base snapshot cannot be read; trying the checkpoint or the beginning of the log"
+        );
+        None
+    });
+
+    // The later of the two leaves fewer entries to apply. The kind `NotFound` tells a starting
+    // member that data is lost.
     let nearest = newest.cloned().into_iter().chain(base).max_by_key(last_index);
     let mut snapshot = match nearest {
         Some(snapshot) => snapshot,
@@ -98,6 +106,8 @@ pub(crate) fn state_at(
             return Err(io::Error::new(io::ErrorKind::NotFound, error));
         }
     };
+
+    // Apply the remaining entries. They are read in parts, so that they need not fit into memory.
     let mut next = last_index(&snapshot).map_or(0, |at| at + 1);
     while next <= index {
         let part =

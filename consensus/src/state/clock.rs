@@ -35,7 +35,7 @@ impl ClockReading {
 pub(crate) struct Clock {
     /// The clocks of the other voters that have answered.
     pub(crate) peers: Vec<ClockReading>,
-    /// The first reading.
+    /// The instant of the first reading.
     began: Option<Instant>,
     /// The last median that was followed.
     followed: Option<ClockReading>,
@@ -79,7 +79,8 @@ impl Clock {
             && self.began.is_some_and(|began| at.since(began) >= JUMP_DELAY)
     }
 
-    /// Of two middle clocks, takes the one that is nearer to `expected`.
+    /// Returns the median of the clocks that are set, or `None` if none is. Of two middle clocks,
+    /// it takes the one that is nearer to `expected`.
     fn median(&self, own: ClockReading, expected: Millis) -> Option<Millis> {
         let times = self.peers.iter().chain([&own]).map(|reading| reading.project(own.at));
         let mut times: Vec<Millis> = times.filter(|time| *time >= EARLIEST_TIME).collect();
@@ -89,8 +90,9 @@ impl Clock {
     }
 }
 
-fn agree(one: Millis, other: Millis) -> bool {
-    one.since(other).max(other.since(one)) <= CLOCK_TOLERANCE
+/// Whether two times differ by no more than the tolerance.
+fn agree(first: Millis, second: Millis) -> bool {
+    first.since(second).max(second.since(first)) <= CLOCK_TOLERANCE
 }
 
 #[cfg(test)]

@@ -48,8 +48,9 @@ struct Alarms {
 }
 
 impl DiskLevel {
-    /// Retention needs space for a base snapshot of the state, so writes must leave that free. The
-    /// last admitted entry must fit too, which the reserve of a small disk does not ensure.
+    /// Judges a measurement of the disk. Retention needs space for a base snapshot of the state, so
+    /// writes must leave that free. The last admitted entry must fit too, which the reserve of a
+    /// small disk does not ensure.
     pub(crate) fn of(space: LogSpace, state_bytes: u64) -> Self {
         let is_full = space.disk.is_some_and(|disk| {
             let base_bytes_max = BASE_SPACE_BYTES_MAX.min(disk.total_bytes / BASE_SPACE_PARTS);

@@ -1,6 +1,11 @@
 //! Limits the bytes of the state, in all (etcd: `--quota-backend-bytes`) and for each namespace,
 //! and the bytes that a namespace writes to the log. The member that submits a command checks it
 //! against its own view, so the limits are not part of the fold, and hold for every author.
+//!
+//! The state machine counts the *stored* bytes from the events. An admitted command counts as
+//! *pending* until its submission ends, so that concurrent commands cannot all take the same free
+//! bytes. A member knows only its own pending commands, so several members together can exceed a
+//! limit by what they have in flight.
 pub(crate) mod priority;
 
 use crate::config::WriteLimits;
@@ -134,6 +139,10 @@ impl StateSizes {
     }
 
     /// Admits a command, or says why a full disk or a limit refuses it.
+    ///
+    /// The checks and the reservation happen under one lock, so two commands cannot both take the
+    /// last free bytes. A command of a higher `Priority` may pass a limit, because a full cluster
+    /// must still be able to delete objects.
     pub(crate) fn admit(
         &self,
         view: &View,
@@ -154,6 +163,8 @@ impl StateSizes {
             return Err(reason);
         }
 
+        // Each node also has a daily allowance, so that one node cannot fill the state. Its
+        // essential reports pass even when that is used up.
         let added = growth.iter().map(|(_, bytes)| bytes).sum();
         if let Some(node) = command.actor.strip_prefix(NODE_ACTOR)
             && let Some(limit) = self.limits.state_bytes.map(|bytes| bytes / NODE_PARTS)
@@ -167,6 +178,7 @@ impl StateSizes {
             ));
         }
 
+        // Reserve the growth until the caller drops the result.
         let mut growth = growth;
         growth.retain(|(_, bytes)| *bytes > 0);
         for (namespace, bytes) in &growth {
@@ -218,20 +230,18 @@ impl Sizes {
         }
     }
 
+    /// Returns the message of the first limit that refuses a command with this `growth` by
+    /// namespace: the size of the whole state, the size of a namespace, or a namespace's writes in
+    /// a day.
     fn refusal(
         &self,
         limits: &WriteLimits,
         growth: &[(Arc<str>, u64)],
         priority: Priority,
     ) -> Option<String> {
-        let exceeded = |limit: Option<u64>, bytes: u64| {
-            limit.filter(|limit| match priority {
-                Priority::Ordinary => bytes > *limit,
-                Priority::Notice => bytes > limit.saturating_add(limit / NOTICE_PARTS),
-                Priority::Upkeep => bytes > limit.saturating_add(limit / UPKEEP_PARTS),
-                Priority::Essential => false,
-            })
-        };
+        let exceeded =
+            |limit: Option<u64>, bytes: u64| limit.filter(|limit| exceeds(bytes, *limit, priority));
+        // A command that adds nothing passes the limits of size, even if they are exceeded already.
         let exceeded_by = |limit: Option<u64>, usage: &Usage, growth: u64| {
             if growth == 0 { None } else { exceeded(limit, usage.stored + usage.pending + growth) }
         };
@@ -243,6 +253,8 @@ impl Sizes {
                  or raise --state-bytes on all members"
             ));
         }
+
+        // Cluster-scoped objects have the empty namespace, and count only for the whole state.
         for (namespace, bytes) in growth.iter().filter(|(namespace, _)| !namespace.is_empty()) {
             let usage = self.namespaces.get(namespace).copied().unwrap_or_default();
             if let Some(limit) = exceeded_by(limits.namespace_bytes, &usage, *bytes) {
@@ -251,6 +263,8 @@ impl Sizes {
                      bytes: delete objects, or raise --namespace-bytes on all members"
                 ));
             }
+            // Even an update of the same size adds history. The count only shrinks with time, so
+            // the clock is read only if the last count is too high.
             let daily = limits.namespace_daily_bytes;
             if exceeded(daily, usage.written).is_some()
                 && let Some(limit) = exceeded(daily, usage.written_lately(rt::wall(), daily))
@@ -266,6 +280,8 @@ impl Sizes {
 }
 
 impl Usage {
+    /// Returns the written bytes that still count at `now`. They shrink evenly, by `daily` bytes a
+    /// day.
     fn written_lately(&self, now: Millis, daily: Option<u64>) -> u64 {
         let Some(daily) = daily else { return 0 };
         // If the log's time was set back, the bytes would otherwise count until it has caught up.
@@ -275,6 +291,7 @@ impl Usage {
     }
 }
 
+/// Returns the message for a command whose priority is too low for a disk at this level.
 fn refusal_for_disk(disk: DiskLevel, priority: Priority) -> Option<String> {
     let needed = match disk {
         DiskLevel::Available => Priority::Ordinary,
@@ -286,6 +303,16 @@ fn refusal_for_disk(disk: DiskLevel, priority: Priority) -> Option<String> {
          (`rutter status` names the member)"
             .to_owned()
     })
+}
+
+/// Whether `bytes` exceeds `limit` by more than a command of this priority may.
+fn exceeds(bytes: u64, limit: u64, priority: Priority) -> bool {
+    match priority {
+        Priority::Ordinary => bytes > limit,
+        Priority::Notice => bytes > limit.saturating_add(limit / NOTICE_PARTS),
+        Priority::Upkeep => bytes > limit.saturating_add(limit / UPKEEP_PARTS),
+        Priority::Essential => false,
+    }
 }
 
 /// The bytes by which a command grows each namespace that it writes to; 0 if it does not.

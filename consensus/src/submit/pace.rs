@@ -10,6 +10,8 @@ pub(super) struct EntryPace {
 }
 
 impl EntryPace {
+    /// Takes one token for an entry. A client's entry is sent even if the bucket is empty, and then
+    /// causes no longer pause for later entries.
     pub(super) fn count_entry(&mut self, now: rt::Instant) {
         let next = self.full_at.map_or(now, |at| at.max(now)).after(PACED_ENTRY_INTERVAL);
         self.full_at = Some(next.min(now.after(PACED_ENTRY_INTERVAL * PACED_ENTRIES_BURST)));

@@ -20,6 +20,7 @@ pub(crate) struct PendingCommand<'a> {
 }
 
 impl PendingCommands {
+    /// Registers a caller for the outcome of the command `id`.
     pub(crate) fn wait(&self, id: CommandId) -> PendingCommand<'_> {
         let (sender, outcome) = oneshot::channel();
         self.lock().entry(id).or_default().push(sender);
@@ -30,6 +31,7 @@ impl PendingCommands {
         self.lock().is_empty()
     }
 
+    /// Gives the outcome to all callers that wait for it. The last one needs no clone.
     pub(crate) fn complete(&self, id: CommandId, outcome: Outcome) {
         let Some(mut waiting) = self.lock().remove(&id) else { return };
         let last = waiting.pop();

@@ -1,4 +1,7 @@
 //! Chooses the timestamps of the leader's entries, and decides when the log's time jumps.
+//!
+//! An ordinary entry never has an earlier time than its predecessor. Only a *jump* can set the time
+//! back, and the same entry records it in an object, from which timers and the history learn of it.
 use crate::state::MemberState;
 use model::command::{Command, CommandId, Entry};
 use model::revision::Millis;

@@ -25,6 +25,7 @@ const INPUT_RESOURCES: [&str; 3] = [REQUESTS, ClusterRole::RESOURCE, ClusterRole
 /// The actor of approvals and certificates in the log.
 const ACTOR: &str = "system:controller:certificate-controller";
 
+/// The leader's task that approves and signs requests.
 pub(crate) struct CsrSigner {
     pub(crate) member: Member,
     pub(crate) api: ApiServer,
@@ -80,8 +81,10 @@ impl CsrSigner {
         settled
     }
 
-    /// The updated request and a note for the log; `None` if it needs no change.
+    /// Takes one step for a request: approves it, or signs it if it is approved already. Returns
+    /// the updated request and a note for the log, or `None` if there is nothing to do.
     fn advance(&self, view: &View, object: &Object, now: Millis) -> Option<(Value, String)> {
+        // Requests that are finished, incomplete or for another program's signer stay as they are.
         let mut value = object.value();
         let request = CertificateSigningRequest::new(&value);
         let spec = request.spec();
@@ -97,6 +100,9 @@ impl CsrSigner {
         let pem = STANDARD.decode(spec.request()).ok()?;
         let usages: Vec<&str> = spec.usages().iter().collect();
         let csr = CertificateRequest::read(&pem);
+
+        // The approval is a write of its own, and the next round signs. A request that cannot be
+        // approved here is not denied, because an administrator may still approve it.
         if !has_condition(request, "Approved") {
             let csr = csr.ok()?;
             let how = self.auto_approval(view, spec, signer, &csr, &usages)?;
@@ -104,6 +110,8 @@ impl CsrSigner {
             add_condition(&mut value, ("Approved", "AutoApproved", &message), now);
             return Some((value, message));
         }
+
+        // An approval does not override the signer's rules for names and usages.
         let objection = match &csr {
             Ok(csr) => signer.rejection(csr, &usages),
             Err(error) => Some(error.to_string()),
@@ -123,6 +131,8 @@ impl CsrSigner {
                 )
                 .map_err(|error| error.to_string()),
         };
+
+        // A failure becomes a condition, so the client sees the reason and no round tries again.
         let note = match signed {
             Ok(certificate) => {
                 let field = CertificateSigningRequest::FIELD.status().certificate();
@@ -151,22 +161,26 @@ impl CsrSigner {
             return None;
         }
         let user = requester(spec);
-        let may = |subresource: &str| {
-            let group = "certificates.k8s.io";
-            let resource = "certificatesigningrequests";
-            let attempt = AuthorizationAttributes {
-                verb: "create",
-                group,
-                resource,
-                subresource,
-                ..AuthorizationAttributes::default()
-            };
-            self.api.is_authorized(view, &user, &attempt)
-        };
+        let may = |subresource| self.may_create(view, &user, subresource);
         if *user.name == *csr.name && may("selfnodeclient") {
             return Some("self kubelet client certificate");
         }
         may("nodeclient").then_some("kubelet client certificate")
+    }
+
+    /// Whether `user` may create this subresource of CertificateSigningRequests, which is how RBAC
+    /// grants the automatic approval.
+    fn may_create(&self, view: &View, user: &UserInfo, subresource: &str) -> bool {
+        let group = "certificates.k8s.io";
+        let resource = "certificatesigningrequests";
+        let attempt = AuthorizationAttributes {
+            verb: "create",
+            group,
+            resource,
+            subresource,
+            ..AuthorizationAttributes::default()
+        };
+        self.api.is_authorized(view, user, &attempt)
     }
 }
 

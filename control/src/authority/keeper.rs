@@ -40,11 +40,17 @@ pub(crate) struct Keeper {
 }
 
 impl Keeper {
-    /// Follows the record for ever.
+    /// Keeps this member's CA equal to the one that the log records, for ever.
+    ///
+    /// Each round first saves and uses what is new, and then writes this member's progress to the
+    /// log. The order matters, because `rutter authority finish` relies on that progress when it
+    /// ends the trust in the old CA.
     pub(crate) async fn run(self) {
         let authority = self.authority.clone();
         let _registration =
             self.member.monitor().register(move |report| describe(&authority.get(), report));
+        // `follow` opens this member's own key pair once, and keeps it here. It returns the public
+        // key, which `record` puts into the log.
         let mut keys = None;
         let mut failures = 0;
         loop {
@@ -53,6 +59,9 @@ impl Keeper {
             let monitor = self.member.monitor();
             let followed = self.follow(&view, &mut keys);
             drop(view);
+
+            // A failed write to the log is only retried. A failure to follow, such as a full disk
+            // or a missing key, needs an operator and is reported as a problem.
             let result = match followed {
                 Ok(public) => {
                     monitor.clear_problem(PROBLEM);
@@ -79,6 +88,7 @@ impl Keeper {
                 }
             };
 
+            // The next round begins when the record may have changed, or else after a pause.
             let pause = match result {
                 Ok(()) => AUTHORITY_POLL,
                 Err(_) => doubling(SETUP_RETRY_PAUSE, failures, AUTHORITY_POLL),
@@ -102,6 +112,7 @@ impl Keeper {
         }
     }
 
+    /// Records a certificate with a later end for the CA, if the present one expires soon.
     async fn extend(&self) -> Result<(), Cause> {
         let authority = self.authority.get();
         if !authority.needs_extension(rt::wall()) {
@@ -141,6 +152,9 @@ impl Keeper {
             None => keys.insert(self.open_keys()?),
         };
         let record = Record::read(view);
+
+        // Only the first key that is seen for a member is kept. A rotation compares it with the
+        // log, and so notices a machine that poses as that member.
         let mut keys = own.keys.clone();
         for (id, recorded) in record.members.iter().filter(|(id, _)| **id != self.member.id()) {
             keys.known.entry(*id).or_insert_with(|| recorded.key.clone());
@@ -160,6 +174,7 @@ impl Keeper {
         Ok(own.public.clone())
     }
 
+    /// Reads the members' keys from the store, and generates this member's own at its first start.
     fn open_keys(&self) -> Result<OwnKeys, Cause> {
         let authority = self.authority.get();
         if *authority.lineage() != Lineage::default() {
@@ -178,6 +193,7 @@ impl Keeper {
         Ok(OwnKeys { keys, public })
     }
 
+    /// Saves a new CA, and then makes link, the API server and the nodes' sessions use it.
     fn adopt(&self, authority: Arc<Authority>) -> Result<(), ControlError> {
         let subject = CertificateSubject::Member { name: self.member.status().name };
         let identity = authority.issue(&subject, rt::wall())?;
@@ -197,7 +213,8 @@ impl Keeper {
         Ok(())
     }
 
-    /// Writes what this member has to add to the record.
+    /// Writes what this member has to add to the record. It looks at the local view first, so that
+    /// a round without news needs no quorum.
     async fn record(&self, public: String) -> Result<(), Cause> {
         if self.updated(&self.member.view(), &public).is_none() {
             return Ok(());
@@ -210,6 +227,7 @@ impl Keeper {
         written.map(drop).map_err(|status| status.into())
     }
 
+    /// Returns the record with this member's key and step, or `None` if no write is needed.
     fn updated(&self, view: &View, public: &str) -> Option<Record> {
         let authority = self.authority.get();
         let mut record = Record::read(view);
@@ -221,7 +239,8 @@ impl Keeper {
         (is_new && is_member).then_some(record)
     }
 
-    /// The tokens in Secrets never expire, so nothing else replaces them after a rotation.
+    /// Signs the tokens in Secrets again, once after each rotation. They never expire, so nothing
+    /// else replaces them.
     async fn renew_token_secrets(&self, renewed: &mut u64) {
         let authority = self.authority.get();
         let step = authority.lineage().step;

@@ -38,12 +38,14 @@ pub(crate) struct MemberRecord {
 pub(crate) struct MissingKey;
 
 impl Record {
-    /// Only members write the object, so one that does not parse counts as absent.
+    /// Reads the record of `view`. Only members write the object, so one that does not parse counts
+    /// as absent.
     pub(crate) fn read(view: &View) -> Self {
         let object = view.cluster_object(NAME);
         object.and_then(|object| serde_json::from_slice(&object.bytes).ok()).unwrap_or_default()
     }
 
+    /// Makes `authority` the newest CA of the record.
     pub(crate) fn describe(&mut self, authority: &Authority, lineage: Lineage) {
         self.certificate = Some(authority.certificate_pem().to_owned());
         self.lineage = lineage;
@@ -60,6 +62,8 @@ impl Record {
         let known = own.lineage();
         let lineage = self.lineage.clone();
         let Some(certificate) = &self.certificate else { return Ok(None) };
+
+        // With the same key, the news can be the end of a rotation or an extended certificate.
         let is_extended = lineage.extended.is_some() && known.extended.is_none();
         if certificate == own.certificate_pem() {
             let is_newer = lineage.step > known.step || lineage.step == known.step && is_extended;
@@ -69,6 +73,7 @@ impl Record {
             return Ok(None);
         }
 
+        // A rotation has begun, and the log holds the new key encrypted for this member.
         let key = self.sealed.get(&id).and_then(|sealed| key.open(sealed)).ok_or(MissingKey)?;
         let new = Authority::open(certificate, &key).map_err(|_| MissingKey)?;
         Ok(Some(new.replacing(own, lineage)))

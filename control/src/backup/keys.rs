@@ -50,6 +50,7 @@ impl SealingKey {
         Self { key: LessSafeKey::new(key), iterations, salt }
     }
 
+    /// Encrypts the files, and binds them to the cluster and to the log index `next`.
     pub(crate) fn seal(&self, cluster: &str, next: u64, files: &KeyFiles) -> SealedKeys {
         let nonce = random::<NONCE_LEN>();
         let mut text = serde_json::json!(files).to_string().into_bytes();
@@ -68,7 +69,8 @@ impl SealingKey {
 }
 
 impl SealedKeys {
-    /// Returns `None` if the passphrase is wrong or a field was changed.
+    /// Decrypts the files, and also returns the key that can seal them again. Returns `None` if the
+    /// passphrase is wrong or a field was changed.
     pub(crate) fn open(&self, passphrase: &str) -> Option<(SealingKey, KeyFiles)> {
         if self.iterations.get() > PASSPHRASE_ITERATIONS_MAX {
             return None;

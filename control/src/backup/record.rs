@@ -42,7 +42,7 @@ pub(crate) struct BackupRecord {
 }
 
 impl BackupRecord {
-    /// `None` if there was no backup.
+    /// Reads the record of `view`. Returns `None` if there was no backup.
     pub(crate) fn read(view: &View) -> Option<Self> {
         // Only `write` makes this object, and unknown or missing fields are no error.
         serde_json::from_slice(&view.cluster_object(NAME)?.bytes).ok()
@@ -84,6 +84,7 @@ pub(crate) async fn write(
     Err(Status::unavailable("other backups are being recorded; try again"))
 }
 
+/// Reports the time of the last backup, and a problem if the backup is damaged or overdue.
 pub(crate) fn report(view: &View, now: Millis, report: &mut Report) {
     let BackupRecord { time, max_age_seconds, is_damaged, .. } =
         BackupRecord::read(view).unwrap_or_default();

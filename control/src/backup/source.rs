@@ -63,7 +63,8 @@ impl BackupSource {
         self.respond(0, false, &base.map_err(unavailable)?).await
     }
 
-    /// Waits a moment for the next entry, so that a backup of an idle cluster asks rarely.
+    /// Serves the entries from index `next` on, if this log has the hash `chain` before them. It
+    /// waits a moment for the next entry, so that a backup of an idle cluster asks rarely.
     pub(crate) async fn entries(
         &self,
         cluster: &str,
@@ -78,6 +79,7 @@ impl BackupSource {
             .map_err(|error| Status::bad_request(format!("chain must be a hash: {error}")))?;
         let end = LogEnd { next, chain: ChainHash(chain.to_be_bytes()) };
 
+        // Without a quorum the entries are still served, and the header says that more may exist.
         let confirmed = rt::timeout(BACKUP_QUORUM_WAIT_MAX, self.member.linearizable()).await;
         let current = matches!(confirmed, Some(Ok(_)));
         if current {
@@ -93,6 +95,7 @@ impl BackupSource {
             Err(error @ (ExportError::Gap { .. } | ExportError::Lost(_))) => {
                 Err(Status::new(410, Reason::Expired, error.to_string()))
             }
+            // An unconfirmed member may just be behind, so only a current one reports a conflict.
             Err(error @ (ExportError::Ahead { .. } | ExportError::Differs { .. })) if current => {
                 Err(Status::new(409, Reason::Conflict, error.to_string()))
             }
@@ -100,6 +103,7 @@ impl BackupSource {
         }
     }
 
+    /// Puts a line with the `Header` before `body`.
     async fn respond(
         &self,
         applied: u64,
@@ -108,7 +112,7 @@ impl BackupSource {
     ) -> Result<OperationOutput, Status> {
         let authority = self.directory.get().map(|(_, authority)| authority.get());
         let header = Header {
-            authority: authority.map(|one| (one.published_pem(), one.lineage().step)),
+            authority: authority.map(|own| (own.published_pem(), own.lineage().step)),
             cluster: self.cluster.to_string(),
             apis: self.member.members().iter().map(|entry| api_address(&entry.info)).collect(),
             applied,
@@ -120,8 +124,9 @@ impl BackupSource {
         Ok(OperationOutput::Bytes(Bytes::from([header.as_bytes(), body].concat())))
     }
 
-    /// Fails while the files lack a key that the log names, because a backup could not open the
-    /// Secrets then. Each response has the digest of these files, so each one fails.
+    /// Returns the member's key files, without the CA while that is being rotated. Fails while the
+    /// files lack a key that the log names, because a backup could not open the Secrets then. Each
+    /// response has the digest of these files, so each one fails.
     pub(crate) async fn keys(&self) -> Result<KeyFiles, Status> {
         let directory = self.directory.get().cloned();
         let (directory, authority) =
@@ -148,7 +153,8 @@ fn missing_key(state: &EncryptionState, files: &KeyFiles) -> Option<String> {
     needed.find(|key| held.iter().all(|own| own.id() != key.id)).map(|key| key.id.clone())
 }
 
-/// A member that listens on all its addresses is reached at the host of its link address.
+/// Returns the `host:port` of a member's API. A member that listens on all its addresses is reached
+/// at the host of its link address.
 pub(crate) fn api_address(info: &MemberInfo) -> String {
     match (info.api.parse::<SocketAddr>(), info.link.rsplit_once(':')) {
         (Ok(api), Some((host, _))) if api.ip().is_unspecified() => format!("{host}:{}", api.port()),

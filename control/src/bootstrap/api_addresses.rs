@@ -34,6 +34,7 @@ impl Resolver {
         Vec::new()
     }
 
+    /// Returns the last known addresses of `name`, and looks them up again if that is due.
     async fn resolve(&mut self, name: &str) -> &[IpAddr] {
         let (due, ips) = self.names.entry(name.to_owned()).or_insert((rt::now(), Vec::new()));
         if *due <= rt::now() {

@@ -68,7 +68,8 @@ pub(crate) async fn load(
     {
         known = ClusterNetwork::read_if_founded(&*view);
     }
-    // Then an earlier version has written this directory.
+
+    // If the log has no settings either, an earlier version has written this directory.
     let network = known.clone().unwrap_or_else(|| NetworkChoice::default().into());
     if let Err(error) = config.addresses.network.check_against(&network) {
         member.stop().await;

@@ -48,7 +48,7 @@ struct Measuring {
     query: Query,
     usage: UsageSource,
     requests: Vec<Result<MetricsRequest, String>>,
-    /// It calls an aggregated API server.
+    /// The measurement calls an aggregated API server.
     is_remote: bool,
 }
 
@@ -69,6 +69,9 @@ impl AutoscalerMetrics {
 
     /// Measures the autoscalers whose size in bytes is in `sizes`, one after the other. Those that
     /// wait for an aggregated API server do so at the same time, and delay no other.
+    ///
+    /// The caller runs one such loop for the usual sizes and one for larger autoscalers, because
+    /// those can have thousands of metrics.
     async fn run_term(&self, leader: &Leader, sizes: Range<usize>) {
         let elected = rt::now();
         // The key includes the generation, so a changed autoscaler is due at once.
@@ -76,6 +79,7 @@ impl AutoscalerMetrics {
         let mut waiting = BTreeSet::new();
         let mut calls = FuturesUnordered::new();
         while leader.is_current() {
+            // An autoscaler is due unless it was measured recently or its call is still open.
             let now = rt::now();
             measured.retain(|_, at| now.since(*at) < MEASURE_EVERY);
             let autoscalers: Vec<_> = leader.view().list(RESOURCE, None).cloned().collect();
@@ -90,13 +94,17 @@ impl AutoscalerMetrics {
                     Some(measuring) if measuring.is_remote => {
                         waiting.insert(autoscaler.uid);
                         let task = rt::spawn("autoscaler", self.clone().measure(measuring));
+                        // `measure` returns whether it is done. A task that has panicked counts as
+                        // done too.
                         calls.push(async move { (version, task.await.unwrap_or(true)) });
                     }
+                    // A measurement that must be repeated is not noted, so it stays due.
                     Some(measuring) => {
                         if self.clone().measure(measuring).await {
                             measured.insert(version, rt::now());
                         }
                     }
+                    // The autoscaler has nothing to measure.
                     None => {
                         measured.insert(version, rt::now());
                     }
@@ -104,15 +112,19 @@ impl AutoscalerMetrics {
                 tokio::task::yield_now().await;
             }
 
+            // After the pause, note the calls that have finished, without waiting for the others.
             rt::sleep(POLL).await;
             while let Some(Some((version, is_done))) = calls.next().now_or_never() {
                 waiting.remove(&version.0);
-                measured.extend(is_done.then(|| (version, rt::now())));
+                if is_done {
+                    measured.insert(version, rt::now());
+                }
             }
         }
     }
 
-    /// Returns `None` if there is nothing to measure. `leading` is the time since the election.
+    /// Finds out which metrics an autoscaler needs, and where they come from. Returns `None` if
+    /// there is nothing to measure. `leading` is the time since the election.
     fn prepare(&self, key: &Key, leader: &Leader, leading: Duration) -> Option<Measuring> {
         let view = leader.view();
         let query = Query::new(&view, key)?;
@@ -144,10 +156,14 @@ impl AutoscalerMetrics {
         body.map(Vec::from).map_err(|status| status.message.clone())
     }
 
-    /// Measures one autoscaler. Returns false if the next round should try again.
+    /// Reads the metrics of one autoscaler, and writes them to the log if they matter. Its
+    /// controller is pure, and can see them only there. Returns false if the next round should try
+    /// again. After true, which includes a failed submit, the autoscaler waits for its usual turn.
     async fn measure(self, measuring: Measuring) -> bool {
         let Measuring { key, leader, view, query, usage, requests, .. } = measuring;
-        // One at a time, so that an autoscaler with many metrics does not delay the others.
+
+        // 1. Read the custom and external metrics. They are read one at a time, so that an
+        //    autoscaler with many metrics does not delay the others.
         let mut responses = Vec::new();
         for request in &requests {
             responses.push(match request {
@@ -155,6 +171,9 @@ impl AutoscalerMetrics {
                 Err(error) => Err(error.clone()),
             });
         }
+
+        // 2. Read the usage of the pods. Shortly after an election, a missing sample is awaited
+        //    instead of being recorded as missing.
         let samples = match usage {
             UsageSource::NotNeeded => Ok(Vec::new()),
             UsageSource::Server(request) => {
@@ -169,6 +188,9 @@ impl AutoscalerMetrics {
             }
         };
 
+        // 3. Sum the readings on another thread, because there may be thousands. No command results
+        //    unless the controller would act or a value has moved, so a steady cluster writes
+        //    nothing.
         let readings = Readings { samples, responses };
         let now = view.time().max(leader.now());
         let recorded =
@@ -190,6 +212,8 @@ impl AutoscalerMetrics {
                 %key, %error, "cannot record an autoscaler's measurement; will measure again"
             );
         }
+
+        // A refusal means that the autoscaler has changed meanwhile, so it is measured again.
         !matches!(outcome, Ok(Outcome::Refused { .. }))
     }
 }

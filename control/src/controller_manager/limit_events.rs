@@ -36,7 +36,8 @@ pub(super) async fn record(leader: &Leader, notice: Notice<'_>) {
     }
 }
 
-/// Returns `None` if the object does not exist, it has this Event, or all names are taken.
+/// Builds the Event under the first free name of its namespace. Returns `None` if the object does
+/// not exist, it has this Event, or all names are taken.
 fn write(view: &View, about: &Key, message: &str) -> Option<Write> {
     let object = view.get_key(about)?;
     let api_version = AnyObject::FIELD.api_version().decode(object);

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 #[derive(Debug, Default)]
 pub(super) struct LostNodeKeys {
-    /// May also have keys that were taken out of `causes`.
+    /// The waiting keys, oldest first. It may also have keys that were taken out of `causes`.
     order: VecDeque<ControllerKey>,
     /// The newest revision that has affected each waiting key.
     causes: BTreeMap<ControllerKey, Revision>,
@@ -50,7 +50,8 @@ impl LostNodeKeys {
         self.writes.insert(item, 0);
     }
 
-    /// Does nothing for a decision that did not start from here.
+    /// Records how many writes a decision has in flight. Does nothing for a decision that did not
+    /// start from here.
     pub(super) fn count_writes(&mut self, item: &ControllerKey, writes: usize) {
         if let Some(counted) = self.writes.get_mut(item) {
             *counted = writes;

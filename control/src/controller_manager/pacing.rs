@@ -18,7 +18,8 @@ pub(super) struct Pacing {
 }
 
 impl Pacing {
-    /// Counts a decision, and returns its rest.
+    /// Counts a decision, and returns its rest. For example, at 100 writing decisions a second, a
+    /// key whose decision took 5 ms rests for 100 ms + 10 × 5 ms.
     pub(super) fn rest(&mut self, writes: usize, took: Duration, now: Millis) -> Duration {
         let second = now.0 / 1_000;
         if second != self.second {

@@ -34,13 +34,14 @@ impl ReadyKeys {
         self.is_busy_next = false;
     }
 
+    /// Counts one more waiting key of the namespace, and returns their number.
     fn count(&mut self, (_, key): &ControllerKey) -> usize {
         let count = self.counts.entry(key.namespace.clone()).or_default();
         *count += 1;
         *count
     }
 
-    /// The two queues alternate.
+    /// Takes the next key. The two queues alternate.
     pub(super) fn pop(&mut self) -> Option<ControllerKey> {
         let is_busy = self.quiet.is_empty() || (self.is_busy_next && !self.busy.is_empty());
         self.is_busy_next = !is_busy;

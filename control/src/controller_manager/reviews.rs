@@ -29,9 +29,10 @@ use store::view::View;
 #[derive(Clone)]
 pub(super) struct Inputs {
     pub(super) view: Arc<View>,
-    /// That of `view`.
+    /// The webhooks and policies of `view`.
     pub(super) admission: Arc<Admission>,
     now: Millis,
+    leading_since: Millis,
     answers: Option<Arc<Answers>>,
     /// The view is not the newest one, so the key must be decided once more.
     pub(super) is_behind: bool,
@@ -40,6 +41,8 @@ pub(super) struct Inputs {
 /// The reviews of one leader's term.
 #[derive(Default)]
 pub(super) struct Reviews {
+    /// The value of `Context::leading_since` for the next decisions.
+    pub(super) leading_since: Millis,
     admission: Arc<Admission>,
     keys: BTreeMap<ControllerKey, KeyReview>,
     /// The keys that wait for answers, by namespace, each with the bytes of its questions.
@@ -66,13 +69,17 @@ struct KeyReview {
 impl Inputs {
     pub(super) fn context(&self) -> Context<'_> {
         let answers = self.answers.as_deref().unwrap_or(&NO_ANSWERS);
-        Context { view: &self.view, now: self.now, answers }
+        Context { view: &self.view, now: self.now, answers, leading_since: self.leading_since }
     }
 }
 
 impl Reviews {
     pub(super) fn new(view: &View) -> Self {
-        Self { admission: Arc::new(Admission::of_new_leader(view)), ..Self::default() }
+        Self {
+            admission: Arc::new(Admission::of_new_leader(view)),
+            leading_since: view.time(),
+            ..Self::default()
+        }
     }
 
     /// Reads the webhooks and policies of the newest view. If they have changed, all pauses end,
@@ -100,6 +107,7 @@ impl Reviews {
             view: view.clone(),
             admission,
             now: view.time(),
+            leading_since: self.leading_since,
             answers: None,
             is_behind: false,
         };
@@ -133,18 +141,15 @@ impl Reviews {
         let bodies = questions.iter().filter_map(|open| open.question.new.as_ref());
         let bytes = bodies.map(|body| body.text.len()).sum::<usize>();
         let tenant = tenant(item);
-        let own = self.waiting.get(tenant).into_iter().flat_map(BTreeMap::values);
-        let (own_keys, own_bytes) = own.fold((0, 0), |(keys, sum), one| (keys + 1, sum + one));
-        let is_full = self.waiting_keys >= WAITING_KEYS_MAX
-            || own_keys >= WAITING_KEYS_PER_NAMESPACE_MAX
-            || (own_keys > 0 && own_bytes + bytes > WAITING_BYTES_PER_NAMESPACE_MAX)
-            || self.waiting_bytes + bytes > WAITING_BYTES_MAX;
-        if is_full || self.keys.get(item).is_some_and(|one| one.rounds >= REVIEW_ROUNDS_MAX) {
+        let asked_too_often =
+            self.keys.get(item).is_some_and(|review| review.rounds >= REVIEW_ROUNDS_MAX);
+        if self.is_full(tenant, bytes) || asked_too_often {
             self.keys.remove(item);
             return None;
         }
 
-        self.waiting.entry(tenant.into()).or_default().insert(item.clone(), bytes);
+        let earlier = self.waiting.entry(tenant.into()).or_default().insert(item.clone(), bytes);
+        assert!(earlier.is_none(), "a key is not decided while it waits for answers");
         self.waiting_keys += 1;
         self.waiting_bytes += bytes;
         let review = self.keys.entry(item.clone()).or_default();
@@ -157,6 +162,18 @@ impl Reviews {
             admission::record(&mut answers, &view, review_all(&api, &view, questions).await);
             answers
         })
+    }
+
+    /// Whether another key of `tenant`, with questions of this size, would exceed a limit.
+    fn is_full(&self, tenant: &str, bytes: usize) -> bool {
+        if self.waiting_keys >= WAITING_KEYS_MAX || self.waiting_bytes + bytes > WAITING_BYTES_MAX {
+            return true;
+        }
+        // The first key of a namespace may exceed the namespace's bytes, or it could never ask.
+        // `answered` removes a namespace with its last key.
+        let Some(own) = self.waiting.get(tenant) else { return false };
+        own.len() >= WAITING_KEYS_PER_NAMESPACE_MAX
+            || own.values().sum::<usize>() + bytes > WAITING_BYTES_PER_NAMESPACE_MAX
     }
 
     /// Keeps the result of `ask`.
@@ -181,10 +198,12 @@ impl Reviews {
         let answers = review.answers.clone()?;
         review.rounds = 0;
         if result == SubmitResult::Conflict && review.conflicts < REVIEW_ROUNDS_MAX {
+            // The answers stay, so that the retry need not call the webhooks again.
             review.conflicts += 1;
         } else if answers.refused.is_empty() {
             return None;
         } else if let Some(asked) = review.asked.take() {
+            // Only the refusals stay. Their pause doubles, unless another write has got through.
             review.conflicts = 0;
             if review.pause.is_none() {
                 let is_progress = result == SubmitResult::Applied && !answers.admitted.is_empty();
@@ -218,8 +237,9 @@ fn generation(view: &View, (_, key): &ControllerKey) -> Option<(Uid, u64)> {
     view.get_key(key).map(|object| (object.uid, object.facet.generation))
 }
 
-/// Questions are alike if rules and selectors cannot tell them apart, or if they create objects of
-/// one resource. Their groups do not wait for each other.
+/// Asks the questions in groups of similar ones. Questions are alike if rules and selectors cannot
+/// tell them apart, or if they create objects of one resource. Their groups do not wait for each
+/// other.
 async fn review_all(
     api: &ApiServer,
     view: &Arc<View>,
@@ -236,8 +256,9 @@ async fn review_all(
     join_all(reviews).await.into_iter().flatten().collect()
 }
 
-/// Asks about the first alone. After a refused create or a webhook's failure, the rest gets the
-/// same refusal without a call.
+/// Asks the first question of a group alone, and then the others in batches. After a refused create
+/// or a webhook's failure, the rest gets the same refusal without a call. So a refused ReplicaSet
+/// of 100 pods costs one call.
 async fn review_group(
     api: &ApiServer,
     view: &Arc<View>,

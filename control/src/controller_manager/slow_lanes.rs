@@ -29,7 +29,7 @@ pub(super) struct SlowLanes {
     /// The work of each namespace in the window that began at `counting_since`.
     counted: BTreeMap<Arc<str>, Duration>,
     counting_since: Millis,
-    /// No lane is empty.
+    /// The waiting work of each lane. No lane is empty.
     waiting: BTreeMap<Arc<str>, VecDeque<Work>>,
     running: BTreeSet<Arc<str>>,
     /// The lane that had the last turn.
@@ -89,6 +89,8 @@ impl SlowLanes {
         if self.running.len() >= SLOW_THREADS_MAX {
             return None;
         }
+
+        // The turn goes to the next name after `last`, or else to the first name.
         let idle = self.waiting.keys().filter(|name| !self.running.contains(*name));
         let name = idle.min_by_key(|name| Some(*name) <= self.last.as_ref())?.clone();
         let lane = self.waiting.get_mut(&name)?;

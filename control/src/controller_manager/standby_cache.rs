@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 pub(super) struct StandbyCache(Mutex<Cache>);
 
 impl StandbyCache {
-    /// Runs for ever.
+    /// Updates the cache at intervals while this member does not lead. It runs for ever.
     pub(super) async fn follow(&self, member: &Member) {
         loop {
             rt::sleep(STANDBY_EVERY).await;
@@ -31,7 +31,7 @@ impl StandbyCache {
         }
     }
 
-    /// The cache may be empty, or that of an earlier view.
+    /// Takes the cache for a new term. It may be empty, or describe an earlier view.
     pub(super) async fn take(&self) -> Cache {
         std::mem::take(&mut *self.0.lock().await)
     }

@@ -17,7 +17,7 @@ pub struct DecisionTiming {
     pub micros: u64,
 }
 
-/// Clones share their list.
+/// The scheduler's newest decisions. Clones share their list.
 #[derive(Clone, Debug, Default)]
 pub struct SchedulerTimings(Arc<Mutex<VecDeque<DecisionTiming>>>);
 

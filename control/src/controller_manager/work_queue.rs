@@ -3,6 +3,14 @@
 //!
 //! At most one decision for each controller and key is in flight. A key that is queued meanwhile is
 //! decided once more afterwards. The time is always an argument.
+//!
+//! A key is *queued* by `enqueue`, *in flight* from `next` on, and free again after `finished`.
+//! Three things can delay its next decision:
+//!
+//! - A *rest* collects changes under load. It ends without a decision if nothing has changed.
+//! - A *back-off* follows a panic or too many decisions. Only its timer ends it, and no event.
+//! - A *suspension* lasts while the key waits for webhooks or for its turn at a quota. The key
+//!   stays in flight, but does not count towards the limit of decisions in flight.
 use super::lost_node_keys::LostNodeKeys;
 use super::ready_keys::{ControllerKey, ReadyKeys};
 use super::slow_lanes::{SlowLanes, Work};
@@ -38,7 +46,7 @@ pub(crate) struct WorkQueue {
     /// The number of decisions for each key in the second that began at `window`.
     rates: BTreeMap<ControllerKey, u32>,
     window: Millis,
-    /// A key that waits here counts as queued.
+    /// The lanes of slow namespaces. A key that waits here counts as queued.
     pub(super) slow: SlowLanes,
     pub(super) metrics: QueueMetrics,
 }
@@ -106,7 +114,8 @@ impl WorkQueue {
         }
     }
 
-    /// Returns whether the key can be decided now, and was not queued yet.
+    /// Notes that the key needs a decision. Returns true if the caller must now queue it, and false
+    /// if it is queued already or has to wait.
     fn mark_queued(&mut self, item: &ControllerKey, cause: Revision) -> bool {
         let state = self.items.entry(item.clone()).or_default();
         state.cause = state.cause.max(cause);
@@ -172,7 +181,9 @@ impl WorkQueue {
             state.queued = false;
             let rate = self.rates.entry(item.clone()).or_default();
             *rate += 1;
-            // Above the limit, pauses and decisions alternate.
+
+            // A controller above the limit may be triggering itself. Its key is slowed down but not
+            // stopped: pauses and decisions alternate.
             if rate.saturating_sub(DECISIONS_PER_SECOND_MAX) % 2 == 1 {
                 state.backing_off = true;
                 if *rate == DECISIONS_PER_SECOND_MAX + 1 {
@@ -212,6 +223,7 @@ impl WorkQueue {
     /// Returns a key that is in flight, but was not decided, to its slow lane.
     pub(super) fn postpone(&mut self, item: ControllerKey) {
         let state = self.items.get_mut(&item).expect("a key in flight has a state");
+        assert!(state.running, "only a key in flight is postponed");
         state.running = false;
         state.dirty = false;
         state.queued = true;
@@ -281,7 +293,8 @@ impl WorkQueue {
         self.rates.remove(item);
     }
 
-    /// Records the result of a decision. `wake_at` is the timer that the controller requested.
+    /// Ends a key's decision, and chooses from its result when the key is decided again. `wake_at`
+    /// is the timer that the controller requested.
     pub(crate) fn finished(
         &mut self,
         item: &ControllerKey,
@@ -289,11 +302,14 @@ impl WorkQueue {
         result: SubmitResult,
         now: Millis,
     ) {
+        // Release what the decision has occupied, so that other keys can go on. That is its turn at
+        // a quota, and its share of the writes that the keys of lost nodes may have in flight.
         self.pass_quota_turn(item);
         self.lost.finished(item);
         let Some(state) = self.items.get_mut(item) else { return };
         state.running = false;
         self.in_flight -= 1;
+
         let mut dirty = std::mem::take(&mut state.dirty);
         let mut wake = wake_at;
         let result = if injected(Bug::DecisionNotRetried) { SubmitResult::Applied } else { result };
@@ -307,11 +323,13 @@ impl WorkQueue {
                 state.failures = 1;
                 dirty = true;
             }
+            // The pause doubles with each failure, but a new event still queues the key at once.
             SubmitResult::Conflict | SubmitResult::Failed => {
                 let at = Millis(now.0 + delay(state.failures, RETRY_MIN, RETRY_MAX));
                 state.failures += 1;
                 wake = Some(wake.map_or(at, |wake| wake.min(at)));
             }
+            // A bug is likely to strike again, so not even an event ends this longer pause.
             SubmitResult::Panicked => {
                 state.backing_off = true;
                 wake =
@@ -319,9 +337,13 @@ impl WorkQueue {
                 state.failures += 1;
             }
         }
+
+        // A key that changed during its decision is queued again. One that waits for nothing is
+        // forgotten, so that the queue does not grow with the number of objects.
         let resting = state.resting;
         self.set_timer(item, wake);
         if dirty {
+            // The newest cause counts, so revision 0 keeps the one that the key has.
             self.enqueue(item.clone(), Revision(0));
         } else if wake.is_none() && !resting {
             self.items.remove(item);
@@ -375,6 +397,7 @@ impl WorkQueue {
         !self.ready.is_empty() || !self.initial.is_empty() || self.lost.has_ready()
     }
 
+    /// Replaces the key's only timer, or cancels it.
     fn set_timer(&mut self, item: &ControllerKey, wake: Option<Millis>) {
         let Some(state) = self.items.get_mut(item) else { return };
         if let Some(old) = state.wake {

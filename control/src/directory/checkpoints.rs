@@ -9,7 +9,7 @@ use store::checkpoint::{Checkpoint, CheckpointError};
 
 pub(crate) struct Checkpoints {
     path: PathBuf,
-    /// `None` after a failure.
+    /// The open database, or `None` after a failure.
     inner: Mutex<Option<Checkpoint>>,
 }
 
@@ -28,7 +28,8 @@ impl Checkpoints {
         self.inner.lock()
     }
 
-    /// On a full disk the database cannot be opened for writing, but its checkpoint is intact.
+    /// Reads the checkpoint without writing. On a full disk the database cannot be opened for
+    /// writing, but its checkpoint is intact.
     fn load_read_only(&self) -> Option<CheckpointData> {
         let loaded = Checkpoint::open_read_only(&self.path).and_then(|mut opened| opened.load());
         let loaded = loaded.inspect_err(|error| {

@@ -36,8 +36,8 @@ pub(crate) fn authority_of(files: &KeyFiles) -> Result<Authority, ControlError> 
     Ok(Authority::open(text(AUTHORITY), text(AUTHORITY_KEY))?)
 }
 
-/// A member withholds the CA while it is rotated. Takes it from `earlier` then, or returns `None`
-/// if that has none either.
+/// Completes `files` with the CA of `earlier` if they lack one, because a member withholds the CA
+/// during a rotation. Returns `None` if neither has a CA.
 pub(crate) fn with_authority_of(earlier: &KeyFiles, mut files: KeyFiles) -> Option<KeyFiles> {
     if !files.contains_key(AUTHORITY_KEY) {
         let mut authority = earlier.clone();
@@ -124,12 +124,15 @@ impl Directory {
         Ok(files)
     }
 
-    /// Ignores files of other names.
+    /// Makes the directory's key files equal to `files`. Ignores files of other names.
     pub(crate) fn save_key_files(&self, files: &KeyFiles) -> Result<(), ControlError> {
-        KEY_FILES.into_iter().try_for_each(|name| match files.get(name) {
-            Some(text) => self.write(name, text),
-            None => self.remove(name),
-        })
+        for name in KEY_FILES {
+            match files.get(name) {
+                Some(text) => self.write(name, text)?,
+                None => self.remove(name)?,
+            }
+        }
+        Ok(())
     }
 
     /// The command of an unfinished recovery.
@@ -140,9 +143,12 @@ impl Directory {
         self.read(RECOVERING)
     }
 
+    /// Fails if a recovery has begun to change the directory, and has not finished.
     pub(crate) fn check_not_recovering(&self) -> Result<(), ControlError> {
-        let unfinished = |command| ControlError::Recovering { path: self.path.clone(), command };
-        self.recovering()?.map(unfinished).map_or(Ok(()), Err)
+        match self.recovering()? {
+            Some(command) => Err(ControlError::Recovering { path: self.path.clone(), command }),
+            None => Ok(()),
+        }
     }
 
     /// Checks that no recovery has run while a starting member waited for the log's lock.

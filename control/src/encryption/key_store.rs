@@ -26,7 +26,7 @@ pub trait KeyFile: Send + Sync {
     fn write(&self, text: Option<&str>) -> Result<(), ControlError>;
 }
 
-/// Clones share their state.
+/// The keys that one member has. Clones share their state.
 #[derive(Clone)]
 pub struct KeyStore {
     /// The usable keys. Each one is on disk before it is here.
@@ -106,7 +106,8 @@ impl KeyStore {
         .await
     }
 
-    /// Runs on another thread, where the caller's cancellation cannot interrupt it.
+    /// Applies `change`, saves the file, and only then makes the keys usable. It runs on another
+    /// thread, where the caller's cancellation cannot interrupt it.
     async fn change(
         &self,
         change: impl FnOnce(&mut HeldKeys) -> Result<(), ControlError> + Send + 'static,

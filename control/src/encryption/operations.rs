@@ -67,6 +67,9 @@ impl Encryption {
 
     /// Makes a new key active: the first one of the operator's file, or else a random one. The
     /// leader then rewrites the Secrets.
+    ///
+    /// The key itself is never in the log. So a majority of the voters must have saved it before
+    /// the log names it, or the loss of one disk could make committed Secrets unreadable.
     pub(super) async fn activate_key(&self, by: Actor<'_>, view: &View) -> Result<Value, Status> {
         let mut state = EncryptionState::of(view);
         if state.keys.len() >= KEYS_MAX {
@@ -74,17 +77,21 @@ impl Encryption {
                 "there are {KEYS_MAX} keys: run `rutter secrets forget`"
             )));
         }
+
+        // 1. Offer the key to all members.
         let (record, answers) = self.distribute_key().await?;
         let id = record.id.clone();
         if state.forgotten.contains(&id) {
             return Err(conflict(format!("the key {id} was forgotten: put a new key first")));
         }
+
+        // 2. Count the voters that have it.
         let lacking = names(&answers, |held| held.is_none_or(|held| !held.contains(&id)));
         let voters = answers.iter().filter(|(entry, _)| entry.voter).count();
         let holds = |response: &KeyResponse| response.held.contains(&id);
         let holders = answers
             .iter()
-            .filter(|(entry, one)| entry.voter && one.as_ref().is_ok_and(holds))
+            .filter(|(entry, response)| entry.voter && response.as_ref().is_ok_and(holds))
             .count();
         if holders <= voters / 2 {
             let reason = answers.iter().find_map(|(_, response)| response.as_ref().err());
@@ -95,8 +102,11 @@ impl Encryption {
             )));
         }
 
+        // 3. Name it in the log, as the last of the keys. The first key of the operator's file may
+        //    be active already, and then nothing changes.
         let is_new = state.active().is_none_or(|active| active.id != id);
         if is_new {
+            // Such a log has Secrets in plain text, which the operator must be told.
             if state.keys.is_empty() && began_in_format_1(view) {
                 state.plain_text = Some(PlainText::Current);
             }
@@ -113,10 +123,11 @@ impl Encryption {
         self.store.add(Vec::new()).await.map_err(|error| conflict(error.to_string()))?;
         let provided = self.store.held().provided.first().map(|key| key.id().to_owned());
         let answers = self.ask_all(&KeyRequest::default()).await;
-        let differs = |(_, response): &&Answer| {
+        // Members do not send each other the operator's keys, so their files must agree.
+        let differing = answers.iter().find(|(_, response)| {
             response.as_ref().is_ok_and(|response| response.provided != provided)
-        };
-        if let Some((entry, _)) = answers.iter().find(differs) {
+        });
+        if let Some((entry, _)) = differing {
             return Err(conflict(format!(
                 "the key is unchanged, because the members {} and {} differ in \
                  --encryption-provider-config: give all members a file with the same first key",
@@ -137,7 +148,7 @@ impl Encryption {
         Ok((KeyRecord { id: key.id().to_owned(), since, provided: false }, answers))
     }
 
-    /// Replaces the state of `view`.
+    /// Writes `state` to the log, on the condition that the stored state is still that of `view`.
     pub(super) async fn commit(
         &self,
         by: Actor<'_>,
@@ -173,7 +184,8 @@ fn began_in_format_1(view: &View) -> bool {
 
 /// The members whose keys `select` accepts. A member that has not answered has `None`.
 fn names(answers: &[Answer], select: impl Fn(Option<&Vec<String>>) -> bool) -> Vec<String> {
-    let selected = answers.iter().filter(|(_, one)| select(one.as_ref().ok().map(|one| &one.held)));
+    let selected =
+        answers.iter().filter(|(_, answer)| select(answer.as_ref().ok().map(|keys| &keys.held)));
     selected.map(|(entry, _)| entry.info.name.clone()).collect()
 }
 

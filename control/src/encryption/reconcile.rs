@@ -81,6 +81,7 @@ impl Encryption {
         }
     }
 
+    /// Makes the cluster's first key, or else puts all Secrets under the active one.
     async fn encrypt(&self, leader: &Leader, view: &Arc<View>) -> Result<(), EncryptionError> {
         let state = EncryptionState::of(view);
         let Some(active) = state.active() else {
@@ -95,16 +96,9 @@ impl Encryption {
         self.rewrite(leader, view, key).await
     }
 
+    /// Asks all members for the keys that this one lacks, and returns as soon as it has them.
     async fn fetch_keys(&self, state: &EncryptionState) -> Result<(), EncryptionError> {
-        // An operator may remove an older key from the file without `rutter secrets forget`.
-        let missing = || -> Vec<String> {
-            let needed =
-                state.keys.iter().filter(|key| !key.provided || Some(*key) == state.active());
-            needed
-                .map(|key| key.id.clone())
-                .filter(|id| self.store.keys.get(id).is_none())
-                .collect()
-        };
+        let missing = || self.missing_keys(state);
         let request = KeyRequest { add: Vec::new(), want: missing() };
         if request.want.is_empty() {
             return Ok(());
@@ -124,7 +118,15 @@ impl Encryption {
         Err(EncryptionError::Missing(missing()))
     }
 
-    /// Seals the outdated Secrets of `view` with `key`, and records when the last plain one was.
+    /// Returns the ids of the keys that `state` needs and this member lacks.
+    fn missing_keys(&self, state: &EncryptionState) -> Vec<String> {
+        // An operator may remove an older key from the file without `rutter secrets forget`.
+        let needed = state.keys.iter().filter(|key| !key.provided || Some(*key) == state.active());
+        needed.map(|key| key.id.clone()).filter(|id| self.store.keys.get(id).is_none()).collect()
+    }
+
+    /// Seals the Secrets of `view` that are plain or have an older key with `key`. It fails if any
+    /// is left, so that the caller tries again on a newer view.
     async fn rewrite(
         &self,
         leader: &Leader,
@@ -132,12 +134,17 @@ impl Encryption {
         key: Arc<EncryptionKey>,
     ) -> Result<(), EncryptionError> {
         let stopping = |_| EncryptionError::Member("the member is stopping".into());
+
+        // 1. Find the Secrets. This and the sealing take long, so they run on other threads.
         let all = view.clone();
         let active = key.clone();
         let finding = move || outdated(&all, active.id()).cloned().collect::<Vec<_>>();
         let mut secrets = rt::blocking("find outdated Secrets", finding).await.map_err(stopping)?;
         let had_plain = secrets.iter().any(|secret| sealed_with(&secret.bytes).is_none());
 
+        // 2. Seal them in batches of a limited size. Each Secret has its own command, so one that a
+        //    client changes meanwhile, or whose key is lost, does not hold back the others. `stuck`
+        //    collects the reasons why Secrets cannot be sealed.
         let mut stuck = Vec::new();
         let mut unfinished = 0;
         while !secrets.is_empty() && leader.is_current() {
@@ -145,7 +152,7 @@ impl Encryption {
             let keys = self.store.keys.clone();
             let key = key.clone();
             let read = view.revision();
-            let sealing = move || batch.iter().map(|one| reseal(&keys, &key, one)).collect();
+            let sealing = move || batch.iter().map(|old| reseal(&keys, &key, old)).collect();
             let writes: Vec<_> = rt::blocking("seal Secrets", sealing).await.map_err(stopping)?;
             let mut commands = Vec::new();
             for write in writes {
@@ -162,8 +169,10 @@ impl Encryption {
                 }
             }
             let outcomes = leader.submit_all(commands).await;
-            unfinished +=
-                outcomes.iter().filter(|one| !matches!(one, Ok(Outcome::Done { .. }))).count();
+            unfinished += outcomes
+                .iter()
+                .filter(|result| !matches!(result, Ok(Outcome::Done { .. })))
+                .count();
         }
         unfinished += secrets.len() + stuck.len();
         *self.stuck.lock() = stuck;
@@ -171,6 +180,8 @@ impl Encryption {
             return Err(EncryptionError::Unfinished(unfinished));
         }
 
+        // 3. Record where the plain text in the log ends. The old versions stay readable until
+        //    retention deletes them, and `rutter status` says so until then.
         let view = self.member.view();
         let mut state = EncryptionState::of(&view);
         if had_plain || state.plain_text == Some(PlainText::Current) {
@@ -195,6 +206,7 @@ impl Encryption {
         }
     }
 
+    /// Waits for a change of `resource`, later than the view `after`, whose object `matters`.
     async fn first_event(&self, after: &View, resource: &str, matters: impl Fn(&Object) -> bool) {
         let filter = WatchFilter { resource: Some(resource.into()), ..WatchFilter::default() };
         if let Ok(mut watch) = self.member.watch(filter, after.revision()) {
@@ -219,6 +231,7 @@ enum ResealError {
     TooLarge(model::object::key::Key),
 }
 
+/// Returns the write that puts a Secret under `key`, unless the Secret changes meanwhile.
 fn reseal(keys: &Keys, key: &EncryptionKey, secret: &Arc<Object>) -> Result<Write, ResealError> {
     let body = key.seal(&secret.key, &keys.open(secret)?.body());
     let body = body.map_err(|_| ResealError::TooLarge(secret.key.clone()))?;

@@ -18,6 +18,8 @@ impl Encryption {
         self.member.monitor().register(move |report| encryption.report(report))
     }
 
+    /// Tells `rutter status` and the metrics how far Secrets are protected. A state in which the
+    /// operator must act is a problem, and one that passes by itself is a notice.
     fn report(&self, report: &mut Report) {
         let view = self.member.view();
         let state = EncryptionState::of(&view);
@@ -32,6 +34,8 @@ impl Encryption {
             ),
         }
 
+        // Sealing a Secret does not change its earlier versions in the log. So the notice stays
+        // until this member's retention has deleted the last plain one.
         match state.plain_text {
             Some(PlainText::Current) => report.notice("The older Secrets are being encrypted."),
             Some(PlainText::Before { revision, time }) if self.member.oldest().0 < revision => {
@@ -50,6 +54,7 @@ impl Encryption {
             Some(PlainText::Before { .. }) | None => {}
         }
 
+        // Only the leader rewrites Secrets, so the list of a former leader is out of date.
         let stuck = self.stuck.lock();
         if !stuck.is_empty() && self.member.leading().is_some() {
             let some = stuck[..stuck.len().min(NAMES_SHOWN_MAX)].join(", ");
@@ -61,6 +66,7 @@ impl Encryption {
         }
     }
 
+    /// Reports since when the key is active, and whether this member's files agree with it.
     fn report_key(&self, active: &KeyRecord, report: &mut Report) {
         report.count(&KEY_SINCE, &[], active.since / 1_000);
         if self.store.keys.get(&active.id).is_none() {

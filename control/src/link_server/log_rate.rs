@@ -8,6 +8,7 @@ use std::sync::Arc;
 pub(crate) struct LogRate(Arc<Mutex<Option<(rt::Instant, usize)>>>);
 
 impl LogRate {
+    /// Counts one line, and returns whether it may be logged.
     pub(crate) fn allows(&self, now: rt::Instant) -> bool {
         let mut minute = self.0.lock();
         minute.take_if(|(began, _)| now.since(*began).as_secs() >= 60);

@@ -22,12 +22,7 @@ use tokio::sync::Notify;
 /// # Errors
 /// If the policy is invalid or a file cannot be opened.
 pub(crate) fn open(config: &AuditFile) -> Result<AuditConfig, ControlError> {
-    let broken = |path: &Path, cause: Cause| ControlError::Audit(PathError::new(path, cause));
-    let read = |path: &PathBuf| {
-        let text = std::fs::read(path).map_err(|why| broken(path, why.into()))?;
-        Policy::parse(&text).map_err(|why| broken(path, why.into()))
-    };
-    let policy = config.policy.as_ref().map(read).transpose()?.unwrap_or_default();
+    let policy = config.policy.as_deref().map(read_policy).transpose()?.unwrap_or_default();
     let log_file = RotatingFile::open(config).map_err(|why| broken(&config.log, why.into()))?;
     let waiting = Arc::new(SharedBuffer::default());
     let taken = waiting.clone();
@@ -36,6 +31,16 @@ pub(crate) fn open(config: &AuditFile) -> Result<AuditConfig, ControlError> {
         policy: Arc::new(policy),
         sink: Arc::new(FileSink { waiting, blocking: config.blocking }),
     })
+}
+
+/// Reads and parses the file with the audit policy.
+fn read_policy(path: &Path) -> Result<Policy, ControlError> {
+    let text = std::fs::read(path).map_err(|why| broken(path, why.into()))?;
+    Policy::parse(&text).map_err(|why| broken(path, why.into()))
+}
+
+fn broken(path: &Path, cause: Cause) -> ControlError {
+    ControlError::Audit(PathError::new(path, cause))
 }
 
 /// Lines that wait for the writer. The first line wakes it and it then collects a batch, because a
@@ -57,7 +62,6 @@ struct Lines {
 
 impl SharedBuffer {
     fn lines(&self) -> MutexGuard<'_, Lines> {
-        // The buffer is consistent after every step, so poisoning is harmless.
         self.lines.lock()
     }
 
@@ -171,31 +175,44 @@ impl RotatingFile {
         Ok(())
     }
 
+    /// Begins an empty file.
     fn rotate(&mut self) -> io::Result<()> {
-        let name = |number: u32| {
-            let mut path = self.path.clone().into_os_string();
-            path.push(format!(".{number}"));
-            PathBuf::from(path)
-        };
+        // The file is missing if somebody has moved it, or if the last rotation could not create
+        // it. Another shift would then only overwrite an old file.
+        if self.path.try_exists()? {
+            self.shift_files()?;
+        }
+        self.file = append(&self.path)?;
+        self.bytes = 0;
+        Ok(())
+    }
+
+    /// Renames each file to the next number, the oldest first.
+    fn shift_files(&self) -> io::Result<()> {
+        let name = |number| numbered(&self.path, number);
         for number in (1..self.old).rev() {
             if name(number).try_exists()? {
                 std::fs::rename(name(number), name(number + 1))?;
             }
         }
         if self.old > 0 {
-            std::fs::rename(&self.path, name(1))?;
+            std::fs::rename(&self.path, name(1))
         } else {
-            std::fs::remove_file(&self.path)?;
+            std::fs::remove_file(&self.path)
         }
-        self.file = append(&self.path)?;
-        self.bytes = 0;
-        Ok(())
     }
 }
 
 fn append(path: &Path) -> io::Result<File> {
     // The file may contain request and response bodies.
     OpenOptions::new().create(true).append(true).mode(0o600).open(path)
+}
+
+/// Returns the path of a rotated file, such as `audit.log.2`.
+fn numbered(path: &Path, number: u32) -> PathBuf {
+    let mut path = path.as_os_str().to_owned();
+    path.push(format!(".{number}"));
+    PathBuf::from(path)
 }
 
 #[cfg(test)]
@@ -248,5 +265,11 @@ mod tests {
         drop(log_file);
         RotatingFile::open(&config).expect("it opens again").write(b"six\n").expect("written");
         assert_eq!(read("audit.log"), "six\n", "the size of the existing file counts");
+
+        let mut log_file = RotatingFile::open(&config).expect("it opens again");
+        std::fs::remove_file(&log).expect("it exists");
+        log_file.write(b"seven seven\n").expect("a missing file is created again");
+        assert_eq!(read("audit.log"), "seven seven\n");
+        assert_eq!(read("audit.log.2"), "three three three\n", "no old file is lost");
     }
 }

@@ -33,8 +33,8 @@ pub(super) fn may_serve(
     let Ok(remote) = remote.parse::<SocketAddr>() else { return false };
     let remote = remote.ip().to_canonical();
     let address = address.to_canonical();
-    address != api_service
-        && (remote == address && !members.contains(&address) || remote.is_loopback())
+    let is_own_address = remote == address && !members.contains(&address);
+    address != api_service && (is_own_address || remote.is_loopback())
 }
 
 #[cfg(test)]

@@ -1,4 +1,11 @@
 //! Sends one node its own objects as soon as they change, and the shared feed once in each round.
+//!
+//! A node's own objects are its pods, what they refer to, and its Node. The shared feed has what
+//! all nodes need (`shared`). A delivery begins with `Welcome` and the objects that the node lacks,
+//! and then follows their changes. `docs/internals/design/node-feed.md` has the design.
+//!
+//! The message `Through` names the revision from which the node may resume in its next session. It
+//! must never be ahead of what was sent, so it is the lower of the positions of the two sources.
 use super::guard::{self, NodeGuard};
 use super::outbox::enqueue;
 use super::secrets::SecretFeed;
@@ -81,6 +88,7 @@ enum FeedEvent {
     SharedDue,
 }
 
+/// Builds the first message of a delivery. `full` announces that all objects follow.
 pub(super) fn welcome(member: &Member, name: &str, full: bool, features: &Features) -> ToNode {
     let view = member.view();
     ToNode::Welcome {
@@ -112,6 +120,7 @@ impl Delivery<'_> {
         rt::race(objects, rt::when_woken(members)).await
     }
 
+    /// Brings a node that has the revision `seen` up to date, and then sends it each change.
     async fn run_from(&self, seen: Revision, welcomed: &Notify) -> Result<Infallible, FeedError> {
         // Every session would otherwise keep the memory of this future.
         let mut state = match Box::pin(self.begin(seen, welcomed)).await {
@@ -134,6 +143,7 @@ impl Delivery<'_> {
                     return Err(FeedError::Behind(state.shared.through));
                 }
                 Some(FeedEvent::SharedDue) => self.send_shared(&mut state).await?,
+                // Even an idle node gets a newer revision at times, so that it can resume later.
                 None => {
                     self.guard.check(&self.member.view()).map_err(guard::refused)?;
                     let pause = shared::round(self.table.count()) * ROUNDS_PER_IDLE_THROUGH;
@@ -147,8 +157,12 @@ impl Delivery<'_> {
         }
     }
 
-    /// Sends `Welcome`, the shared objects that the node lacks, and all its own objects.
+    /// Sends `Welcome`, the shared objects that the node lacks, and all its own objects. `seen` is
+    /// the revision that the node has, or 0. Returns the state from which later changes are sent.
     async fn begin(&self, seen: Revision, welcomed: &Notify) -> Result<Delivered<'_>, FeedError> {
+        // 1. Read the shared feed, once it has caught up with the view. This comes before
+        //    `Welcome`, which says whether the node can resume. If `seen` is too old for that, the
+        //    caller begins again with revision 0.
         let newest = self.member.view().revision();
         self.shared.reached(newest).await;
         self.guard.check(&self.member.view()).map_err(guard::refused)?;
@@ -173,15 +187,19 @@ impl Delivery<'_> {
             through_sent: rt::now(),
             own_through: None,
         };
-        // The semaphore is never closed.
+
+        // 2. Read the node's own objects. Only a few sessions do so at a time, because thousands of
+        //    nodes may return at once. The semaphore is never closed.
         let turn = self.first_syncs.acquire().await;
         rt::yield_now().await;
         let mut updates = self.own_updates(&mut state, None)?;
         drop(turn);
 
-        // A node cannot resume a session that ends between these frames and `Through`, so they are
-        // not sent before the wait for the turn.
+        // 3. Send both. A node cannot resume a session that ends between these frames and
+        //    `Through`, so they are not sent before the wait for the turn.
         self.send_frames(shared_frames).await?;
+
+        // Of the pods that a resuming node already has, it gets only the names.
         if resumes {
             updates.extend(state.own.missing_slice(&self.member.view()));
             let pods = take_unchanged_pods(&mut updates, self.seen);
@@ -192,6 +210,7 @@ impl Delivery<'_> {
         Ok(state)
     }
 
+    /// Waits until an own object changes, or it is this session's turn to send new shared steps.
     async fn next_event(&self, state: &mut Delivered<'_>) -> FeedEvent {
         let Delivered { watches, shared, shared_due, .. } = state;
         let due = async {
@@ -213,7 +232,8 @@ impl Delivery<'_> {
         rt::race(due, changed).await
     }
 
-    /// The sessions take their turns evenly over a round, so that sending causes no burst of work.
+    /// Returns when this session may next send the shared feed. The sessions take their turns
+    /// evenly over a round, so that sending causes no burst of work.
     fn next_turn(&self) -> rt::Instant {
         let now = rt::now();
         let round = shared::round(self.table.count());
@@ -228,7 +248,8 @@ impl Delivery<'_> {
         rt::Instant(now.0.saturating_add(u64::try_from(wait).unwrap_or(u64::MAX)))
     }
 
-    /// The updates after the `changed` keys, or else all own objects.
+    /// Returns the updates that follow from the `changed` keys, or all own objects for `None`. It
+    /// also adapts the watches, for example when a new pod names another Secret.
     fn own_updates(
         &self,
         state: &mut Delivered<'_>,
@@ -252,6 +273,7 @@ impl Delivery<'_> {
         Ok(updates)
     }
 
+    /// Returns the watches that cover the node's own objects.
     fn filters(&self, state: &Delivered<'_>) -> BTreeSet<WatchFilter> {
         let field = Some(("spec.nodeName".into(), self.node.into()));
         let bound = BOUND
@@ -261,7 +283,8 @@ impl Delivery<'_> {
         state.own.named_keys().map(watches::of_key).chain(bound).chain(whole).collect()
     }
 
-    /// Returns whether there was anything to send.
+    /// Queues the updates of own objects, with their Secrets opened. Returns whether there was
+    /// anything to send.
     async fn send_own(
         &self,
         state: &mut Delivered<'_>,
@@ -287,7 +310,8 @@ impl Delivery<'_> {
         Ok(has_updates)
     }
 
-    /// Returns whether there was anything to send.
+    /// Queues the steps of the shared feed that the node lacks. Returns whether there was anything
+    /// to send.
     async fn send_shared(&self, state: &mut Delivered<'_>) -> Result<bool, FeedError> {
         let start = SharedStart::Position(state.shared);
         let read = self.shared.read(start).await;
@@ -296,7 +320,8 @@ impl Delivery<'_> {
 
         // While steps keep coming, they need not wake every session before its turn.
         let has_frames = !frames.is_empty();
-        state.shared_due = Some(self.next_turn()).filter(|turn| has_frames && *turn > rt::now());
+        let turn = self.next_turn();
+        state.shared_due = (has_frames && turn > rt::now()).then_some(turn);
         self.send_frames(frames).await?;
         Ok(has_frames)
     }
@@ -308,19 +333,18 @@ impl Delivery<'_> {
         Ok(())
     }
 
-    /// The node has all changes up to this revision.
+    /// Returns the revision up to which all changes are queued for the node.
     fn through(&self, state: &mut Delivered<'_>) -> Revision {
         state.shared = self.shared.refresh(state.shared);
         let now = rt::now();
         let round = shared::round(self.table.count());
         // Reading every watch costs as much as sending. An earlier revision only makes the next
         // session repeat a few changes.
-        let is_recent = |(_, at): &(Revision, rt::Instant)| {
+        let recent = state.own_through.filter(|(_, at)| {
             round > SHARED_PAUSE_MIN && now.since(*at) < round * ROUNDS_PER_WATCH_POSITION
-        };
-        let own = state.own_through.filter(is_recent);
+        });
         let (own, _) =
-            state.own_through.insert(own.unwrap_or_else(|| (state.watches.through(), now)));
+            state.own_through.insert(recent.unwrap_or_else(|| (state.watches.through(), now)));
         state.shared.through.min(*own)
     }
 

@@ -1,5 +1,10 @@
 //! Keeps a late report of a session from overwriting one of the node's next session. All writes of
 //! the next session are committed after the node has closed this one.
+//!
+//! Suppose that a pod's status "not ready" waits in member A, while the node moves to member B and
+//! reports "ready". A must not replace that version. So a session replaces a version only if it has
+//! written that version itself, or if the node was still in the session after the version was
+//! committed. This needs no clock.
 use crate::limits::{OWN_WRITES_KEPT, REQUEST_TIMEOUT};
 use link::session::Session;
 use messages::NodeStream;
@@ -27,12 +32,14 @@ impl ReportFence {
         Self { session, safe: Mutex::default(), checking: tokio::sync::Mutex::default() }
     }
 
+    /// Notes that the node still had this session after `revision` was committed.
     pub(super) fn confirm(&self, revision: Revision) {
         let mut safe = self.safe.lock();
         safe.confirmed = safe.confirmed.max(revision);
         safe.own.retain(|own| *own > revision);
     }
 
+    /// Notes that this session has written the version with this revision.
     pub(super) fn record_write(&self, revision: Revision) {
         let mut safe = self.safe.lock();
         safe.own.insert(revision);
@@ -41,12 +48,10 @@ impl ReportFence {
         }
     }
 
-    /// Whether a report may replace the `version` of an object, which a view at `newest` has.
+    /// Whether a report may replace the `version` of an object, which a view at `newest` has. If
+    /// that is not known yet, it calls the node: an answer proves that the node is still here.
     pub(super) async fn allows(&self, version: Revision, newest: Revision) -> bool {
-        let is_safe = || {
-            let safe = self.safe.lock();
-            version <= safe.confirmed || safe.own.contains(&version)
-        };
+        let is_safe = || self.is_safe(version);
         let checking = async {
             let _turn = self.checking.lock().await;
             let head = serde_json::to_vec(&NodeStream::Check { namespace: None })
@@ -59,5 +64,11 @@ impl ReportFence {
             rt::timeout(REQUEST_TIMEOUT, checking).await;
         }
         is_safe()
+    }
+
+    /// Whether `version` is known not to come from a later session of the node.
+    fn is_safe(&self, version: Revision) -> bool {
+        let safe = self.safe.lock();
+        version <= safe.confirmed || safe.own.contains(&version)
     }
 }

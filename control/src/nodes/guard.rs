@@ -25,7 +25,7 @@ const FIRST_CERTIFICATE_LIFETIME: Duration =
 pub(super) struct NodeGuard {
     member: Member,
     node: String,
-    /// `None` for a session in memory.
+    /// The node's certificate, or `None` for a session in memory.
     certificate: Option<AgentCertificate>,
     /// The certificate came with a join token.
     is_first: bool,
@@ -84,11 +84,14 @@ impl NodeGuard {
             .collect()
     }
 
+    /// Whether the session may create its Node. Only the certificate that came with a join token
+    /// may, and only once, so that a deleted node cannot register again.
     fn may_create(&self, view: &View) -> bool {
         let Some(certificate) = &self.certificate else { return true };
         let now = self.member.now();
         let is_unused = match self.token().map(|token| join_tokens::may_create_node(view, token)) {
             Some(Some(may_create)) => may_create,
+            // The token no longer exists, so the age of the certificate decides.
             Some(None) => now + FIRST_CERTIFICATE_LIFETIME < certificate.expires + REGISTRATION_MAX,
             None => true,
         };

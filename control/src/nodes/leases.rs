@@ -65,7 +65,8 @@ impl LeaseMonitor {
     }
 }
 
-/// `None` for a Node that has Rutter's agent, is Unknown already, or has never had a heartbeat.
+/// Reads a node's last heartbeat. Returns `None` for a Node that has Rutter's agent, is Unknown
+/// already, or has never had a heartbeat.
 fn heartbeat(view: &View, name: &str) -> Option<Heartbeat> {
     let node = view.get(Node::RESOURCE, "", name).filter(|node| !uses_link(node))?.value();
     let ready = find(&node, "Ready").map(NodeCondition::new);

@@ -1,5 +1,9 @@
 //! Sets a node's conditions to Unknown when no member has a session with it, or when the Lease of a
 //! kubelet has expired. It runs on the leader.
+//!
+//! A wrong mark can evict a healthy node's pods, so silence counts only if the leader could have
+//! heard the node. It marks nodes only while a majority confirms it, and after an election or an
+//! outage all nodes get time to connect again.
 use crate::limits::{MAJORITY_GRACE, NODE_GRACE, NODE_POLL, SILENT_NODES_AT_ONCE};
 use crate::nodes::leases::LeaseMonitor;
 use crate::nodes::presence::Presence;
@@ -8,8 +12,9 @@ use crate::submit::Actor;
 use consensus::{Leader, Member};
 use feed::report::{mark_unknown, uses_link};
 use feed::updates::NODES;
-use model::command::Outcome;
+use model::command::{Outcome, Write};
 use model::injected_bugs::{Bug, injected};
+use model::object::Object;
 use reconciler::MEMBER_ACTOR;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -67,8 +72,9 @@ pub(super) async fn lead(
             }
             monitored.follow(&leader.view(), from);
 
+            // A node that seems silent may be with a serving member whose report is missing.
             let heard = presence.heard_members();
-            let is_heard = |id: &u64| *id == member.id() || heard.iter().any(|one| one.id == *id);
+            let is_heard = |id: &u64| *id == member.id() || heard.iter().any(|peer| peer.id == *id);
             if leader.serving_members(BTreeSet::new()).iter().all(is_heard) {
                 check_nodes(leader, &heard_until, &mut monitored).await;
             }
@@ -79,13 +85,13 @@ pub(super) async fn lead(
     }
 }
 
+/// Marks the nodes without Rutter's agent whose heartbeats have stopped.
 async fn check_leases(leader: &Leader, leases: &mut LeaseMonitor) {
     loop {
         let view = leader.view();
         let Some(name) = leases.next_expired(&view, rt::now()) else { return };
-        let marked =
-            view.get(NODES, "", &name).map(|node| mark_unknown(node, &leader.now().rfc3339()));
-        if let Some(Ok(Some(write))) = marked {
+        let marked = view.get(NODES, "", &name).and_then(|node| unknown_conditions(leader, node));
+        if let Some(write) = marked {
             tracing::warn!(
                 node = &*name,
                 "the Lease of a node without Rutter's agent has expired; setting its conditions \
@@ -101,6 +107,7 @@ async fn check_leases(leader: &Leader, leases: &mut LeaseMonitor) {
     }
 }
 
+/// Marks the nodes that have had no session with any member for `NODE_GRACE`.
 async fn check_nodes(
     leader: &Leader,
     heard_until: &(dyn Fn(&str) -> Option<rt::Instant> + Sync),
@@ -116,12 +123,14 @@ async fn check_nodes(
             silent.extend(view.get(NODES, "", name));
         }
     }
-    // The controllers then change each Service once, and not once for each of its lost nodes.
+
+    // Many nodes are marked together. The controllers then change each Service once, and not once
+    // for each of its lost nodes.
     for together in silent.chunks(SILENT_NODES_AT_ONCE) {
         let mut submits = Vec::new();
         // A node may have reconnected during the earlier writes.
         for node in together.iter().filter(|node| heard_until(&node.key.name).is_none_or(is_old)) {
-            let Ok(Some(write)) = mark_unknown(node, &leader.now().rfc3339()) else {
+            let Some(write) = unknown_conditions(leader, node) else {
                 monitored.names.remove(&node.key.name);
                 continue;
             };
@@ -137,4 +146,16 @@ async fn check_nodes(
             return;
         }
     }
+}
+
+/// Returns the write that sets the node's conditions to Unknown, unless they are already. A Node
+/// that cannot be written is logged, because another attempt would fail too.
+fn unknown_conditions(leader: &Leader, node: &Object) -> Option<Write> {
+    mark_unknown(node, &leader.now().rfc3339()).unwrap_or_else(|error| {
+        tracing::error!(
+            node = &*node.key.name, %error,
+            "cannot mark a lost node, so it stays Ready; correct or delete its Node"
+        );
+        None
+    })
 }

@@ -45,7 +45,8 @@ impl Nodes {
         subjects.iter().map(|subject| self.usage.sample(&view, subject)).collect()
     }
 
-    /// The list ends early if the member fails. Its nodes then report to another.
+    /// Asks the member at `link` for its samples. The list ends early if the member fails. Its
+    /// nodes then report to another.
     async fn samples_of(&self, link: &str, subjects: &[UsageSubject]) -> Vec<Option<TimedSample>> {
         let mut samples = Vec::new();
         let Some(peers) = &self.peers else { return samples };

@@ -11,7 +11,9 @@ use rt::IgnoreError as _;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Runs for ever. A move would end a node's streams, and may lose its latest Events.
+/// Moves the sessions beyond this member's share to other members, for ever. It chooses idle nodes,
+/// because a move would end a node's streams, and may lose its latest Events. A member that lacks a
+/// key gives all its nodes away.
 pub(super) async fn balance(
     table: &SessionTable,
     presence: &Presence,
@@ -21,7 +23,9 @@ pub(super) async fn balance(
     loop {
         rt::sleep(NODE_POLL).await;
         // During a rotation, each member lacks the new key for a moment.
-        let is_unfit = std::mem::replace(&mut lacked_keys, lacks_keys()) && lacked_keys;
+        let lacks_keys_now = lacks_keys();
+        let is_unfit = lacked_keys && lacks_keys_now;
+        lacked_keys = lacks_keys_now;
         table.lacks_keys.store(is_unfit, Relaxed);
 
         let mut targets = accepting_members(presence, MOVE_TARGET_AGE);
@@ -42,7 +46,8 @@ pub(super) async fn balance(
     }
 }
 
-/// Returns when all nodes have moved or had time for it, or no member can take them.
+/// Asks all nodes to move, the idle ones first. Returns when all nodes have moved or had time for
+/// it, or no member can take them.
 pub(super) async fn drain(table: &SessionTable, presence: &Presence) {
     table.begin_drain();
     let began = rt::now();
@@ -51,7 +56,8 @@ pub(super) async fn drain(table: &SessionTable, presence: &Presence) {
         let (asked, others): (Vec<_>, Vec<_>) =
             table.all().into_values().partition(|node| *node.asked.lock() >= Some(began));
         let is_moving = asked.iter().any(|node| node.was_asked_within(MOVE_WAIT));
-        if targets.is_empty() || others.is_empty() && !is_moving {
+        let is_done = others.is_empty() && !is_moving;
+        if targets.is_empty() || is_done {
             return;
         }
 
@@ -70,6 +76,7 @@ fn is_idle(node: &ConnectedNode, quiet: Duration) -> bool {
     node.streams.taken() == 0 && rt::now().since(*node.last_report.lock()) >= quiet
 }
 
+/// Returns the other members that have accepted sessions for at least `age`.
 pub(super) fn accepting_members(presence: &Presence, age: Duration) -> Vec<HeardMember> {
     let mut members = presence.heard_members();
     members.retain(|member| member.accepts_since.is_some_and(|at| rt::now().since(at) >= age));
@@ -82,6 +89,7 @@ fn excess(own: usize, others: &[usize]) -> usize {
     own.saturating_sub(share + share / SHARE_TOLERANCE_PARTS)
 }
 
+/// Asks the node to move to the target with the fewest sessions.
 fn ask(node: &ConnectedNode, targets: &mut [HeardMember]) {
     let Some(target) = targets.iter_mut().min_by_key(|target| target.sessions) else { return };
     target.sessions += 1;

@@ -1,4 +1,8 @@
 //! Tells the other members which nodes have a session here, and keeps what they tell.
+//!
+//! Each member keeps a stream to each other one, on which it receives the sessions that have begun
+//! or ended, or an empty report every second. So a new leader already knows which nodes are alive,
+//! any member can find a node for an exec, and none of this is written to the log.
 use super::sessions::SessionTable;
 use crate::limits::{
     PRESENCE_PAUSE_MAX, PRESENCE_PAUSE_MIN, PRESENCE_RECENT, PRESENCE_SILENCE_MAX, RECONNECT_MIN,
@@ -128,6 +132,7 @@ impl Presence {
         }
     }
 
+    /// Receives one member's reports for ever, and opens a new stream after each failure.
     async fn follow_member(&self, peers: &Peers, other: &MemberInfo) {
         let mut failures = 0_u32;
         loop {
@@ -139,6 +144,7 @@ impl Presence {
         }
     }
 
+    /// Applies the reports of one stream, until it ends or falls silent.
     async fn receive(&self, peers: &Peers, other: &MemberInfo) -> Result<(), LinkError> {
         let link = peers.address_of(other);
         let (_sender, mut receiver) = peers.open(&link, &MemberRequest::Presence).await?;
@@ -152,6 +158,7 @@ impl Presence {
         }
     }
 
+    /// Records the sessions that have begun or ended at the member with the address `link`.
     fn apply(&self, link: &str, report: PresenceReport) {
         let now = rt::now();
         let KnownSessions { members, ended } = &mut *self.known.lock();
@@ -180,7 +187,8 @@ impl Presence {
         }
     }
 
-    /// Forgets a member's sessions. Returns whether it had reported.
+    /// Forgets a member's sessions, and counts its nodes as heard until they can have found another
+    /// member. Returns whether it had reported.
     fn lose(&self, member: u64) -> bool {
         let mut known = self.known.lock();
         let Some(lost) = known.members.remove(&member) else { return false };

@@ -36,7 +36,8 @@ pub(super) struct NodeRequests {
     pub(super) access: Arc<OnceLock<NodeAccess>>,
 }
 
-/// Any JSON object is a `RenewalRequest`, so that variant comes last.
+/// The first message of a node's stream. Any JSON object is a `RenewalRequest`, so that variant
+/// comes last.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Request {
@@ -69,6 +70,7 @@ impl NodeRequests {
         }
     }
 
+    /// Answers one request. A node gets certificates and reviews only while it has its Node.
     async fn answer(&self, mut sender: Sender, mut receiver: Receiver) -> Result<(), LinkError> {
         let Some(request) = receiver.json::<Request>().await? else { return Ok(()) };
         let node = self.guard.check(&self.member.view()).map(Option::<&_>::cloned);
@@ -91,6 +93,7 @@ impl NodeRequests {
         sender.finish().await
     }
 
+    /// Signs the node's new key, if it has sent one, and tells it the trusted CAs.
     async fn renew(
         &self,
         node: &Object,
@@ -102,11 +105,11 @@ impl NodeRequests {
         let trust = request.trust;
 
         let token_header = self.signer.header().to_owned();
-        if self.authority.previous().is_some()
+        // A rotation waits until each node has both the new CA and tokens of the new signer.
+        let has_rotated = self.authority.previous().is_some()
             && trust.authority == fingerprint(&self.authority.pin()?)
-            && trust.token_header.as_ref() == Some(&token_header)
-            && !self.record_authority(node, &trust.authority).await
-        {
+            && trust.token_header.as_ref() == Some(&token_header);
+        if has_rotated && !self.record_authority(node, &trust.authority).await {
             // The node asks again soon.
             return Ok(RenewalResponse::NotRegistered);
         }
@@ -130,6 +133,7 @@ impl NodeRequests {
         matches!(outcome, Ok(Outcome::Done { .. }))
     }
 
+    /// Signs the serving certificate of the node's kubelet port, or reviews a client of that port.
     async fn for_port(&self, request: PortRequest) -> PortResponse {
         match request {
             PortRequest::Certificate { public_key, address } => {
@@ -165,6 +169,7 @@ impl NodeRequests {
         }
     }
 
+    /// Authenticates a client of the kubelet port, and authorizes it for the subresource `wanted`.
     async fn review(&self, credential: Credential, wanted: Subresource) -> Result<Access, Status> {
         let access = self.access.get().cloned().unwrap_or_default();
         let user = match credential {

@@ -18,6 +18,7 @@ impl<'a> SecretFeed<'a> {
         Self { keys, missing: BTreeSet::new() }
     }
 
+    /// Decrypts the Secrets among `updates`, and removes those whose key does not arrive.
     pub(super) async fn open(&mut self, updates: &mut Vec<NodeUpdate>) {
         let mut index = 0;
         while let Some(update) = updates.get_mut(index) {
@@ -54,8 +55,8 @@ impl<'a> SecretFeed<'a> {
         self.missing.iter().any(|id| self.keys.get(id).is_some())
     }
 
-    /// A node that lacks a Secret must not resume at `through`: revision 0 makes its next session
-    /// begin with all objects.
+    /// Returns the revision that the node is told. A node that lacks a Secret must not resume at
+    /// `through`: revision 0 makes its next session begin with all objects.
     pub(super) fn resumable(&self, through: Revision) -> u64 {
         if self.missing.is_empty() { through.0 } else { 0 }
     }

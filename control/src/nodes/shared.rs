@@ -1,6 +1,10 @@
 //! The shared feed: the Services, EndpointSlices and routes that all nodes need. One task encodes
 //! each step of changes once, and every session sends the same bytes. It also runs without
 //! sessions, so that the member knows which objects were deleted while a node was with another.
+//!
+//! A *step* holds the changes since the previous one, as differences. So a node must get all steps
+//! in their order. Only the last steps are kept, and a node that is further behind, or comes from
+//! another member, gets the changed objects whole. A stalled node therefore holds bounded memory.
 #[cfg(test)]
 mod tests;
 
@@ -27,10 +31,12 @@ use tokio::sync::Notify;
 
 #[derive(Default)]
 pub(super) struct SharedFeed {
-    /// Locked while frames are encoded, so that sessions which need the same frames wait for them.
+    /// The objects. They are locked while frames are encoded, so that sessions which need the same
+    /// frames wait for them.
     state: tokio::sync::Mutex<SharedState>,
-    /// Changes only while `state` is locked. A session that keeps up needs nothing else: behind a
-    /// lock that is held across a yield, thousands of them would wait for seconds.
+    /// The last steps, which change only while `state` is locked. A session that keeps up needs
+    /// nothing else: behind a lock that is held across a yield, thousands of them would wait for
+    /// seconds.
     recent: Mutex<RecentSteps>,
     newest_services: Mutex<NewestServices>,
     /// Signals each change of the newest position.
@@ -108,6 +114,8 @@ impl SharedFeed {
         }
     }
 
+    /// Applies `change` to the objects, and publishes its differences as one step. Without
+    /// sessions, the step is only counted and not encoded.
     async fn advance(
         &self,
         sessions: usize,
@@ -145,7 +153,8 @@ impl SharedFeed {
 
     /// The same position, with the newest revision for which it holds.
     pub(super) fn refresh(&self, position: SharedPosition) -> SharedPosition {
-        Some(self.head()).filter(|head| head.step == position.step).unwrap_or(position)
+        let head = self.head();
+        if head.step == position.step { head } else { position }
     }
 
     /// The revision that a node needs before it gets new pods of `namespaces`.
@@ -187,6 +196,8 @@ impl SharedFeed {
         Some((frames, self.head()))
     }
 
+    /// Returns the frames with all objects. An earlier encoding is used again, followed by the
+    /// later steps, as long as those are small beside it.
     async fn everything(&self, state: &mut SharedState) -> Vec<Bytes> {
         if let Some((step, frames)) = &state.snapshot
             && let Some((later, _)) = self.recent().after(*step)
@@ -194,7 +205,7 @@ impl SharedFeed {
         {
             return [&frames[..], &later].concat();
         }
-        let frames = encode(state.objects.all(), |one| one.message_after(None)).await;
+        let frames = encode(state.objects.all(), |object| object.message_after(None)).await;
         state.snapshot = Some((self.head().step, frames.clone()));
         frames
     }
@@ -239,7 +250,7 @@ impl SharedState {
         };
         if !self.catch_ups.contains_key(&count) {
             let newest = self.objects.newest(count);
-            self.catch_ups.insert(count, encode(newest, |one| Some(one.message())).await);
+            self.catch_ups.insert(count, encode(newest, |object| Some(object.message())).await);
         }
         self.catch_ups.get(&count).cloned()
     }
@@ -249,7 +260,7 @@ fn size(frames: &[Bytes]) -> usize {
     frames.iter().map(Bytes::len).sum()
 }
 
-/// Lets other tasks run after each batch.
+/// Packs the items' messages into frames, and lets other tasks run after each batch.
 async fn encode<T>(items: Vec<T>, message: fn(T) -> Option<Bytes>) -> Vec<Bytes> {
     let mut frames = Vec::new();
     for batch in pack(items.into_iter().filter_map(message)) {

@@ -16,7 +16,7 @@ use std::sync::{Arc, Weak};
 use store::view::View;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
-/// The keys of all maps are the names of nodes.
+/// The connections of one member. The keys of all maps are the names of nodes.
 #[derive(Default)]
 pub(super) struct StreamConnections {
     /// The connections for new streams. One that was replaced stays open for its own streams.

@@ -2,6 +2,9 @@
 //! stream uses the node's session with this member. If another member has that session, the node is
 //! asked through it to connect to this one, and only if that fails does the other member relay the
 //! stream. A request waits for a node that changes its member.
+//!
+//! Opening a stream is retried, but an exec must never run twice. So `OpenError` tells whether the
+//! node may have received a request, and an exec that may have arrived is not sent again.
 use crate::limits::{
     MOVE_WAIT, POD_STREAM_START_MAX, POD_STREAMS_MAX, REQUEST_TIMEOUT, SESSION_GAP_MAX,
     SESSION_WAIT_MAX, SESSION_WAIT_POLL, STREAM_CONNECTION_CHECK_MAX,
@@ -39,8 +42,9 @@ enum Route {
 enum OpenError {
     /// The node has not received the request.
     NotSent,
-    /// The node may have received it.
+    /// The node may have received the request.
     Lost(LinkError),
+    /// The failure is final, and the client gets this status.
     Refused(Status),
 }
 
@@ -99,6 +103,8 @@ impl Nodes {
         to_member.json(&StreamReply::Refused { code, message }).await
     }
 
+    /// Opens a stream that the node has accepted. It retries while the node was heard so recently
+    /// that it may be on its way to another member.
     async fn open_ready(&self, node: &str, head: NodeStream) -> Result<OpenedStream, Status> {
         let began = rt::now();
         loop {
@@ -111,9 +117,8 @@ impl Nodes {
             let heard = self.table.heard_until(node).max(self.presence.heard_until(node));
             // A member that has just started knows no sessions yet.
             let heard = heard.max(self.peers.as_ref().map(|_| self.started));
-            if heard.is_none_or(|heard| rt::now().since(heard) >= SESSION_GAP_MAX)
-                || rt::now().since(began) >= SESSION_WAIT_MAX
-            {
+            let is_silent = heard.is_none_or(|heard| rt::now().since(heard) >= SESSION_GAP_MAX);
+            if is_silent || rt::now().since(began) >= SESSION_WAIT_MAX {
                 return Err(failure);
             }
             rt::sleep(SESSION_WAIT_POLL).await;
@@ -148,6 +153,7 @@ impl Nodes {
         }
     }
 
+    /// Fails as soon as the node has another route, so that no request waits on a dead one.
     async fn fail_when_rerouted<T>(&self, node: &str, route: &Route) -> Result<T, OpenError> {
         while self.route(node).as_ref() == Some(route) {
             rt::sleep(SESSION_WAIT_POLL).await;
@@ -208,16 +214,19 @@ impl Nodes {
         Ok(())
     }
 
+    /// Returns the route to the node's newest session, or through the leader if none is known.
     fn route(&self, node: &str) -> Option<Route> {
         // The leader may reach a member that this one does not.
         self.newest_session(node).or_else(|| {
             let leader = self.member.leadership().now().leader?;
-            let leader = self.presence.heard_members().into_iter().find(|one| one.id == leader)?;
+            let leader =
+                self.presence.heard_members().into_iter().find(|peer| peer.id == leader)?;
             Some(Route::Relay { link: leader.link, reach: Reach::AnyMember })
         })
     }
 
-    /// A session that the node has left without notice stays until it times out.
+    /// Returns the route to the session that began last. There may be several, because a session
+    /// that the node has left without notice stays until it times out.
     fn newest_session(&self, node: &str) -> Option<Route> {
         let own = self.table.get(node).map(|connected| connected.began);
         match self.presence.newest_session(node) {
@@ -238,6 +247,7 @@ impl Nodes {
         await_reply(self.send(node, head, route).await?, node, head).await
     }
 
+    /// Opens a stream on `route` and sends `head`, without waiting for the reply.
     async fn send(
         &self,
         node: &str,
@@ -259,6 +269,8 @@ impl Nodes {
 
         let connected = self.table.get(node).ok_or(OpenError::NotSent)?;
         let slot = acquire(&connected.streams, node, head).map_err(OpenError::Refused)?;
+
+        // The node is about to move, which would end the stream, so the stream waits for that.
         if self.table.holds_streams.load(Relaxed) || connected.was_asked_within(MOVE_WAIT) {
             return Err(OpenError::NotSent);
         }
@@ -306,6 +318,7 @@ async fn send_head(
     rt::timeout(REQUEST_TIMEOUT, opening).await.unwrap_or_else(late).map_err(OpenError::Lost)
 }
 
+/// Waits until the node accepts or refuses the stream.
 async fn await_reply(
     (sender, mut receiver, slot): OpenedStream,
     node: &str,

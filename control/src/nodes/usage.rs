@@ -40,7 +40,9 @@ impl UsageTable {
             let mut own: BTreeSet<Uid> = own.map(|pod| pod.uid).collect();
             pods.retain(|(uid, _)| own.remove(uid));
         }
-        pods.iter_mut().for_each(|(_, sample)| sample.containers.shrink_to_fit());
+        for (_, sample) in &mut pods {
+            sample.containers.shrink_to_fit();
+        }
         let received = Received {
             at: rt::now(),
             time,

@@ -83,6 +83,7 @@ impl Watches {
         .await
     }
 
+    /// Polls only the watches that were woken. Each gets its own waker, which marks it again.
     fn take_events(&mut self) -> Result<Vec<Arc<WatchEvent>>, RevisionTooOld> {
         let woken = std::mem::take(&mut *self.woken.filters());
         let mut events = Vec::new();

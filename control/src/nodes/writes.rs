@@ -44,7 +44,7 @@ pub(crate) struct ReportWriter {
     pub(crate) node: String,
     pub(crate) version: String,
     pub(super) guard: Arc<NodeGuard>,
-    /// `None` if the member has no peers.
+    /// Holds back late reports. It is `None` if the member has no peers.
     pub(super) fence: Option<ReportFence>,
     /// The node connects over loopback, so it may report loopback addresses.
     local: bool,
@@ -89,9 +89,14 @@ impl ReportWriter {
         }
     }
 
+    /// Carries out one report, and returns the answer if the node waits for one.
+    ///
+    /// The crate `feed` decides what each report may write. `write` gets that rule as a function of
+    /// the view, because it computes the write again after a conflict.
     async fn handle(&self, report: FromNode) -> Option<ToNode> {
         let node = self.node.as_str();
         match report {
+            // These reports have no answer, so their failures are only logged.
             FromNode::Register { object } => self.register(&object).await,
             FromNode::Event { object } => self.record_event(&object).await,
             FromNode::Reclaimed { name, revision, result } => {
@@ -110,6 +115,7 @@ impl ReportWriter {
                     );
                 }
             }
+            // These three have an `id`, under which the node learns the result.
             FromNode::Status { id, resource, namespace, name, uid, status } => {
                 let key = Key::new(&resource, &namespace, &name);
                 let update = |view: &View| {
@@ -129,6 +135,8 @@ impl ReportWriter {
                 let result = self.issue_token(&request).map_err(|error| error.to_string());
                 return Some(ToNode::Token { id, result });
             }
+
+            // `nodes::receive` handles these messages itself, and never queues them.
             FromNode::Hello { .. }
             | FromNode::ForStreams
             | FromNode::Ping { .. }
@@ -139,6 +147,7 @@ impl ReportWriter {
         None
     }
 
+    /// Creates or updates the Node, and marks it with the join through which its machine came.
     async fn register(&self, object: &RawValue) {
         let node = self.node.as_str();
         let object = parsed(object).and_then(|object| {
@@ -158,7 +167,7 @@ impl ReportWriter {
         let mut written = self.write(register).await;
         // If the Node is deleted later, registering again needs a new token.
         if let (Ok(_), Some(token)) = (&written, self.guard.token()) {
-            written = self.write(|view| Ok(join_tokens::mark_registered(view, token))).await;
+            written = self.write(|view| Ok(join_tokens::mark_registered(view, token)?)).await;
         }
         if let Err(error) = written {
             tracing::warn!(
@@ -227,7 +236,11 @@ impl ReportWriter {
         addresses::check_status(status, self.local).map_err(Rejection::Restricted)
     }
 
-    /// Computes a write from the newest view and submits it, retrying after conflicts.
+    /// Computes a write from the newest view and submits it, retrying after conflicts. Returns a
+    /// revision that includes the write. `make` returns `None` if nothing needs to change.
+    ///
+    /// Each attempt repeats all checks, because the Node may have been deleted meanwhile, or the
+    /// conflict may come from the node's next session.
     async fn write(
         &self,
         make: impl Fn(&View) -> Result<Option<Write>, ReportError>,
@@ -243,7 +256,10 @@ impl ReportWriter {
             {
                 return Err(ReportError::NodeTooLarge);
             }
-            // Nothing depends on the order of an Event's updates.
+
+            // If the node has moved to another member, this report must not replace a newer one.
+            // Events are exempt, because nothing depends on the order of their updates. If in
+            // doubt, `allows` calls the node, whose answer proves that it still has this session.
             let is_event = &*write.key.resource == Event::RESOURCE;
             let fence = if is_event { None } else { self.fence.as_ref() };
             if let (Some(fence), Condition::Revision(version)) = (fence, &write.condition)
@@ -252,10 +268,14 @@ impl ReportWriter {
                 failure = ReportError::Fenced;
                 continue;
             }
+
+            // Only a new Node or CSINode passes webhooks and policies here.
             let mut writes = vec![self.admit(&view, write).await?];
-            // In the same command, because the node can end its session between two.
+
+            // A join token may create one Node. It is marked in the same command, because a node
+            // could end its session between two commands, and keep the token usable.
             if is_node && let Some(token) = self.guard.token() {
-                writes.extend(join_tokens::mark_registered(&view, token));
+                writes.extend(join_tokens::mark_registered(&view, token)?);
             }
             let agent = format!("rutter-node/{}", self.version);
             let actor = format!("system:node:{}", self.node);
@@ -264,6 +284,7 @@ impl ReportWriter {
             // A view keeps replaced objects in memory.
             drop(view);
             match self.member.submit(command).await {
+                // The session's next report may replace this version without asking the node.
                 Ok(Outcome::Done { last, objects, .. }) => {
                     if let (Some(fence), Some(written)) = (fence, objects.first()) {
                         fence.record_write(written.revision);
@@ -281,8 +302,8 @@ impl ReportWriter {
         Err(failure)
     }
 
-    /// Webhooks and policies see a new Node or CSINode. A kubelet makes its other writes through
-    /// the subresource `status`.
+    /// Passes a new Node or CSINode through webhooks and policies. A kubelet makes its other writes
+    /// through the subresource `status`.
     async fn admit(&self, view: &View, write: Write) -> Result<Write, ReportError> {
         if write.condition != Condition::Absent || !write.key.namespace.is_empty() {
             return Ok(write);
@@ -298,34 +319,43 @@ impl ReportWriter {
     }
 }
 
-/// Reports about different pods and Events share their commits. Any other waits for all before it.
-/// `write` returns false when the session has ended.
+/// Writes reports concurrently where their order does not matter, so that they share commits. The
+/// reports about one pod or Event stay in order. A report about the node itself waits for all
+/// before it, and all later ones wait for it. `write` returns false when the session has ended.
 async fn write_batch<F: Future<Output = bool>>(
     reports: Vec<QueuedReport>,
     write: &impl Fn(FromNode) -> F,
 ) {
-    let write_in_order = |(_, reports): (_, Vec<QueuedReport>)| async move {
-        for (report, _bytes) in reports {
-            if !write(*report).await {
-                break;
-            }
-        }
-    };
+    let write_subject = |(_, reports): (_, Vec<QueuedReport>)| write_in_order(reports, write);
     let mut subjects: Vec<(Option<String>, Vec<QueuedReport>)> = Vec::new();
     for report in reports {
         let subject = subject(&report.0);
         if subjects.last().is_some_and(|(last, _)| last.is_some() != subject.is_some()) {
-            join_all(subjects.drain(..).map(write_in_order)).await;
+            join_all(subjects.drain(..).map(write_subject)).await;
         }
         match subjects.iter_mut().find(|(known, _)| *known == subject) {
             Some((_, reports)) => reports.push(report),
             None => subjects.push((subject, vec![report])),
         }
     }
-    join_all(subjects.into_iter().map(write_in_order)).await;
+    join_all(subjects.into_iter().map(write_subject)).await;
 }
 
-/// Reports with different subjects do not depend on each other. `None` for one about the node.
+/// Writes the reports about one subject, one after the other. Each keeps its share of the queue's
+/// bytes until it is written.
+async fn write_in_order<F: Future<Output = bool>>(
+    reports: Vec<QueuedReport>,
+    write: &impl Fn(FromNode) -> F,
+) {
+    for (report, _bytes) in reports {
+        if !write(*report).await {
+            break;
+        }
+    }
+}
+
+/// Returns what a report is about, or `None` if it is about the node. Reports with different
+/// subjects do not depend on each other.
 fn subject(report: &FromNode) -> Option<String> {
     match report {
         FromNode::Status { resource, .. } if resource != Pod::RESOURCE => None,

@@ -18,12 +18,18 @@ pub(super) fn leader<'a>(answers: &[Answer<'a>]) -> Option<&'a MemberStatus> {
     })
 }
 
-/// The problems of the quorum, followed by those that the members report.
+/// Returns the cluster's problems, causes before their effects: first those of the quorum, then the
+/// members that are down, and then what the members report about themselves.
+///
+/// `answers` has each member's entry in the membership, with its status or the error of asking for
+/// it.
 pub(super) fn problems(answers: &[Answer<'_>]) -> Vec<ProblemLine> {
     let voters = answers.iter().filter(|(entry, _)| entry.voter);
     let up = voters.clone().filter_map(healthy).count();
     let all = voters.count();
     let mut problems = Vec::new();
+
+    // Without a quorum there can be no leader, so only the first of the two is reported.
     if up <= all / 2 {
         problems.push(ProblemLine::new(
             "no-quorum",
@@ -44,13 +50,17 @@ pub(super) fn problems(answers: &[Answer<'_>]) -> Vec<ProblemLine> {
     let is_unavailable = !problems.is_empty();
     problems.extend(answers.iter().filter_map(member_problem));
 
+    // A symptom is left out if its cause is listed above. For example, each member reports
+    // `peer-down` while one of them is down.
     let is_any_down = answers.iter().any(|answer| healthy(answer).is_none());
     let is_explained = |problem: &ProblemLine| match problem.name.as_str() {
         "peer-down" => is_any_down,
         "reads-fail" => is_unavailable,
         _ => false,
     };
-    // `member_problem` has reported the members that do not answer.
+
+    // A problem that several members report becomes one line with all their names. `member_problem`
+    // has reported the members that do not answer.
     for status in answers.iter().filter_map(|(_, status)| status.as_ref().ok()) {
         for problem in status.problems.iter().filter(|problem| !is_explained(problem)) {
             let known = problems.iter().position(|known| known.text == problem.text);

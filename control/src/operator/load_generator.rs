@@ -49,7 +49,8 @@ struct Measurements {
     error: Option<String>,
 }
 
-/// Runs the load and returns the measurements.
+/// Runs concurrent writers until the time is up or all objects are written, and returns the latency
+/// of each write. The writers bypass the API server, so this measures the log alone.
 ///
 /// # Errors
 /// If a parameter is out of range, or a writer panics.
@@ -64,6 +65,9 @@ pub(crate) async fn run(member: &Member, load: &Load) -> Result<Value, Status> {
              seconds 1 to {SECONDS_MAX}, objects 1 to {OBJECTS_MAX}"
         )));
     }
+
+    // Start all writers before waiting for any. The random prefix keeps their names apart from
+    // those of other runs.
     let began = rt::now();
     let end = began.after(Duration::from_secs(load.seconds));
     let salt = format!("load-{:x}", rt::random());
@@ -83,6 +87,7 @@ pub(crate) async fn run(member: &Member, load: &Load) -> Result<Value, Status> {
             )
         })
         .collect();
+
     let mut all = Measurements::default();
     let mut created = Vec::new();
     for writer in writers {
@@ -93,6 +98,8 @@ pub(crate) async fn run(member: &Member, load: &Load) -> Result<Value, Status> {
         all.errors += measured.errors;
         all.error = all.error.or(measured.error);
     }
+
+    // The time is taken before the deletions, which are not part of the measurement.
     let elapsed = rt::now().since(began).as_micros();
     if !load.keep {
         let cleanups = created.into_iter().map(|(load_writer, created)| {

@@ -37,19 +37,21 @@ fn missing_quorum(
     let healthy = |voter: &&Voter| voter.healthy;
     let rest: Vec<Voter> = voters.iter().copied().filter(|voter| voter.id != leaving).collect();
     let healthy_rest = rest.iter().filter(healthy).count();
-    let short = |healthy: usize, of: usize| {
-        let needed = of / 2 + 1;
-        (healthy < needed).then_some((healthy, of, needed))
-    };
     match departure {
-        Departure::Replaced if rest.len() == voters.len() => short(healthy_rest, rest.len()),
-        Departure::Replaced => short(healthy_rest, voters.len()),
+        Departure::Replaced if rest.len() == voters.len() => shortfall(healthy_rest, rest.len()),
+        Departure::Replaced => shortfall(healthy_rest, voters.len()),
         Departure::Removed => {
             // The old configuration must commit the change, and the new one must work afterwards.
-            short(voters.iter().filter(healthy).count(), voters.len())
-                .or_else(|| short(healthy_rest, rest.len()))
+            shortfall(voters.iter().filter(healthy).count(), voters.len())
+                .or_else(|| shortfall(healthy_rest, rest.len()))
         }
     }
+}
+
+/// Returns the numbers of healthy, all and needed voters, unless the healthy ones are a majority.
+fn shortfall(healthy: usize, voters: usize) -> Option<(usize, usize, usize)> {
+    let needed = voters / 2 + 1;
+    (healthy < needed).then_some((healthy, voters, needed))
 }
 
 impl Operator {
@@ -58,21 +60,18 @@ impl Operator {
         let named =
             self.link_server.member.members().into_iter().filter(|entry| entry.info.name == name);
         let found = named.max_by_key(|entry| entry.voter);
-        let unknown = || {
-            let names: Vec<String> = self
-                .link_server
-                .member
-                .members()
-                .into_iter()
-                .map(|entry| entry.info.name)
-                .collect();
-            Status::new(
-                404,
-                Reason::NotFound,
-                format!("there is no member {name:?}; the members are {}", names.join(", ")),
-            )
-        };
-        found.map(|entry| entry.info).ok_or_else(unknown)
+        found.map(|entry| entry.info).ok_or_else(|| self.unknown_member(name))
+    }
+
+    /// Returns the 404 for a wrong name, which lists the names that exist.
+    fn unknown_member(&self, name: &str) -> Status {
+        let names: Vec<String> =
+            self.link_server.member.members().into_iter().map(|entry| entry.info.name).collect();
+        Status::new(
+            404,
+            Reason::NotFound,
+            format!("there is no member {name:?}; the members are {}", names.join(", ")),
+        )
     }
 
     /// Queries the health of all voters.
@@ -89,6 +88,7 @@ impl Operator {
         join_all(asked).await
     }
 
+    /// Removes the member `name`, if the others keep a healthy quorum.
     pub(crate) async fn remove(&self, by: Actor<'_>, name: &str) -> Result<Value, Status> {
         let leaving = self.find_member(name)?;
         require_quorum(&self.voters().await, &leaving, Departure::Removed)?;

@@ -7,8 +7,20 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value, json};
 
-/// Each variant has its method and its path below `/rutter/v1/`. Its fields are in the query or in
-/// the body.
+/// A request of the operator. Each variant has its method and its path below `/rutter/v1/`. Its
+/// fields are in the query or in the body.
+///
+/// ```
+/// use control::operator::request::OperatorRequest;
+///
+/// let read = OperatorRequest::Log { from: Some(7), to: None, after: None };
+/// assert_eq!(read.path(), "/rutter/v1/log?from=7");
+/// assert_eq!(read.body(), None);
+///
+/// let change = OperatorRequest::RemoveMember { name: "m3".into() };
+/// assert_eq!(change.path(), "/rutter/v1/member/remove");
+/// assert_eq!(change.body(), Some(serde_json::json!({"name": "m3"})));
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "route", rename_all_fields = "camelCase")]
 pub enum OperatorRequest {

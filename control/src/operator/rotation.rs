@@ -47,7 +47,7 @@ struct RotationState {
 }
 
 impl Rotation<'_> {
-    /// The CAs, and who still lacks the new one.
+    /// Returns the CAs, and the members, nodes and backup that still lack the new one.
     pub(crate) async fn status(&self) -> Result<Value, Status> {
         let progress = self.progress().await?;
         let previous = progress.authority.previous().map(|old| old.pin().map_err(internal));
@@ -71,6 +71,7 @@ impl Rotation<'_> {
             }
             let RotationState { view, mut record, authority, membership, .. } = progress;
 
+            // The step is odd during a rotation, so this is the next odd number.
             let step = (record.lineage.step.max(authority.lineage().step) + 1) | 1;
             let new = authority.successor(step, rt::wall()).map_err(internal)?;
             record.describe(&new, new.lineage().clone());
@@ -117,6 +118,7 @@ impl Rotation<'_> {
         Err(busy())
     }
 
+    /// Reads the rotation's state from a linearizable view, once this member has followed it.
     async fn progress(&self) -> Result<RotationState, Status> {
         let view =
             self.member.linearizable().await.map_err(|error| Status::unavailable(error.0))?;
@@ -141,6 +143,8 @@ impl Rotation<'_> {
         })
     }
 
+    /// Returns the public key for which a member's copy of the new CA is encrypted. It must be the
+    /// key that this member first saw, because a holder of the old CA could change the log.
     fn key_of(&self, entry: &MembershipEntry, record: &Record) -> Result<String, Status> {
         let id = entry.info.id;
         let name = name(entry);
@@ -160,6 +164,7 @@ impl Rotation<'_> {
 }
 
 impl RotationState {
+    /// Whether this member trusts two CAs, or another member has begun the rotation in the log.
     fn is_rotating(&self) -> bool {
         let step = self.record.lineage.step;
         let has_new = |entry: &MembershipEntry| self.step_of(entry) == Some(step);
@@ -187,9 +192,13 @@ impl RotationState {
         lacking.map(|node| &*node.key.name).collect()
     }
 
-    /// Aggregated API servers must be able to read the new front proxy CA before members use it.
+    /// Checks that aggregated API servers can read the new front proxy CA before members use it.
     fn check_front_proxy(&self) -> Result<(), Status> {
-        if !self.view.list(APIService::RESOURCE, None).any(|one| api_service::has_service(one)) {
+        if !self
+            .view
+            .list(APIService::RESOURCE, None)
+            .any(|object| api_service::has_service(object))
+        {
             return Ok(());
         }
         let new = authentication::front_proxy(&self.authority).map_err(internal)?.authority_pem;
@@ -205,7 +214,8 @@ impl RotationState {
         ))
     }
 
-    /// Returns who is shut out.
+    /// Checks that the rotation may end, and returns the machines that this shuts out. Even
+    /// `--force` needs a majority of voters with the new CA, or the cluster would lose its quorum.
     fn check_stragglers(&self, stragglers: Stragglers) -> Result<Vec<String>, Status> {
         let members = self.lacking_members().map(|entry| format!("member {}", name(entry)));
         let nodes = self.lacking_nodes().into_iter().map(|node| format!("node {node}"));

@@ -54,6 +54,8 @@ impl OwnAddresses {
         stop.unless(self.keep_recorded()).await;
     }
 
+    /// Whenever the membership has other addresses for this member, finds the other members and
+    /// asks their leader to record the right ones.
     async fn keep_recorded(&self) {
         // The membership on disk may have this member's addresses, but only old ones of the others.
         let mut is_searching = !self.hints.is_empty();

@@ -11,12 +11,13 @@ use std::sync::Arc;
 type Table = BTreeMap<u64, Vec<Arc<Announcement>>>;
 
 struct Announcement {
-    /// From the certificate. Members that join at the same time may claim the same id.
+    /// The name in the peer's certificate. Members that join at the same time may claim the same
+    /// id.
     name: String,
     address: String,
 }
 
-/// Clones share their state.
+/// The announcements of all open sessions. Clones share their state.
 #[derive(Clone, Default)]
 pub(super) struct Announcements(Arc<Mutex<Table>>);
 
@@ -36,15 +37,11 @@ impl Announcements {
         });
     }
 
+    /// Returns the address that the member has announced last.
     pub(super) fn get(&self, member: &MemberInfo) -> Option<String> {
-        Some(
-            self.lock()
-                .get(&member.id)?
-                .iter()
-                .rfind(|one| one.name == member.name)?
-                .address
-                .clone(),
-        )
+        let table = self.lock();
+        let newest = table.get(&member.id)?.iter().rfind(|known| known.name == member.name)?;
+        Some(newest.address.clone())
     }
 
     pub(super) fn all(&self) -> Vec<String> {

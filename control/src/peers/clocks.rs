@@ -43,6 +43,7 @@ pub(crate) fn register(member: &Member) -> Registration {
     })
 }
 
+/// Reads the other voters' clocks at intervals, and logs each problem once when it appears.
 async fn follow(member: Member, peers: Peers) {
     let mut leadership = member.leadership();
     let mut logged = BTreeSet::new();
@@ -73,7 +74,7 @@ async fn follow(member: Member, peers: Peers) {
     }
 }
 
-/// Returns `None` if the member is down or slow.
+/// Reads one member's clock. Returns `None` if the member is down or slow.
 async fn read(peers: &Peers, peer: &MemberInfo) -> Option<ClockReading> {
     let asked = rt::now();
     let response = peers.ask(&peer.link, &MemberRequest::Clock, CLOCK_READ_TIMEOUT).await;

@@ -33,6 +33,8 @@ impl StandingStream {
         let driver = async move {
             let callers = Mutex::new(BTreeMap::<u64, Caller>::new());
             let callers = || callers.lock();
+
+            // Both ends count the requests, so a number is used only if its request is sent.
             let sending = async {
                 let mut number = 0;
                 while let Some((request, caller)) = requests.recv().await {
@@ -89,6 +91,7 @@ pub(crate) async fn serve<F: Future<Output = Bytes>>(
     let mut running = FuturesUnordered::new();
     let mut received = 0_u64;
     loop {
+        // At the limit no further request is read, which makes the client wait.
         let has_capacity = running.len() < STANDING_REQUESTS_MAX;
         let answered = async {
             match running.next().await {

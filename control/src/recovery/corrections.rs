@@ -37,7 +37,8 @@ pub struct Corrections {
 }
 
 impl Corrections {
-    /// `view` is the recovered state, and `newest` that at the end of the log.
+    /// Finds the corrections. `view` is the recovered state, and `newest` that at the end of the
+    /// log.
     pub(super) fn new(view: &View, newest: &View) -> Self {
         let mut corrections = Self::default();
         let keys = EncryptionState::of(newest).keys;
@@ -66,6 +67,7 @@ impl Corrections {
         corrections
     }
 
+    /// Keeps a join token as it is now, and lists other objects whose return may give access again.
     fn credential(&mut self, old: Option<&Object>, new: Option<&Object>) {
         let Some(object) = old.or(new) else { return };
         let key = object.key.clone();
@@ -88,6 +90,7 @@ impl Corrections {
         }
     }
 
+    /// Keeps a deleted Node deleted, and leaves any other with the machine that has it now.
     fn node(&mut self, old: &Object, new: Option<&Object>) {
         match new.filter(|new| new.facet.deleting.is_none()) {
             None => {
@@ -102,6 +105,7 @@ impl Corrections {
         }
     }
 
+    /// Gives a Secret whose key is forgotten its newest version, or counts it if there is none.
     fn secret(&mut self, old: &Object, new: Option<&Object>) {
         let Some(new) = new else { return self.secrets += 1 };
         self.newer_secrets.push(format!("{}/{}", old.key.namespace, old.key.name));
@@ -110,11 +114,12 @@ impl Corrections {
         self.writes.push(Write { key, condition: Condition::Exists, change });
     }
 
+    /// Lists a claim that returns although its volume was deleted or given to another claim.
     fn volume(&mut self, view: &View, old: &Object, new: Option<&Object>) {
         let before = old.value();
         let after = new.map(Object::value).unwrap_or_default();
         let [claim, later] =
-            [&before, &after].map(|one| PersistentVolume::new(one).spec().claim_ref());
+            [&before, &after].map(|volume| PersistentVolume::new(volume).spec().claim_ref());
         let exists = view
             .get(PersistentVolumeClaim::RESOURCE, claim.namespace(), claim.name())
             .is_some_and(|object| object.uid.to_string() == claim.uid());

@@ -1,4 +1,5 @@
-//! A recovery with real directories. `Prepared` only reads; `write` then changes the files.
+//! A recovery with real directories. Preparing only reads, except that it completes an interrupted
+//! replacement of the log. `write` then changes the files.
 //!
 //! The file `recovering` exists from the first change to the last. No member starts beside it, and
 //! the same command can be run again.
@@ -99,9 +100,12 @@ impl Prepared {
         let directory = Directory::at(path);
         match directory.recovering()? {
             Some(command) if command != IN_PLACE => directory.check_not_recovering()?,
+            // An earlier run was interrupted between the two renames that replace a damaged log.
             Some(_) if !directory.log().exists() => directory.rename(NEW_LOG, "log")?,
             _ => {}
         }
+
+        // If the identity is lost, the CA still names the cluster, and the log names the members.
         let absent = || RecoverError::NoMember(path.to_owned());
         let (identity, authority) = match directory.unchecked_identity() {
             Err(ControlError::Lost(_)) => (None, Arc::new(authority_of(&directory.key_files()?)?)),
@@ -188,7 +192,7 @@ impl Prepared {
         }
     }
 
-    /// Of several members, the one with the highest rank loses least.
+    /// Returns a value by which to choose among members: the highest rank loses least.
     #[must_use]
     pub fn rank(&self) -> ((u64, u64), bool) {
         (self.recovery.last(), self.recovery.damage().is_none())
@@ -230,8 +234,13 @@ impl Prepared {
     /// Makes `path` the directory of the cluster's only member, `name`. For a member's log, it is
     /// the directory that was read. For a backup, `check_target` must accept it.
     ///
+    /// The file `recovering` is written first and removed last, so no member starts from a
+    /// half-written directory. In between comes the log: a backup is copied, a damaged log is
+    /// rebuilt beside the old one, and an intact log only gets the new entries.
+    ///
     /// # Errors
-    /// If a disk fails. The recovery can be repeated.
+    /// If a disk fails, if another process keeps the log locked, or if `check_target` refuses the
+    /// directory. The recovery can be repeated.
     pub async fn write(self, path: &Path, name: &str) -> Result<Plan, RecoverError> {
         let Self { recovery, cluster, authority, origin, disk, .. } = self;
         let survivor = match &origin {
@@ -245,6 +254,7 @@ impl Prepared {
         let open_log = |disk: Result<RealDisk, DiskError>| {
             Ok::<_, RecoveryError>(Log::open(Arc::new(disk?), options)?)
         };
+
         // The new log stays locked to the end, because a service manager may start the member.
         let _log = match &origin {
             Origin::Backup(files) => {
@@ -266,7 +276,9 @@ impl Prepared {
                 // The damaged log is kept, because it may have the only copy of later writes.
                 directory.rename("log", &format!("log.damaged-{}", plan.founder.id))?;
                 directory.rename(NEW_LOG, "log")?;
-                // The checkpoint and the index may describe entries that the new log lacks.
+                // The checkpoint and the index may describe entries that the new log lacks. A crash
+                // before this does no harm: the new log includes every checkpoint that was
+                // readable, and the index compares its hash with the log's.
                 directory.remove_folder("state")?;
                 directory.remove_folder("index")?;
                 log
@@ -282,6 +294,8 @@ impl Prepared {
                 log
             }
         };
+
+        // The member gets the id of the new generation, under which all former ids are removed.
         let identity = MemberIdentity {
             cluster,
             name: name.to_owned(),
@@ -293,6 +307,7 @@ impl Prepared {
             entered: true,
         };
         directory.save(&identity, &Credentials::Authority(authority))?;
+        // The recovery raises the revision to a floor, and such an entry needs format 2.
         directory.require_format(model::cluster::Format::V2)?;
         // Root may run the recovery, while the member has a user of its own.
         directory.restore_owner()?;
@@ -307,13 +322,13 @@ fn find_member(
     name: Option<&str>,
     path: &Path,
 ) -> Result<Origin, RecoverError> {
-    let fits = |member: &&MemberInfo| match name {
+    let found = members.iter().find(|member| match name {
         Some(name) => member.name == name,
         None => members.len() == 1 || path.ends_with(&member.name),
-    };
-    match members.iter().find(fits) {
+    });
+    match found {
         Some(member) => Ok(Origin::Member { id: member.id, name: member.name.clone() }),
-        None => Err(RecoverError::Unnamed(members.iter().map(|one| one.name.clone()).collect())),
+        None => Err(RecoverError::Unnamed(members.iter().map(|info| info.name.clone()).collect())),
     }
 }
 

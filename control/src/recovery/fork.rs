@@ -72,12 +72,14 @@ pub fn write(
     secret_keys: SecretKeys,
     path: &Path,
 ) -> Result<ForkReport, RecoverError> {
+    // 1. Compute in memory how the fork differs from the original at that moment.
     let recovery = Recovery::of_backup(source, None, extent)?;
     let view = recovery.view();
     // With the original's key, a reader of the fork could open the original's later Secrets.
     let key = Arc::new(EncryptionKey::generate());
     let (secrets, emptied_secrets) = reseal_secrets(&view, &secret_keys.keys, &key);
 
+    // The real machines stay with the original, so hollow agents stand in for the ready nodes.
     let ready = view.list(Node::RESOURCE, None);
     let ready = ready.filter(|node| reconciler::cluster_model::pods::is_node_ready(node));
     let report = ForkReport {
@@ -93,6 +95,8 @@ pub fn write(
     let mut writes = cluster_state(&view, &report, &key);
     writes.extend(secrets);
 
+    // 2. Write the log with those differences at its end. Until the last step, the file
+    //    `recovering` keeps a member from starting in a partial fork.
     let directory = Directory::open(path)?;
     directory.begin_recovery(COMMAND)?;
     let disk = RealDisk::open(&directory.log()).map_err(RecoveryError::from)?;
@@ -102,6 +106,7 @@ pub fn write(
     let founder = MemberInfo { id, name: MEMBER.into(), ..MemberInfo::default() };
     recovery.write(&log.map_err(RecoveryError::from)?, &founder, first_entries(&view, writes))?;
 
+    // 3. Save the fork's own keys. With a new CA, neither cluster accepts the other's machines.
     directory.write(KEY_FILE, &encryption::config::print(&[key]))?;
     save_identity(&directory, &report.cluster, id)?;
     directory.end_recovery()?;
@@ -198,15 +203,8 @@ fn reseal_secrets(view: &View, keys: &Keys, key: &EncryptionKey) -> (Vec<Write>,
     (writes, emptied)
 }
 
+/// Divides the writes among entries of a limited size, because they include every Secret.
 fn first_entries(view: &View, mut writes: Vec<Write>) -> Vec<Entry> {
-    let command = |writes| Command {
-        id: CommandId(rt::unique()),
-        actor: "system:rutter:fork".into(),
-        agent: COMMAND.into(),
-        note: format!("forked at revision {}", view.revision()).into(),
-        writes,
-        ..Command::default()
-    };
     let mut entries = Vec::new();
     while !writes.is_empty() {
         let mut bytes = 0;
@@ -216,7 +214,19 @@ fn first_entries(view: &View, mut writes: Vec<Write>) -> Vec<Entry> {
         };
         let count = writes.iter().position(is_full).map_or(writes.len(), |last| last + 1);
         let part = writes.drain(..count.min(FORK_COMMAND_WRITES_MAX)).collect();
-        entries.push(Entry::new(rt::wall().max(view.time()), 0, vec![command(part)]));
+        entries.push(Entry::new(rt::wall().max(view.time()), 0, vec![command(view, part)]));
     }
     entries
+}
+
+/// Returns a command whose note tells a reader of the log where the fork began.
+fn command(view: &View, writes: Vec<Write>) -> Command {
+    Command {
+        id: CommandId(rt::unique()),
+        actor: "system:rutter:fork".into(),
+        agent: COMMAND.into(),
+        note: format!("forked at revision {}", view.revision()).into(),
+        writes,
+        ..Command::default()
+    }
 }

@@ -28,7 +28,8 @@ enum Exclusive {
     Claim(String),
 }
 
-/// `view` is the recovered state, and `newest` that at the end of the log.
+/// Pairs each pod that returns with the later pods on other nodes that have its name or one of its
+/// claims. `view` is the recovered state, and `newest` that at the end of the log.
 pub(super) fn find(view: &View, newest: &View) -> Vec<MovedPod> {
     let mut later_pods = BTreeMap::new();
     for pod in only_in(newest, view) {

@@ -30,6 +30,7 @@ pub async fn open(path: &Path, keep: RetentionPolicy) -> Result<Member, ControlE
     start(options).await
 }
 
+/// Returns the options of a member without peers, checkpoints, index or limits on writes.
 pub(crate) fn options(log: Log, disk: Arc<dyn Disk>, keep: RetentionPolicy) -> Options {
     let limits =
         WriteLimits { state_bytes: None, namespace_bytes: None, namespace_daily_bytes: None };

@@ -52,19 +52,44 @@ pub const STRICTER_PLUGINS: [&str; 6] = [
     "CloudNode",
 ];
 
+/// The settings of a `TestCluster`.
 pub struct TestConfig {
     pub address: SocketAddr,
     /// `None`: the cluster's own authority issues the certificates.
     pub identity: Option<ServerIdentity>,
-    /// Some of `controller_names`.
+    /// The controllers to run, chosen from `controller_names`.
     pub controllers: Vec<String>,
-    /// Some of `plugin_names`.
+    /// The admission plug-ins to turn off, chosen from `plugin_names`.
     pub disabled_plugins: Vec<String>,
     pub network: NetworkChoice,
-    /// Without it, nothing watches the Nodes, and a test may write them freely.
+    /// Whether agents can connect. If not, nothing watches the Nodes, and a test may write them
+    /// freely.
     pub serves_nodes: bool,
 }
 
+/// A running cluster in this process, which any Kubernetes client can reach over HTTPS.
+///
+/// ```
+/// use control::single::test_cluster::{TestCluster, TestConfig};
+///
+/// let runtime = tokio::runtime::Builder::new_multi_thread()
+///     .thread_stack_size(api::expressions::STACK_BYTES)
+///     .enable_all()
+///     .build()?;
+/// let cluster = runtime.block_on(TestCluster::start(TestConfig {
+///     address: "127.0.0.1:0".parse()?,
+///     identity: None,
+///     controllers: Vec::new(),
+///     disabled_plugins: Vec::new(),
+///     network: Default::default(),
+///     serves_nodes: false,
+/// }))?;
+///
+/// assert!(cluster.member.view().get("namespaces", "", "default").is_some());
+/// assert!(cluster.kubeconfig("alice")?.contains("server: https://127.0.0.1:"));
+/// runtime.shutdown_background();
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct TestCluster {
     pub member: Member,
     server: HttpServer,
@@ -81,12 +106,15 @@ pub fn controller_names() -> impl Iterator<Item = &'static str> {
 }
 
 impl TestCluster {
-    /// The port opens when the default namespaces and roles exist.
+    /// Starts the cluster. Its port opens only when the default namespaces and roles exist, so a
+    /// test can use the cluster as soon as it can connect.
     ///
     /// # Errors
-    /// If the port, the certificates or the ranges cannot be used.
+    /// If the port, the certificates or the ranges cannot be used, or if the member cannot start or
+    /// write its initial objects.
     pub fn start(config: TestConfig) -> BoxFuture<'static, Result<Self, ControlError>> {
         Box::pin(async move {
+            // 1. Start a member on a log in memory. Retention keeps that memory bounded.
             let disk = Arc::new(MemoryDisk::default());
             let log = Log::open(disk.clone(), crate::directory::recovery::log_options(NAME));
             let log = log.map_err(|error| ControlError::Log(error.into()))?;
@@ -95,11 +123,13 @@ impl TestCluster {
             let member = sole_member::start(sole_member::options(log, disk.clone(), keep)).await?;
             crate::bootstrap::network::found(&member, &config.network).await?;
 
+            // 2. Build the API server with new keys, which no other member needs to receive.
             let authority = Arc::new(Authority::generate(NAME, rt::wall())?);
             let keys = authentication::cluster_keys(&authority)?;
             let secret_key = create_secret_key(&member).await?;
             let secret_keys = Keys::default();
             secret_keys.set([secret_key.clone()]);
+            // The member has no peers. `opening` sets the keys that decrypt Secrets for nodes.
             let nodes =
                 Nodes::new(member.clone(), sole_member::NAME, None).opening(secret_keys.clone());
             let api = ApiServer::new(ServerConfig {
@@ -107,10 +137,17 @@ impl TestCluster {
                 authentication: authentication::of(&keys, Vec::new()),
                 disabled_plugins: config.disabled_plugins.clone(),
                 keys: secret_keys,
+                // A new namespace starts with its service account only if that controller runs.
                 fills_namespaces: config.controllers.iter().any(|name| name == "service_account"),
                 ..ServerConfig::new(member.clone())
             });
             api.set_keys(keys);
+
+            // 3. Create the initial objects here, instead of waiting for the leader's task. The
+            //    port becomes the `targetPort` of the Service `kubernetes`. It is not bound yet,
+            //    and may be 0, which asks for any free port. The Service's own port, 443, stands in
+            //    for 0 and for every other number below 443. The Service's endpoints get the real
+            //    port from the task that step 4 starts.
             let made = apiserver::bootstrap::bootstrap(&api, config.address.port().max(443)).await;
             made.map_err(|error| ControlError::Api(error.into()))?;
             let published =
@@ -119,6 +156,7 @@ impl TestCluster {
             // A hollow node cannot run the ingress proxy.
             crate::bootstrap::parts::disable(&member, &[Part::Ingress]).await;
 
+            // 4. Open the port, and start the background tasks, which need its address.
             let names = vec![config.address.ip().to_string()];
             let identity = match config.identity.clone() {
                 Some(identity) => identity,
@@ -132,11 +170,14 @@ impl TestCluster {
         })
     }
 
+    /// Starts the background tasks, as `WiredMember::begin` does for a real member. Nothing signals
+    /// them to stop, because they end with the runtime.
     fn begin(&self, config: &TestConfig, api: ApiServer) {
+        // Besides the chosen controllers, those run whose work a test expects of any API server.
         let mut reconcilers = Reconciler::builtin();
-        reconcilers.retain(|one| {
-            SERVER_CONTROLLERS.contains(&one.name())
-                || config.controllers.iter().any(|name| name == one.name())
+        reconcilers.retain(|reconciler| {
+            SERVER_CONTROLLERS.contains(&reconciler.name())
+                || config.controllers.iter().any(|name| name == reconciler.name())
         });
         let member = self.member.clone();
         let deciding = controller_manager::run(
@@ -150,6 +191,8 @@ impl TestCluster {
         rt::spawn("aggregation", apiserver::aggregation::run(api.clone()));
 
         let authority = CurrentAuthority::new(self.authority.clone());
+
+        // Without these tasks, no member changes the Nodes and signing requests of a test.
         if config.serves_nodes {
             self.nodes.review_with(apiserver::node_access::NodeAccess::new(&api));
             rt::spawn("nodes", self.nodes.clone().run(Stop::default()));
@@ -165,6 +208,8 @@ impl TestCluster {
                 .await;
             });
         }
+
+        // This task keeps the initial objects and the endpoints of the Service `kubernetes`.
         let own = (member.id(), self.server.address());
         let task = ClusterBootstrap { member, api, own, authority };
         rt::spawn("bootstrap", async move {
@@ -211,6 +256,7 @@ impl TestCluster {
     }
 }
 
+/// Generates the key of Secrets, and names it in the log as the active one.
 async fn create_secret_key(member: &Member) -> Result<Arc<EncryptionKey>, ControlError> {
     let key = Arc::new(EncryptionKey::generate());
     let view = member.view();

@@ -221,6 +221,8 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
         return Ok(Decision::idle());
     };
     let mut node = object.value();
+    // `began` is the time of Rutter's taint, and `was_completed` reads the annotation. Below,
+    // `set_taint` with `false` removes the taint.
     let since = match (began(&node), object.facet.label(GROUP_LABEL), was_completed(&node)) {
         // The drain is in progress.
         (Some(since), Some(_), false) => view.timer_start(since),
@@ -252,7 +254,12 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
             ("ScaleDownFailed", format!("The node stays, because {obstacle}"))
         }
         Ok(()) => {
-            // The deletion of a pod queues the node, so waiting for one needs only the deadline.
+            // Even an empty node waits for `DRAIN_MILLIS_MIN`, because the scheduler may have
+            // chosen it for a pod before it saw the taint. A node that is not ready cannot confirm
+            // that a deleted pod has stopped, so such a pod counts only until `LOST_POD_MILLIS`
+            // after its grace period: deleting the machine stops it. While any other pod must still
+            // leave, `drained_at` is `None`. That pod's deletion queues the node, so the timer is
+            // needed only for the deadline.
             let done = drained_at(view, &node, since).unwrap_or(deadline);
             if now < done {
                 return Ok(Decision { wake_at: Some(done.min(deadline)), ..Decision::default() });

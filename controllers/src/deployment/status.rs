@@ -125,7 +125,8 @@ pub(crate) fn complete(limits: RolloutLimits, counts: DeploymentCounts) -> bool 
 }
 
 /// Sets the condition `Progressing`, and returns when its deadline passes if one is running. `old`
-/// has the counts of the stored status.
+/// has the counts of the stored status, and `counts` the present ones. `newest` says what this
+/// decision knows of the set with the current template.
 ///
 /// The condition is the only memory of a rollout: its reason is the state, and its `lastUpdateTime`
 /// is the time of the last progress. So the deadline limits the time without progress, not the
@@ -148,6 +149,7 @@ fn put_progress(
     let reason = progressing(Deployment::new(deployment)).map(|found| found.reason().to_owned());
     let reason = reason.as_deref();
     let progress = |deployment: &mut Value, status: &str, reason: &str, message: &str| {
+        // With `true`, a change of the condition also sets its `lastUpdateTime`.
         put(deployment, StatusCondition { kind: PROGRESSING, status, reason, message }, now, true);
     };
 

@@ -72,7 +72,8 @@ pub(super) struct HostOwners<'a> {
 
 impl<'a> HostOwners<'a> {
     /// Releases the claims that no Ingress needs, and lets the Ingresses that fit into the table
-    /// (`fitting`) claim the free hosts in their order. `table` is the stored table.
+    /// (`fitting`) claim the free hosts in their order. `all` also has the Ingresses that do not
+    /// fit, which still keep their namespaces' claims. `table` is the stored table.
     ///
     /// The namespaces in `unread` have Ingresses that were not decoded, and which may name any
     /// host. So they keep their claims, and get no new ones.

@@ -42,7 +42,8 @@ const ALLOCATION_OFFSET: u64 = 2_080;
 /// Service stays as it is, and an existing Deployment changes as little as possible.
 ///
 /// # Errors
-/// If admission rejects an object, or no address or node port is free.
+/// If admission rejects an object, if an object cannot be stored, or if no address or node port is
+/// free.
 pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Vec<Write>, String> {
     let view = context.view;
     let has_service = view.get(Service::RESOURCE, PROXY_NAMESPACE, PROXY_NAME).is_some();

@@ -186,6 +186,9 @@ fn find_winners<'a>(
 /// A guard that Rutter cannot apply may also close the routes of the namespace's other Ingresses.
 /// Suppose that one Ingress guards the pattern `/api/v[0-9]+`, and another has the open route
 /// `/api/v1`. That route would get the guarded requests, so it loses its backend and answers 503.
+///
+/// `winners` are the rules that have passed all three filters. The `index` of each is the position
+/// of its Ingress, both in `ingresses`, which collects the warnings, and in `all`.
 fn add_routes(
     table: &mut RouteTable,
     winners: &[Candidate<'_>],
@@ -214,6 +217,8 @@ fn add_routes(
         let path = original.path.as_str();
         let prefixes = path.match_indices('/').map(|(end, _)| &path[..end]).chain([path]);
         let causes = prefixes.filter_map(|prefix| closed.get(&(host, &rules.namespace, prefix)));
+        // An Ingress is exempt if its annotation says to ignore guards, or if its own guard has
+        // closed its routes already.
         let can_be_closed = !rules.guards.ignored && rules.guards.closure == Closure::None;
         if can_be_closed && let Some(&cause) = causes.flatten().find(|cause| **cause != index) {
             let message = format!(

@@ -87,6 +87,10 @@ pub(super) struct IndexResults {
 
 /// Finds the indexes that have failed for good, and the failed pods that must wait for their
 /// replacement. `done` and `failed` are the indexes that had already succeeded or failed.
+///
+/// A pod is `tracked` while it has the Job's finalizer, and so is not counted yet. A terminating
+/// pod counts as failed too, but with `only_failed` (`podReplacementPolicy: Failed`) only if it is
+/// still pending.
 pub(super) fn evaluate(
     job: Job<'_>,
     spec: &JobSpec,

@@ -59,6 +59,8 @@ pub(super) fn decide(context: Context<'_>, object: &Arc<Object>) -> Result<Decis
     {
         finish::set_failure_target(&mut sync, failure_policy::REASON, &message);
     }
+    // `count` returns false if the finished pods do not all fit into one command. The next decision
+    // then continues.
     if !sync.count(pods) {
         return sync.finish("count a batch of finished pods");
     }

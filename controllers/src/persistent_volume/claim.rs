@@ -259,6 +259,7 @@ fn provision(
         return Ok(fail(&format!("a volume named {name} exists and does not fit; delete it")));
     }
     let message = format!("Successfully provisioned volume {name} on node {}", node.key.name);
+    // The argument `None` says that the volume is new.
     let writes = claim.bind(None, local_path::new_volume(claim, class, node), context.now);
     Ok(match writes {
         Some(writes) => report(context, &value, normal("ProvisioningSucceeded", &message), writes),

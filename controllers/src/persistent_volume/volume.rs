@@ -96,6 +96,8 @@ fn available(volume: &Volume, now: Millis) -> Value {
 fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, ObjectError> {
     let Context { view, now, .. } = context;
     let mut value = volume.value.clone();
+    // A volume is external if another provisioner has made it, or if it is a CSI volume that names
+    // no provisioner.
     let external = match annotation(&value, PROVISIONED_BY) {
         "" => source_name(&value) == "csi",
         provisioner => provisioner != LOCAL_PATH_PROVISIONER,

@@ -75,7 +75,8 @@ pub(super) fn assign(
         ));
     }
 
-    // Judge every port, also after a refusal, so that the user sees all problems at once.
+    // Judge every port up to that limit, also after a refusal, so that the user sees all problems
+    // at once.
     for port in ports.iter().take(LOAD_BALANCER_PORTS) {
         let number = port.port().and_then(|number| number.try_into().ok()).unwrap_or(0);
         let protocol = protocol_or_tcp(port.protocol());
@@ -89,6 +90,8 @@ pub(super) fn assign(
             .or(in_range.then_some("node ports, unless nodePort is the same number"));
         let reserved =
             reserved.map(|purpose| format!("is reserved for {purpose}: choose another port"));
+        // `kept_for_cluster` can refuse a new claim of a port of DNS or ingress, because the
+        // cluster's operator will probably need it.
         let refusal = reserved
             .or_else(|| claimed_by_other(view, &claim, key))
             .or_else(|| kept_for_cluster(view, &claim, &key.namespace));

@@ -1,8 +1,17 @@
-//! Clock, random numbers and task spawning. In production they come from tokio and the operating
-//! system; in a simulation, from the current thread's `World`. Other crates must use these
-//! functions, so that simulations are deterministic. `fair` shares limits between the tasks of
-//! different clients, and `turns` shares CPU time. `monitor` holds metrics and problems.
-//! `durable` writes files that survive a power loss.
+//! The runtime: what a process needs from its machine, without any knowledge of Kubernetes.
+//!
+//! Its main part is the clock, random numbers and the spawning of tasks. In production they come
+//! from tokio and the operating system, and in a simulation from the current thread's `World`.
+//! Other crates must use these functions, so that simulations are deterministic.
+//!
+//! The other modules are here because both members and agents need them, and this is the lowest
+//! crate that may do I/O:
+//!
+//! - `fair` shares a limit between the tasks of different clients, and `turns` shares CPU time.
+//! - `monitor` holds metrics and problems, and `process` measures the process for them.
+//! - `durable` writes files that survive a power loss.
+//!
+//! A change here rebuilds most of Rutter. So code that only one crate uses belongs to that crate.
 #![warn(missing_docs)]
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 pub mod durable;

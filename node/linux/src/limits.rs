@@ -25,8 +25,7 @@ pub const DELETED_VOLUMES_FREE_PERCENT: u64 = 10;
 pub const DELETED_VOLUMES_FREE_BYTES: u64 = 10 << 30;
 /// Bytes of one line in a log file before it is written as a partial line (CRI: 16 KiB).
 pub const LOG_LINE_MAX: usize = 16 * 1024;
-/// A log file is rotated beyond this size; one older file is kept (kubelet: 10 MiB).
-pub const LOG_FILE_MAX: u64 = 10 * 1024 * 1024;
+pub use node::limits::LOG_FILE_MAX;
 /// Bytes of a manifest, an index or a configuration of an image, and of a token answer.
 pub const MANIFEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The memory for the manifests and tokens of all pulls, as text and decoded. Registries share it

@@ -176,7 +176,12 @@ async fn limits_change(runtime: &dyn Runtime, uid: &str, container: &str) {
 }
 
 pub(crate) fn exec(command: &[&str], stdin: bool) -> ExecSpec {
-    ExecSpec { command: command.iter().map(|&word| word.into()).collect(), stdin, tty: false }
+    ExecSpec {
+        command: command.iter().map(|&word| word.into()).collect(),
+        stdin,
+        tty: false,
+        awaits_output: true,
+    }
 }
 
 async fn bad_input(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
@@ -314,9 +319,15 @@ async fn shim_never_blocks(fixture: &RuntimeFixture, runtime: &dyn Runtime, shar
         ContainerSpec { stdin: true, ..shell(fixture, "deaf", "while :; do sleep 0.05; done") };
     let deaf = runtime.create(&id, deaf).await.expect("creates");
     runtime.start(&deaf).await.expect("starts");
-    // An exec ends even if its child keeps writing to the pipe.
-    let noise =
-        runtime.exec(&deaf, exec(&["/bin/sh", "-c", "yes & exit 4"], false)).await.expect("execs");
+    // A client gets what a child writes after the command has exited. The shell needs /dev/null for
+    // such a child, and the root of a plain process has none.
+    let script = "mkdir -p /dev; : >/dev/null; (sleep 1; echo late) & exit 3";
+    let late = exec(&["/bin/sh", "-c", script], false);
+    let ended = collect(runtime.exec(&deaf, late).await.expect("execs")).await.expect("collects");
+    assert_eq!((ended.code, &ended.stdout[..]), (3, &b"late\n"[..]));
+    // A hook ends even if its child keeps writing to the pipe.
+    let hook = ExecSpec { awaits_output: false, ..exec(&["/bin/sh", "-c", "yes & exit 4"], false) };
+    let noise = runtime.exec(&deaf, hook).await.expect("execs");
     let ended = rt::timeout(Duration::from_secs(60), collect(noise))
         .await
         .expect("it ends")

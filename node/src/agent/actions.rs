@@ -1,5 +1,9 @@
 //! Performs one action of a pod's plan through the runtime and volume interfaces. Each action runs
 //! in its own task and returns its result to the sync loop.
+//!
+//! An action decides nothing, and never repeats itself after a failure: the plan asks for it again
+//! after a back-off. It reads no state of the loop either, because its `ActionRequest` has a copy
+//! of all inputs.
 mod credentials;
 mod error;
 mod images;
@@ -94,7 +98,7 @@ impl PodInterfaces {
         Ok(pods.into_values().collect())
     }
 
-    /// The pods that have a sandbox or volumes on this node and are not `known`.
+    /// Returns the pods that have a sandbox or volumes on this node and are not `known`.
     pub(crate) async fn unknown_pods(&self, known: &[String]) -> Result<UnknownPods, RuntimeError> {
         let views = health::with_timeout(self.runtime.list(None)).await?;
         let mut pods: UnknownPods =
@@ -109,7 +113,8 @@ impl PodInterfaces {
         Ok(pods)
     }
 
-    /// The uids of the pods that have volumes or devices, perhaps with repetitions. May block.
+    /// Returns the uids of the pods that have volumes or devices, perhaps with repetitions. May
+    /// block.
     fn pods_with_volumes(&self) -> Vec<String> {
         let published = self.drivers.iter().flat_map(|driver| driver.pods());
         published
@@ -123,7 +128,7 @@ impl PodInterfaces {
         self.devices.as_ref().map(|devices| devices.pods()).unwrap_or_default()
     }
 
-    /// Whether the pod's address comes from the node's podCIDR.
+    /// Returns whether the pod's address comes from the node's podCIDR.
     pub(crate) fn needs_pod_cidr(&self, pod: &Pod) -> bool {
         !pod.spec.host_network
             && self.network.as_ref().is_some_and(|network| network.uses_pod_cidr())
@@ -182,8 +187,8 @@ pub(crate) enum ActionResult {
 }
 
 impl ActionResult {
-    /// The Event for a failed action. Pulls, container starts and probes record their own, more
-    /// detailed Events.
+    /// Returns the Event for a failed action. Pulls, container starts and probes record their own,
+    /// more detailed Events.
     fn failure_event(&self) -> Option<Event> {
         let killing = |error: &dyn std::fmt::Display| format!("error killing pod: {error}");
         let (reason, message) = match self {
@@ -204,6 +209,7 @@ impl ActionResult {
     }
 }
 
+/// Performs the action, and records an Event if it has failed.
 pub(crate) async fn perform(
     interfaces: Arc<PodInterfaces>,
     request: ActionRequest,
@@ -216,6 +222,8 @@ pub(crate) async fn perform(
     result
 }
 
+/// Makes the calls for one action. The result's variant tells `PodState::finish` which action has
+/// ended. It also has a name or an id if several such actions can run at once.
 async fn dispatch(interfaces: &PodInterfaces, request: &ActionRequest) -> ActionResult {
     let runtime = &*interfaces.runtime;
     match &request.action {
@@ -247,6 +255,7 @@ async fn dispatch(interfaces: &PodInterfaces, request: &ActionRequest) -> Action
                 answer,
             }
         }
+        // A failed hook does not prevent the stop, so this result has no error.
         Action::PreStop { container, id, grace, reason } => {
             request.record_event(Event::normal(
                 "Killing",
@@ -257,6 +266,7 @@ async fn dispatch(interfaces: &PodInterfaces, request: &ActionRequest) -> Action
             ActionResult::PreStopped(id.clone())
         }
         Action::Stop { container, id, grace, reason } => {
+            // The reason is empty if the preStop hook has recorded this Event already.
             if !reason.is_empty() {
                 request.record_event(Event::normal(
                     "Killing",
@@ -303,6 +313,7 @@ async fn run_sandbox(
         request.record_event(Event::warning("DNSConfigForming", "", warning));
     }
 
+    // Build the whole spec first, so that an invalid pod fails before any sandbox is stopped.
     let spec = runtime_spec::sandbox(&request.pod, attempt, &interfaces.logs, &request.defaults)
         .map_err(RuntimeError::Config)?;
     let runtime_handler = match request.pod.spec.runtime_class_name.as_str() {
@@ -382,7 +393,8 @@ async fn remove_data(interfaces: &PodInterfaces, pod: &Pod) -> Result<(), Remove
     remove(interfaces, uid, Some(pod)).await
 }
 
-/// The pod's own volumes go first, because its subPaths are mounts of the published ones.
+/// Releases the pod's devices and volumes. The pod's own volumes go before the published ones,
+/// because its subPaths are mounts of those.
 async fn release_volumes(interfaces: &PodInterfaces, uid: &str) -> Result<(), RemoveError> {
     if let Some(devices) = &interfaces.devices {
         devices.release(uid)?;
@@ -417,6 +429,8 @@ impl ActionRequest {
     }
 }
 
+/// Sets up the pod's volumes. It first collects the layers of image volumes and lets the drivers
+/// publish their volumes, because the setup needs these paths.
 async fn set_up_volumes(
     interfaces: &PodInterfaces,
     request: &ActionRequest,
@@ -482,12 +496,16 @@ async fn start_container(
     result
 }
 
+/// Collects all that the runtime needs to create a container: its variables, mounts and devices. It
+/// runs at each start, so a restarted container sees the current ConfigMaps and Secrets.
 async fn container_spec(
     interfaces: &PodInterfaces,
     request: &ActionRequest,
     container: &Container,
     counts: RunCounts,
 ) -> Result<ContainerSpec, RuntimeError> {
+    // Refuse a container that asks for a feature which this node lacks, before anything is mounted
+    // or allocated for it.
     let runtime = interfaces.runtime.info();
     let features = NodeFeatures {
         se_linux: runtime.se_linux,
@@ -502,12 +520,15 @@ async fn container_spec(
     if let Some(error) = find_unsupported(&request.pod, container, features) {
         return Err(RuntimeError::Config(error));
     }
+
+    // The variables come before the mounts, because a `subPathExpr` refers to them.
     let read_file = |volume: &str, path: &str| {
         interfaces.volumes.read_file(&request.pod, volume, path).map_err(|error| error.to_string())
     };
     let mut env = env::resolve_with_files(&request.pod, container, &request.sources, &read_file)
         .map_err(RuntimeError::Config)?;
     if runtime.plain_processes {
+        // A plain process cannot reach the cluster IP of the Service `kubernetes`.
         env.push((
             API_SERVERS_VARIABLE.into(),
             api_servers(&request.sources.api_service.decode_slices()),
@@ -543,6 +564,8 @@ async fn container_spec(
     Ok(ContainerSpec { devices, ..spec })
 }
 
+/// Creates and starts a container, and runs its postStart hook. A failed hook stops the container,
+/// so that its restart policy applies.
 async fn create_and_start(
     interfaces: &PodInterfaces,
     request: &ActionRequest,
@@ -576,6 +599,7 @@ async fn create_and_start(
     Ok(())
 }
 
+/// Runs one probe of a container, and records an Event for a failure or a warning.
 async fn run_probe(
     interfaces: &PodInterfaces,
     request: &ActionRequest,
@@ -599,6 +623,7 @@ async fn run_probe(
     answer.map(drop)
 }
 
+/// Runs the container's preStop hook for at most `grace`. A failure only causes an Event.
 async fn run_pre_stop_hook(
     interfaces: &PodInterfaces,
     request: &ActionRequest,

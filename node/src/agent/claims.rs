@@ -46,12 +46,18 @@ pub(crate) fn resolve(
     let Some(claim) = cache.get(key).map(PersistentVolumeClaim::new) else {
         return refuse("not found");
     };
+
+    // The name of an ephemeral claim is `<pod>-<volume>`. An unrelated claim can have the same
+    // name, so the pod must own the claim.
     let controls = |reference: OwnerReference<'_>| {
         reference.controller() == Some(true) && Some(reference.uid()) == owner
     };
     if owner.is_some() && !claim.metadata().owner_references().iter().any(controls) {
         return refuse("was not created for this pod; delete the claim, or rename the volume");
     }
+
+    // The binding must hold in both directions. A user can write any `volumeName` into a claim, but
+    // the volume names the uid of only one claim.
     let volume = cache
         .get(&ObjectKey::new(VOLUMES, "", claim.spec().volume_name()))
         .map(PersistentVolume::new);
@@ -60,19 +66,25 @@ pub(crate) fn resolve(
     else {
         return refuse("is not bound; the claim's events say why");
     };
+
+    // A volume of the built-in provisioner names its node. For any other volume, the node affinity
+    // decides.
     let labels = cache.node(node).map(|node| labels(node.metadata().labels().json()));
     let selected = || affinity_matches(volume.json(), node, &labels.unwrap_or_default());
-    if !local_path::node_of(volume.json()).map_or_else(selected, |home| home == node) {
-        refuse(
+    let is_reachable =
+        local_path::node_of(volume.json()).map_or_else(selected, |home| home == node);
+    if !is_reachable {
+        return refuse(
             "has a volume whose nodeAffinity excludes this node; let the scheduler choose the \
              pod's node",
-        )
-    } else if claim.spec().access_modes().first() == Some("ReadWriteOncePod") && in_use() {
-        Err("volume uses the ReadWriteOncePod access mode and is already in use by another pod"
-            .into())
-    } else {
-        Ok(volume.json().clone())
+        );
     }
+    if claim.spec().access_modes().first() == Some("ReadWriteOncePod") && in_use() {
+        let message =
+            "volume uses the ReadWriteOncePod access mode and is already in use by another pod";
+        return Err(message.into());
+    }
+    Ok(volume.json().clone())
 }
 
 /// Returns the names of the restored volumes, whose deleted data must stay until a pod uses it.
@@ -109,8 +121,11 @@ impl Reclaims {
         self.attempts.retain(|name, _| released.contains_key(name.as_str()));
         released.retain(|name, volume| {
             let due = self.attempts.get(*name).is_none_or(|(_, next)| *next <= now);
-            due && !blocked(PersistentVolume::new(volume))
-                && self.running.insert((*name).to_owned())
+            if !due || blocked(PersistentVolume::new(volume)) {
+                return false;
+            }
+            // The insertion fails for a volume whose last attempt still runs.
+            self.running.insert((*name).to_owned())
         });
         released.into_values().cloned().collect()
     }

@@ -4,7 +4,8 @@ use crate::pod::timestamps::WallOffset;
 use model::revision::Millis;
 use std::time::Duration;
 
-/// The time at which the process starts. Earlier events also need a time.
+/// The time at which the process starts. It is a hundred years after zero, because earlier events,
+/// such as the start of a container under the previous agent, also need a time.
 const START: Millis = Millis(100 * 365 * 24 * 3_600 * 1_000);
 
 pub(super) fn now() -> Millis {

@@ -27,7 +27,7 @@ pub(crate) struct Consumption {
 /// The result of one search.
 #[derive(Debug)]
 pub(crate) struct Measurement {
-    /// By uid.
+    /// The usage of each pod, by uid.
     pub(super) pods: BTreeMap<String, Consumption>,
     /// By the volume's name: the content of each claim on the disk, also if no pod uses it.
     pub(super) claims: BTreeMap<String, u64>,
@@ -44,7 +44,8 @@ pub(crate) enum EvictionEvent {
     },
 }
 
-/// The result may include pods that are not among `pods`. May block.
+/// Measures how much each pod and each claim uses of the resource of `signal`. The result may
+/// include pods that are not among `pods`. The call may block.
 pub(super) async fn measure(
     signal: Signal,
     pods: &[MeasuredPod],
@@ -84,6 +85,7 @@ pub(super) async fn measure(
     Ok(Measurement { pods: all, claims })
 }
 
+/// Measures the pod's files on the file system of `signal`.
 async fn of_files(
     signal: Signal,
     pod: &Pod,
@@ -105,12 +107,12 @@ async fn of_files(
     Consumption { own, containers: usage.containers, ..Consumption::default() }
 }
 
-/// Whether the node's claims are on the file system that `signal` measures.
+/// Returns whether the node's claims are on the file system that `signal` measures.
 fn holds_claims(signal: Signal, meter: &dyn ResourceMeter) -> bool {
     meter.measure().image_bytes.is_none() || signal.is_of_images() == meter.has_claims_with_images()
 }
 
-/// The name and the size of a provisioned volume. A claim has no limit on its inodes.
+/// Returns the name and the size of a provisioned volume. A claim has no limit on its inodes.
 fn claim_size(signal: Signal, volume: &Value) -> Option<(String, u64)> {
     local_path::node_of(volume)?;
     let volume = PersistentVolume::new(volume);

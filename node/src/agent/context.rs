@@ -64,7 +64,7 @@ impl NodeContext {
         }
     }
 
-    /// The Node object; `None` if the node is not registered.
+    /// Returns the Node object, or `None` if the node is not registered.
     pub(super) fn node(&self) -> Option<Node<'_>> {
         self.cache.node(&self.interfaces.node)
     }
@@ -77,7 +77,7 @@ impl NodeContext {
         Cidr::parse(self.pod_cidr()?).ok()
     }
 
-    /// The DNS server for pods; `None` if they share the host network.
+    /// Returns the DNS server for pods, or `None` if they share the host network.
     pub(super) fn dns_server(&self) -> Option<String> {
         if !self.runtime.pod_network {
             return None;
@@ -86,7 +86,7 @@ impl NodeContext {
         resolver::server(service.as_ref().map(Service::new), self.pod_range())
     }
 
-    /// The data that the pod's variables and volumes can refer to.
+    /// Returns the data that the pod's variables and volumes can refer to.
     pub(super) fn sources(&self, state: &PodState) -> Sources {
         let sandbox = state.observed.sandbox.as_ref();
         Sources {

@@ -40,7 +40,8 @@ impl Event {
     }
 }
 
-/// `BackOff` Events for the containers that are in back-off in `status` and were not in `before`.
+/// Returns `BackOff` Events for the containers that are in back-off in `status` and were not in
+/// `before`.
 #[must_use]
 pub(crate) fn back_offs(before: Option<PodStatus<'_>>, status: PodStatus<'_>) -> Vec<Event> {
     let mut events = Vec::new();
@@ -86,8 +87,8 @@ impl EventRecorder {
         allowed
     }
 
-    /// The Event object for a pod; `None` if it is rate-limited. A repeated Event keeps its name
-    /// and gets a higher count and a later time. Dropped Events are counted too.
+    /// Returns the Event object for a pod, or `None` if it is rate-limited. A repeated Event keeps
+    /// its name and gets a higher count and a later time. Dropped Events are counted too.
     pub(crate) fn pod_event(
         &mut self,
         node: &str,
@@ -96,7 +97,8 @@ impl EventRecorder {
         now: Millis,
     ) -> Option<Value> {
         let meta = &pod.metadata;
-        let among = |list: &[Container]| list.iter().any(|one| one.name == event.container);
+        let among =
+            |list: &[Container]| list.iter().any(|container| container.name == event.container);
         let list = match () {
             () if among(&pod.spec.init_containers) => "initContainers",
             () if among(&pod.spec.ephemeral_containers) => "ephemeralContainers",
@@ -113,7 +115,7 @@ impl EventRecorder {
         self.build(node, &involved, event, now)
     }
 
-    /// The Event object for the node. As in the kubelet, the uid is the node's name and the
+    /// Returns the Event object for the node. As in the kubelet, the uid is the node's name and the
     /// namespace is `default`.
     pub(crate) fn node_event(&mut self, node: &str, event: &Event, now: Millis) -> Option<Value> {
         self.build(
@@ -124,7 +126,7 @@ impl EventRecorder {
         )
     }
 
-    /// The Event object for a Service.
+    /// Returns the Event object for a Service.
     pub(crate) fn service_event(
         &mut self,
         node: &str,
@@ -138,6 +140,8 @@ impl EventRecorder {
         self.build(node, &involved, event, now)
     }
 
+    /// Counts the Event and builds its object, unless the rate limit drops it. The name is a hash
+    /// of the content, so a repetition updates the same object.
     fn build(&mut self, node: &str, involved: &Value, event: &Event, now: Millis) -> Option<Value> {
         let object = ObjectReference::new(involved);
         let Event { kind, reason, message, container } = event;

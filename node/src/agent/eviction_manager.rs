@@ -1,5 +1,20 @@
 //! Frees a resource that is low: removes unused images and the data of ended pods, and evicts one
 //! pod at a time (kubelet: `pkg/kubelet/eviction`). It needs neither a member nor a free disk.
+//!
+//! # How it works
+//!
+//! 1. `pressure.rs` measures the free resources every second, and the loop passes each shortage to
+//!    `handle_reading`.
+//! 2. A *search* runs in its own task. It removes what no pod needs, and measures the pods if that
+//!    was not enough.
+//! 3. `handle` gives the measurement to `pod::eviction::choose`, and marks the chosen pod. The
+//!    pod's own plan then stops it and removes its data.
+//!
+//! # What must stay true
+//!
+//! Each resource has at most one search at a time. The next search waits, for a limited time, until
+//! the last victim's data is removed. Otherwise a second pod would be evicted for a shortage that
+//! the first eviction is about to end.
 use super::consumption::{self, Consumption, EvictionEvent, MeasuredPod, Measurement};
 use super::context::NodeContext;
 use super::events::Event;
@@ -36,6 +51,7 @@ pub(super) struct EvictionManager {
     collect_at: Option<Millis>,
 }
 
+/// The progress in freeing one resource.
 #[derive(Default)]
 struct Reclaim {
     searching: bool,
@@ -62,7 +78,8 @@ impl EvictionManager {
         self.image_uses.insert(id.to_owned(), now);
     }
 
-    /// Starts the collection and the searches that the reading calls for.
+    /// Starts the work that a new measurement calls for: a collection of unused images, and for
+    /// each resource that is low a search for something to free.
     pub(super) fn handle_reading(
         &mut self,
         reading: &Reading,
@@ -70,7 +87,10 @@ impl EvictionManager {
         context: &mut NodeContext,
         now: Millis,
     ) {
-        if reading.images_are_due && self.collect_at.take_if(|at| *at <= now).is_some() {
+        // Images have a threshold of their own, so they can be collected before a disk is low
+        // enough for evictions. `collect_at` is `None` while a collection runs.
+        if reading.images_are_due && self.collect_at.is_some_and(|at| at <= now) {
+            self.collect_at = None;
             let target = Some(context.machine.resources.images_target);
             let collection = self.collection(target, pods, context, now);
             let runtime = context.interfaces.runtime.clone();
@@ -82,26 +102,38 @@ impl EvictionManager {
         }
 
         for pressure in Pressure::ALL {
-            let of_pressure = reading.shortages.iter().filter(|s| s.signal.pressure() == pressure);
+            // One resource can have several shortages, such as the bytes and the inodes of a disk.
+            // Hard thresholds come first, because they allow no grace period.
+            let of_pressure =
+                reading.shortages.iter().filter(|shortage| shortage.signal.pressure() == pressure);
             let mut shortages: Vec<Shortage> = of_pressure.copied().collect();
             shortages.sort_by_key(|shortage| shortage.is_soft);
             let Some(hardest) = shortages.first() else {
+                // The shortage is over, so the next one starts afresh. A running search keeps the
+                // record, so that no second search starts beside it.
                 self.reclaims.retain(|other, reclaim| *other != pressure || reclaim.searching);
                 continue;
             };
             let reclaim = self.reclaims.entry(pressure).or_default();
-            reclaim.histories.retain(|signal, _| shortages.iter().any(|one| one.signal == *signal));
-            if reclaim.awaits_victim(hardest, pods, context, now)
-                || reclaim.searching
-                || now < reclaim.search_at
-            {
+            reclaim
+                .histories
+                .retain(|signal, _| shortages.iter().any(|shortage| shortage.signal == *signal));
+            // The last victim may be about to end the shortage, so no further pod is chosen yet.
+            if reclaim.awaits_victim(hardest, pods, context, now) {
+                continue;
+            }
+            if reclaim.searching || now < reclaim.search_at {
                 continue;
             }
 
-            // A shortage that no eviction can end must not hide the others.
+            // Each search that finds no pod moves on to the next shortage, because one that no
+            // eviction can end must not hide the others.
             let shortage = shortages[reclaim.misses as usize % shortages.len()];
             reclaim.searching = true;
-            if reclaim.misses == 0 && !reclaim.is_postponed && context.outbox.connected {
+            // A search gets no Event if it only repeats one that has found no pod or could not
+            // decide.
+            let is_repetition = reclaim.misses > 0 || reclaim.is_postponed;
+            if !is_repetition && context.outbox.connected {
                 let message = format!("Attempting to reclaim {}", shortage.signal.resource());
                 let event = Event::warning("EvictionThresholdMet", "", message);
                 context.outbox.record_node_event(&event);
@@ -110,7 +142,8 @@ impl EvictionManager {
         }
     }
 
-    /// Returns whether images were removed.
+    /// Takes the result of a collection or a search, and begins to remove a pod if the search calls
+    /// for that. Returns whether images were removed.
     pub(super) fn handle(
         &mut self,
         event: EvictionEvent,
@@ -149,6 +182,8 @@ impl EvictionManager {
         !removed_images.is_empty()
     }
 
+    /// Prepares a collection of images. It keeps the images of the pods that run or await
+    /// admission.
     fn collection(
         &self,
         target: Option<Threshold>,
@@ -156,7 +191,8 @@ impl EvictionManager {
         context: &NodeContext,
         now: Millis,
     ) -> ImageCollection {
-        let active = pods.iter().filter(|one| one.admission.is_none() || one.holds_resources());
+        let active =
+            pods.iter().filter(|state| state.admission.is_none() || state.holds_resources());
         // The agent starts no container of a pod that it cannot decode.
         let active = active.filter_map(|state| state.pod.as_deref().ok());
         ImageCollection {
@@ -167,13 +203,16 @@ impl EvictionManager {
         }
     }
 
-    /// Removes unused images and deleted volumes if a disk is low, and measures the pods if that
-    /// was not enough.
+    /// Starts a task that removes unused images and deleted volumes if a disk is low, and measures
+    /// the pods if that was not enough. The steps go from the least harmful to the most harmful.
+    /// The task evicts nothing: [`Self::handle`] decides that from its result.
     fn search(&self, shortage: Shortage, pods: &PodManager, context: &NodeContext, now: Millis) {
         let signal = shortage.signal;
         let is_disk = signal.pressure() == Pressure::Disk;
         let collection = is_disk.then(|| self.collection(None, pods, context, now));
-        // A pod that the agent cannot decode is never evicted, so it is not measured.
+        // The task cannot borrow the loop's state, so its inputs are copied first. A claim counts
+        // only for a pod that can still write to it. A pod that the agent cannot decode is never
+        // evicted, so it is not measured.
         let measured = pods.iter().filter(|state| !state.removed).filter_map(|state| {
             let requests = pods.volume_requests(state, context).into_values().flatten();
             let can_write = state.holds_resources() && state.observed.evicted.is_none();
@@ -186,18 +225,26 @@ impl EvictionManager {
         let interfaces = context.interfaces.clone();
         let meter = self.meter.clone();
         context.tasks.spawn("eviction search", async move {
+            // Images go first, because they can be pulled again. That helps only if they are on the
+            // file system that is low.
             let has_images = signal.is_of_images() || meter.measure().image_bytes.is_none();
             let images = match collection {
                 Some(images) if has_images => images.run(&*interfaces.runtime, &*meter).await,
                 _ => CollectedImages::default(),
             };
-            for driver in interfaces.drivers.iter().filter(|one| one.keeps_deleted_data()) {
-                while is_disk
-                    && !signal.is_of_images()
-                    && shortage.confirm(&meter.measure()).is_some()
-                    && driver.purge_oldest(Purge::Shortage, &restored)
-                {}
+
+            // Then the kept data of deleted volumes goes, the oldest first, and only as much as the
+            // shortage requires.
+            let has_volumes = is_disk && !signal.is_of_images();
+            for driver in interfaces.drivers.iter().filter(|driver| driver.keeps_deleted_data()) {
+                while has_volumes && shortage.confirm(&meter.measure()).is_some() {
+                    if !driver.purge_oldest(Purge::Shortage, &restored) {
+                        break;
+                    }
+                }
             }
+            // Measuring the pods takes time, so the shortage is confirmed before and after it. No
+            // pod must be evicted for a shortage that has ended.
             let search = async {
                 shortage.confirm(&meter.measure())?;
                 let usage = consumption::measure(signal, &measured, &interfaces, &*meter).await;
@@ -213,13 +260,15 @@ impl EvictionManager {
 }
 
 impl Reclaim {
+    /// Schedules the next search: at once after a remedy, and with growing pauses while searches
+    /// find no pod.
     fn plan_search(&mut self, remedy: Option<Remedy>, now: Millis) {
         self.misses = if remedy.is_some() { 0 } else { self.misses.saturating_add(1) };
         let wait = doubling(PRESSURE_CHECK_EVERY, self.misses, EVICTION_SEARCH_WAIT_MAX);
         self.search_at = now + (wait - PRESSURE_CHECK_EVERY);
     }
 
-    /// Whether a later collection of images may make the eviction unnecessary.
+    /// Returns whether a later collection of images may make the eviction unnecessary.
     fn awaits_images(&mut self, images: &CollectedImages, now: Millis) -> bool {
         if !images.is_blocked {
             return false;
@@ -227,7 +276,8 @@ impl Reclaim {
         now < *self.images_awaited_until.get_or_insert(now + EVICTION_CLEANUP_WAIT)
     }
 
-    /// Whether the last victim may still free the resource. A hard threshold ends its grace period.
+    /// Returns whether the last victim may still free the resource. A hard threshold ends its grace
+    /// period.
     fn awaits_victim(
         &self,
         shortage: &Shortage,
@@ -238,7 +288,9 @@ impl Reclaim {
         let Some((uid, until)) = &self.victim else { return false };
         let Some(state) = pods.get_mut(uid) else { return false };
         let eviction = state.observed.evicted.as_mut();
-        if let Some(eviction) = eviction.filter(|one| !shortage.is_soft && one.kill_at > now) {
+        if let Some(eviction) =
+            eviction.filter(|eviction| !shortage.is_soft && eviction.kill_at > now)
+        {
             eviction.kill_at = now;
             pod_worker::request_sync(state, context);
         }
@@ -315,6 +367,8 @@ impl Reclaim {
     }
 }
 
+/// Returns what the node may do about a pod: evict it while it runs, unless it is critical, or
+/// remove its data once it has ended.
 fn remedy(state: &PodState) -> Remedy {
     let Ok(pod) = &state.pod else { return Remedy::None };
     match state.holds_resources() {
@@ -325,7 +379,7 @@ fn remedy(state: &PodState) -> Remedy {
     }
 }
 
-/// The kubelet's message.
+/// Returns the message in the status of the evicted pod, in the form that a kubelet uses.
 fn message(shortage: &Shortage, pod: &Pod, used: &Consumption) -> String {
     let resource = shortage.signal.resource();
     let is_count = shortage.signal.counts_inodes() || shortage.signal == Signal::Pids;

@@ -38,7 +38,7 @@ pub(crate) struct NodeHealth {
 }
 
 impl NodeHealth {
-    /// Returns whether the Node's status has changed.
+    /// Records the result of a check. Returns whether the Node's status has changed.
     pub(crate) fn apply(&mut self, update: HealthUpdate) -> bool {
         match update {
             HealthUpdate::Runtime(Ok(())) => {
@@ -104,6 +104,7 @@ fn no_answer(timeout: Duration) -> RuntimeError {
     RuntimeError::Failed(format!("no answer within {} s", timeout.as_secs()))
 }
 
+/// Checks periodically that the runtime answers, and that it can start pods.
 async fn check_runtime(
     runtime: Arc<dyn Runtime>,
     mut reported_problem: Option<String>,
@@ -139,6 +140,8 @@ async fn check_runtime(
     }
 }
 
+/// Measures the free resources periodically. During a shortage it sends every reading, because the
+/// readings drive the eviction manager.
 async fn check_pressure(
     meter: Arc<dyn ResourceMeter>,
     settings: ResourceSettings,
@@ -149,7 +152,7 @@ async fn check_pressure(
     let mut sent_at = rt::now();
     loop {
         let reading = tracker.update(&meter.measure(), &settings, rt::now());
-        // An unchanged reading only shows whether the loop has ended.
+        // An unchanged reading is sent now and then, only to find out whether the loop has ended.
         let is_overdue = rt::now().since(sent_at) >= HEALTH_CHECK_EVERY;
         if reading != last || !reading.shortages.is_empty() || is_overdue {
             meter.record(Activity::Pressures(reading.pressures.clone()));

@@ -31,7 +31,7 @@ pub(crate) struct CollectedImages {
 }
 
 impl ImageCollection {
-    /// May block.
+    /// Removes unused images until the target is reached. The call may block.
     pub(super) async fn run(
         self,
         runtime: &dyn Runtime,
@@ -68,13 +68,15 @@ impl ImageCollection {
         CollectedImages { removed, is_blocked: false }
     }
 
+    /// Returns the images that may be removed, the least recently used first.
     async fn unused(&self, runtime: &dyn Runtime) -> Result<Vec<ImageInfo>, RuntimeError> {
         let mut images = with_timeout(runtime.images()).await?;
         let sandboxes = with_timeout(runtime.list(None)).await?;
         let containers = sandboxes.iter().flat_map(|sandbox| &sandbox.containers);
         let of_containers =
             containers.flat_map(|container| [&container.image, &container.image_id]);
-        let used: BTreeSet<_> = of_containers.chain(&self.needed).map(|n| normalized(n)).collect();
+        let used: BTreeSet<_> =
+            of_containers.chain(&self.needed).map(|name| normalized(name)).collect();
 
         let last_use =
             |image: &ImageInfo| self.last_used.get(&image.id).copied().unwrap_or(Millis::EPOCH);
@@ -88,7 +90,7 @@ impl ImageCollection {
     }
 }
 
-/// The images of the pod's containers and volumes.
+/// Returns the images of the pod's containers and volumes.
 pub(super) fn images_of(pod: &Pod) -> impl Iterator<Item = String> {
     let spec = &pod.spec;
     let containers = [&spec.init_containers, &spec.containers, &spec.ephemeral_containers];

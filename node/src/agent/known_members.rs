@@ -7,13 +7,13 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// Clones share their state.
+/// The addresses of the members that the node knows. Clones share their state.
 #[derive(Clone)]
 pub struct KnownMembers(Arc<MemberLists>);
 
 struct MemberLists {
-    /// From `--join` and from the day of joining. They stay in use, because they may be the only
-    /// way to the members, such as through a port forwarding.
+    /// The addresses from `--join`, and those that the node learned when it joined. They stay in
+    /// use, because they may be the only way to the members, such as through a port forwarding.
     configured: Vec<String>,
     /// The newest membership.
     learned: Mutex<Vec<String>>,
@@ -36,7 +36,7 @@ impl KnownMembers {
         Self(Arc::new(MemberLists { configured, learned, changed: Notify::new(), file }))
     }
 
-    /// The newest membership, followed by the configured addresses that it lacks.
+    /// Returns the newest membership, followed by the configured addresses that it lacks.
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         let learned = self.0.learned.lock();
@@ -44,7 +44,7 @@ impl KnownMembers {
         learned.iter().chain(others).cloned().collect()
     }
 
-    /// Like [`Self::addresses`], with each of the two groups in random order.
+    /// Returns the same as [`Self::addresses`], with each of the two groups in random order.
     pub(super) fn shuffled(&self) -> Vec<String> {
         let learned = self.0.learned.lock().clone();
         let mut others = self.0.configured.clone();
@@ -52,7 +52,7 @@ impl KnownMembers {
         [learned, others].map(super::session::dial::shuffled).concat()
     }
 
-    /// The configured addresses, followed by the learned ones that they lack.
+    /// Returns the configured addresses, followed by the learned ones that they lack.
     #[must_use]
     pub fn configured_first(&self) -> Vec<String> {
         let mut list = self.0.configured.clone();
@@ -64,7 +64,7 @@ impl KnownMembers {
         list
     }
 
-    /// Whether the newest membership has this link address.
+    /// Returns whether the newest membership has this link address.
     pub(super) fn is_member(&self, link: &str) -> bool {
         self.0.learned.lock().iter().any(|address| address == link)
     }

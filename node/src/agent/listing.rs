@@ -33,16 +33,17 @@ impl Listing {
     /// Ends the running listing. Returns the results whose effects it shows.
     pub(crate) fn finish(&mut self, succeeded: bool) -> Vec<ActionResult> {
         self.succeeded |= succeeded;
-        let shown = self.running.take().filter(|_| succeeded).unwrap_or(0);
+        let earlier_results = self.running.take().unwrap_or(0);
+        let shown = if succeeded { earlier_results } else { 0 };
         self.results.drain(..shown).collect()
     }
 
-    /// Whether a listing was requested after the last one began.
+    /// Returns whether a listing was requested after the last one began.
     pub(crate) fn is_requested(&self) -> bool {
         self.requested
     }
 
-    /// Whether the pod has been listed at least once.
+    /// Returns whether the pod has been listed at least once.
     pub(crate) fn has_succeeded(&self) -> bool {
         self.succeeded
     }

@@ -32,7 +32,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// The labels that an agent with this runtime sets, except for its host name.
+    /// Returns the labels that an agent with this runtime sets, except for its host name.
     #[must_use]
     pub fn labels(runtime: &str) -> BTreeMap<String, String> {
         let labels = [
@@ -45,7 +45,7 @@ impl Machine {
         labels.map(|(key, value)| (key.into(), value.into())).into()
     }
 
-    /// The Node's `status.allocatable`.
+    /// Returns the Node's `status.allocatable`.
     #[must_use]
     pub fn allocatable(&self) -> BTreeMap<String, String> {
         let mut amounts = self.amounts(self.resources.allocatable_memory(self.memory_bytes));
@@ -56,8 +56,8 @@ impl Machine {
         amounts
     }
 
-    /// What the kernel gives to all pods together (kubelet: `enforceNodeAllocatable`). The eviction
-    /// threshold is not subtracted, so that eviction comes before the OOM killer.
+    /// Returns what the kernel gives to all pods together (kubelet: `enforceNodeAllocatable`). The
+    /// eviction threshold is not subtracted, so that eviction comes before the OOM killer.
     pub(crate) fn pod_limits(&self) -> Limits {
         let millicores = (self.cores * 1_000).saturating_sub(self.resources.reserved_millicores);
         let memory = self.resources.unreserved_memory(self.memory_bytes);
@@ -68,7 +68,7 @@ impl Machine {
         }
     }
 
-    /// The Node's `status.capacity`.
+    /// Returns the Node's `status.capacity`.
     pub(crate) fn capacity(&self) -> BTreeMap<String, String> {
         self.amounts(self.memory_bytes)
     }

@@ -1,5 +1,18 @@
 //! Keeps the node's network up to date: Service rules, routes to other nodes, DNS records and
 //! NetworkPolicies. Each part has one update at a time, which is retried with back-off.
+//!
+//! # How it works
+//!
+//! A changed object only *schedules* an update of its parts, so that a burst of changes is applied
+//! together. When the update is due, the loop calls `begin_due` and then `update`, which copies the
+//! inputs from the cache and returns a future. A task runs the future, and `finish` takes its
+//! result and schedules the next update.
+//!
+//! # What must stay true
+//!
+//! - Two updates of one part never overlap, so an older state cannot overwrite a newer one.
+//! - An update that writes only the changes relies on the success of the one before it. After a
+//!   failure, the next update writes everything.
 use super::events::{Event, EventRecorder};
 use super::object_cache::{ObjectCache, ObjectKey};
 use super::pod_state::PodState;
@@ -59,7 +72,7 @@ pub(crate) struct NetworkSync {
     interfaces: NetworkInterfaces,
     node: String,
     host_ip: Option<Ipv4Addr>,
-    /// In the order of `NetworkPart::ALL`.
+    /// The schedule of each part, in the order of `NetworkPart::ALL`.
     schedules: [UpdateSchedule; 4],
     pub(super) policies: PolicySync,
     /// The other nodes on the same machine. Service rules depend on these and on no other route.
@@ -203,11 +216,15 @@ impl NetworkSync {
         }
     }
 
+    /// Returns the call that updates the routes to other nodes. It writes only the changed routes
+    /// if those are known, because writing all of them costs more with each node. `own` is this
+    /// node's podCIDR.
     fn update_routes(
         &mut self,
         cache: &ObjectCache,
         own: Option<Cidr>,
     ) -> BoxFuture<'static, Result<Applied, String>> {
+        // In both cases, the changes from now on are collected for the next update.
         if let Some(nodes) = self.changed_routes.replace(BTreeSet::new()) {
             let changed: RouteChanges =
                 nodes.into_iter().map(|node| (node.clone(), cache.route(&node))).collect();
@@ -217,13 +234,17 @@ impl NetworkSync {
                     tracing::warn!(%error, "cannot change single routes; will apply all of them");
                     false
                 });
+                // After `false`, `finish` schedules a complete update at once.
                 Ok(Applied::RouteChanges(updated))
             });
         }
 
+        // This is a complete update. The Service rules depend on the other nodes of this machine,
+        // so they are updated too if those nodes have changed.
         let others: Vec<Route> = cache.routes().collect();
         let on_host = others.iter().filter(|route| Some(route.address) == self.host_ip);
         if std::mem::replace(&mut self.neighbours, on_host.cloned().collect()) != self.neighbours {
+            // A time in the past makes that update due at once.
             self.schedules[NetworkPart::Services as usize].plan(Millis::EPOCH);
         }
 
@@ -238,7 +259,8 @@ impl NetworkSync {
         let interfaces = self.interfaces.clone();
         let address = self.host_ip;
         Box::pin(async move {
-            // Another program may have flushed the nftables rules.
+            // Another program may have flushed the nftables rules. A complete update also runs
+            // periodically, so it is the place to restore them.
             interfaces.services.restore().await.map_err(|error| error.to_string())?;
             if let Some(network) = &interfaces.network {
                 network.set_source_checks(!filter.any_pod_source);
@@ -250,6 +272,7 @@ impl NetworkSync {
         })
     }
 
+    /// Returns the call that updates the Service rules. `own` is this node's podCIDR.
     fn update_services(
         &mut self,
         cache: &ObjectCache,
@@ -279,18 +302,24 @@ impl NetworkSync {
         Box::pin(async move { update.await.map(Applied::Unserved) })
     }
 
-    /// Records the result of an update. Returns whether the part's problem has changed.
+    /// Records the result of an update, and schedules the part's next one. Returns whether the
+    /// part's problem has changed, which the caller then reports.
     pub(crate) fn finish(
         &mut self,
         part: NetworkPart,
         result: Result<Applied, String>,
         now: Millis,
     ) -> bool {
+        // A successful single change does not postpone the periodic check of all routes, or a
+        // steady flow of such changes would prevent that check for ever.
         if part == NetworkPart::Routes && !matches!(result, Ok(Applied::RouteChanges(_))) {
             self.check_routes_at = now + ROUTES_EVERY;
         }
+
+        // Let the part record its success. What remains of the result is a warning, if any.
         let result = result.map(|applied| match applied {
             Applied::RouteChanges(is_written) => {
+                // If the single changes could not be written, a complete update is due now.
                 if !is_written {
                     self.check_routes_at = now;
                 }
@@ -301,6 +330,9 @@ impl NetworkSync {
             Applied::Unserved(ports) => self.retry_unserved(ports, now),
             Applied::Policies(applied) => self.policies.record_success(applied),
         });
+
+        // After a failure, the agent does not know which rules are in effect, so the next update
+        // must write all of them. For routes, `begin_due` sees the problem and does that.
         match part {
             _ if result.is_ok() => {}
             NetworkPart::Routes => {}
@@ -308,12 +340,17 @@ impl NetworkSync {
             NetworkPart::Dns => self.names.reset(),
             NetworkPart::Policies => self.policies.record_failure(),
         }
+
+        // Other programs can delete rules, so a part is applied again after its period. A node
+        // without policy rules has none to lose.
         let is_unused = part == NetworkPart::Policies && !self.policies.has_rules();
         let schedule = &mut self.schedules[part as usize];
         let changed = schedule.end(result, now);
         if !is_unused && let Some(period) = part.resync_period() {
             schedule.plan(now + period);
         }
+
+        // Only a change is logged, so the retries of a lasting problem do not fill the log.
         let part = part.name();
         match &schedule.problem {
             _ if !changed => {}
@@ -399,7 +436,7 @@ fn service_ranges(cache: &ObjectCache) -> impl Iterator<Item = Cidr> {
     cache.list(ServiceCIDR::RESOURCE).map(ServiceCIDR::new).filter_map(ipv4_range).map(Cidr::from)
 }
 
-/// The ConfigMap with stub domains and upstream DNS servers.
+/// Returns the ConfigMap with stub domains and upstream DNS servers.
 pub(crate) fn dns_config_key() -> ObjectKey {
     ObjectKey::new(ConfigMap::RESOURCE, "kube-system", "kube-dns")
 }
@@ -415,7 +452,8 @@ pub(crate) enum NetworkPart {
 impl NetworkPart {
     pub(crate) const ALL: [Self; 4] = [Self::Routes, Self::Services, Self::Dns, Self::Policies];
 
-    /// The Node condition that is true while this part cannot be applied. Services have none.
+    /// Returns the Node condition that is true while this part cannot be applied. Services have
+    /// none.
     pub(crate) fn condition(self) -> Option<&'static str> {
         match self {
             Self::Services => None,
@@ -425,7 +463,7 @@ impl NetworkPart {
         }
     }
 
-    /// The condition's message while this part is healthy.
+    /// Returns the condition's message while this part is healthy.
     pub(crate) fn healthy_message(self) -> &'static str {
         match self {
             Self::Services => "Services are reachable",
@@ -435,7 +473,7 @@ impl NetworkPart {
         }
     }
 
-    /// The reason of Events about this part.
+    /// Returns the reason of Events about this part.
     pub(crate) fn reason(self) -> &'static str {
         match self {
             Self::Services => "ServicesImpaired",
@@ -445,8 +483,8 @@ impl NetworkPart {
         }
     }
 
-    /// The time after which the part is applied again without a change, because other programs
-    /// may have modified it.
+    /// Returns the time after which the part is applied again without a change, because other
+    /// programs may have modified it.
     pub(crate) fn resync_period(self) -> Option<Duration> {
         match self {
             Self::Routes => Some(ROUTES_EVERY),
@@ -491,9 +529,9 @@ impl UpdateSchedule {
         self.at = Some(self.at.map_or(at, |planned| planned.min(at)));
     }
 
-    /// The time of the next update; `None` while an update is running.
+    /// Returns the time of the next update, or `None` while an update is running.
     fn next_due(&self) -> Option<Millis> {
-        self.at.filter(|_| !self.running)
+        if self.running { None } else { self.at }
     }
 
     /// Marks an update as running if one is due, and returns whether it did.
@@ -508,6 +546,7 @@ impl UpdateSchedule {
 
     /// Records the result of an update. Returns whether the problem has changed.
     fn end(&mut self, result: Result<Option<String>, String>, now: Millis) -> bool {
+        assert!(self.running, "only a running update has a result");
         self.running = false;
         let problem = match result {
             Ok(problem) => {

@@ -53,7 +53,7 @@ pub(super) fn start_updates(
     }
 }
 
-/// Like [`pod_worker::finish_listing`], and updates the policies if the pod's address has changed.
+/// Calls [`pod_worker::finish_listing`], and updates the policies if the pod's address has changed.
 pub(super) fn finish_listing(
     network: &mut NetworkSync,
     state: &mut PodState,
@@ -108,7 +108,9 @@ pub(super) fn sync_waiting_pods(
 ) {
     for uid in network.policies.take_waiting() {
         let Some(state) = pods.get_mut(&uid) else { continue };
-        if let Some(problem) = network.problem(NetworkPart::Policies).filter(|one| one.failed) {
+        if let Some(problem) =
+            network.problem(NetworkPart::Policies).filter(|problem| problem.failed)
+        {
             let event = Event::warning("NetworkPolicyNotApplied", "", problem.message.clone());
             context.outbox.record_pod_event(state, &event);
         }

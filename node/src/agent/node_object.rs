@@ -30,10 +30,14 @@ pub(crate) struct NodeFacts<'a> {
     pub(crate) network: &'a [(NetworkPart, Option<&'a NetworkProblem>)],
 }
 
-/// Builds the Node. Unchanged conditions keep their timestamps from `before`, the stored object.
+/// Builds the Node. Unchanged conditions keep their timestamps from `before`, the stored object. So
+/// an unchanged node reports the same object each time, and causes no write. The caller adds the
+/// devices, the volumes in use and the operator's settings.
 #[must_use]
 pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis) -> Value {
     let NodeFacts { name, machine, runtime, images, .. } = *facts;
+    // Until the runtime has listed its images, the stored list stays. So a restart of the agent
+    // does not empty it.
     let known = || before.map(|node| node.status().images().json().clone()).filter(Value::is_array);
     let images = images.map(list_images).or_else(known).unwrap_or_else(|| json!([]));
     let arch = architecture();
@@ -42,15 +46,9 @@ pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis
     let annotations = json!({
         "rutter.dev/lacks": runtime.limitations.join("; "), STORAGE_DIRECTORY: machine.storage_dir,
     });
-    let handler = |name: &str| {
-        json!({"name": name, "features": {
-            "recursiveReadOnlyMounts": runtime.recursive_read_only && !runtime.plain_processes,
-            "userNamespaces": runtime.user_namespaces.iter().any(|known| known == name),
-        }})
-    };
     // The empty name stands for the default handler.
     let handlers = std::iter::once("").chain(runtime.handlers.iter().map(String::as_str));
-    let handlers: Value = handlers.map(handler).collect();
+    let handlers: Value = handlers.map(|handler| runtime_handler(handler, runtime)).collect();
     json!({
         "apiVersion": Node::API_VERSION, "kind": Node::KIND,
         "metadata": {"name": name, "labels": labels, "annotations": annotations},
@@ -79,6 +77,15 @@ pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis
     })
 }
 
+/// Returns the entry of `status.runtimeHandlers` for the handler `name`.
+fn runtime_handler(name: &str, runtime: &RuntimeInfo) -> Value {
+    json!({"name": name, "features": {
+        "recursiveReadOnlyMounts": runtime.recursive_read_only && !runtime.plain_processes,
+        "userNamespaces": runtime.user_namespaces.iter().any(|known| known == name),
+    }})
+}
+
+/// Returns the Node's conditions: `Ready`, one for each pressure, and those of the network.
 fn conditions(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis) -> Vec<Value> {
     let NodeFacts { not_ready, pressures, network, .. } = *facts;
     let (status, reason, message) = match not_ready {
@@ -119,8 +126,8 @@ fn list_images(images: &[ImageInfo]) -> Value {
     shown.collect()
 }
 
-/// Whether the capacity has an extended resource (`example.com/dongle`) that is not allocatable
-/// yet. The next registration makes it so.
+/// Returns whether the capacity has an extended resource (`example.com/dongle`) that is not
+/// allocatable yet. The next registration makes it so.
 #[must_use]
 pub(crate) fn has_new_resources(status: NodeStatus<'_>) -> bool {
     status.capacity().iter().any(|(resource, amount)| {
@@ -129,10 +136,11 @@ pub(crate) fn has_new_resources(status: NodeStatus<'_>) -> bool {
     })
 }
 
-/// The status of the Node's `Ready` condition; `None` if it is `Unknown` or missing.
+/// Returns the status of the Node's `Ready` condition, or `None` if it is `Unknown` or missing.
 #[must_use]
 pub(crate) fn is_ready(node: Node<'_>) -> Option<bool> {
-    let ready = node.status().conditions().iter().find(|one| one.r#type() == "Ready")?.status();
+    let ready =
+        node.status().conditions().iter().find(|condition| condition.r#type() == "Ready")?.status();
     (ready != ConditionStatus::Unknown).then_some(ready.is_true())
 }
 

@@ -80,6 +80,8 @@ impl SettingsWriter {
         }
     }
 
+    /// Adds the operator's labels. A new Node gets all of them. An existing Node gets only those
+    /// that the agent reports anyway, and in the first reports those of [`UPDATED_AT_START`].
     fn add_labels(
         &mut self,
         report: &mut Value,
@@ -102,6 +104,7 @@ impl SettingsWriter {
     }
 }
 
+/// Adds the taints and the provider id, which only a new Node gets.
 fn add_spec(report: &mut Value, settings: &NodeSettings) {
     let mut taints = settings.taints.clone();
     let key = UNINITIALIZED_TAINT.to_owned();
@@ -137,7 +140,8 @@ fn leave_network_condition(report: &mut Value, stored: Option<Node<'_>>) {
     };
 
     let conditions = Node::new(report).status().conditions().iter();
-    let kept = conditions.filter(|one| !is_network(one) || is_reported(one.reason()));
+    let kept =
+        conditions.filter(|condition| !is_network(condition) || is_reported(condition.reason()));
     let kept = kept.map(|condition| condition.json().clone()).collect();
     Node::FIELD.status().conditions().set_items(report, kept);
 }

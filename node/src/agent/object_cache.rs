@@ -1,5 +1,13 @@
 //! The node's copy of the objects and routes that the member has sent to it, like the store of an
 //! informer. Pure.
+//!
+//! A new session does not empty the cache, because pods must keep running meanwhile. Instead,
+//! `begin_session` marks the objects that the member will send again as *unconfirmed*. Each object
+//! that arrives loses that mark. The member's bookmark says that it has sent everything, and
+//! `advance` then removes what is still marked: those objects were deleted while the node was away.
+//!
+//! The cache never claims a revision for which it lacks a change. If a change cannot be applied,
+//! the next bookmark sets the revision to 0, and the loop asks for all objects.
 use super::service_cache::ServiceCache;
 use crate::limits::ROUTE_BYTES;
 use crate::network::routes::Route;
@@ -38,7 +46,8 @@ impl ObjectKey {
         Self { resource: resource.into(), namespace: namespace.into(), name: name.into() }
     }
 
-    /// Whether the object is a Service, a slice or a route. Their number grows with the cluster.
+    /// Returns whether the object is a Service, a slice or a route. Their number grows with the
+    /// cluster.
     pub(crate) fn is_cluster_wide(&self) -> bool {
         matches!(&*self.resource, Service::RESOURCE | EndpointSlice::RESOURCE | ROUTES)
     }
@@ -52,7 +61,7 @@ impl ObjectKey {
         service_key(&self.namespace, &self.name)
     }
 
-    /// The key of the ConfigMap `kube-system/parts`.
+    /// Returns the key of the ConfigMap `kube-system/parts`.
     #[must_use]
     pub(crate) fn parts() -> Self {
         let key = api::parts::key();
@@ -77,7 +86,8 @@ pub(crate) struct ObjectCache {
     pub(crate) needs_resync: bool,
 }
 
-/// `{"metadata": {"name": "n1"}, "range": "10.244.1.0/24", "address": "192.0.2.7"}`
+/// A route as the member sends it, such as
+/// `{"metadata": {"name": "n1"}, "range": "10.244.1.0/24", "address": "192.0.2.7"}`.
 #[derive(Deserialize)]
 struct RouteMessage {
     metadata: RouteMetadata,
@@ -91,8 +101,9 @@ struct RouteMetadata {
 }
 
 impl ObjectCache {
-    /// With `full`, the member sends all objects again. Otherwise it sends the changes of the
-    /// shared feed, and all other objects.
+    /// Marks the objects that the new session must confirm. With `full`, the member sends all
+    /// objects again. Otherwise it sends only the changes of Services, slices and routes, and all
+    /// other objects.
     pub(crate) fn begin_session(&mut self, full: bool) {
         self.unconfirmed = self.texts.keys().cloned().collect();
         if full {
@@ -143,14 +154,16 @@ impl ObjectCache {
     /// needs a full resync, and until then it keeps what it has.
     pub(crate) fn confirm(&mut self, key: &ObjectKey, revision: u64) {
         self.unconfirmed.remove(key);
-        let version = self.get(key).map(|one| AnyObject::new(one).metadata().resource_version());
+        let version =
+            self.get(key).map(|object| AnyObject::new(object).metadata().resource_version());
         if version != Some(&revision.to_string()) {
             tracing::warn!(?key, "the node lacks a version of an object; asking for all objects");
             self.needs_resync = true;
         }
     }
 
-    /// Whether the object is from an earlier session, and the member has not sent it again yet.
+    /// Returns whether the object is from an earlier session, and the member has not sent it again
+    /// yet.
     pub(crate) fn is_unconfirmed(&self, key: &ObjectKey) -> bool {
         self.unconfirmed.contains(key)
     }
@@ -178,7 +191,7 @@ impl ObjectCache {
         keys
     }
 
-    /// The JSON of an object, exactly as it was inserted. Routes have none.
+    /// Returns the JSON of an object, exactly as it was inserted. Routes have none.
     pub(crate) fn text(&self, key: &ObjectKey) -> Option<&str> {
         let text = match &*key.resource {
             Service::RESOURCE => self.services.service(&key.service_key()),
@@ -188,12 +201,12 @@ impl ObjectCache {
         text.map(Arc::as_ref)
     }
 
-    /// All objects as the member sent them, except those of [`Self::cluster_wide_texts`].
+    /// Returns all objects as the member sent them, except those of [`Self::cluster_wide_texts`].
     pub(crate) fn texts(&self) -> impl Iterator<Item = (&ObjectKey, &Arc<str>)> {
         self.texts.iter()
     }
 
-    /// The resource and the JSON of each Service, slice and route.
+    /// Returns the resource and the JSON of each Service, slice and route.
     pub(crate) fn cluster_wide_texts(&self) -> impl Iterator<Item = (String, Arc<str>)> {
         let services = self.services.services().map(|(_, json)| (Service::RESOURCE, json.clone()));
         let slices =
@@ -206,7 +219,7 @@ impl ObjectCache {
         services.chain(slices).chain(routes).map(|(resource, json)| (resource.to_owned(), json))
     }
 
-    /// The approximate length of [`Self::cluster_wide_texts`].
+    /// Returns the approximate length of [`Self::cluster_wide_texts`].
     pub(crate) fn cluster_wide_bytes(&self) -> usize {
         self.services.bytes() + self.routes.len() * ROUTE_BYTES
     }
@@ -229,7 +242,7 @@ impl ObjectCache {
         std::mem::take(&mut self.unconfirmed).into_iter().filter(|key| self.remove(key)).collect()
     }
 
-    /// Any object but a Service, a slice or a route.
+    /// Returns an object of any resource but Services, slices and routes.
     #[must_use]
     pub(crate) fn get(&self, key: &ObjectKey) -> Option<&Value> {
         self.objects.get(key).map(Arc::as_ref)
@@ -240,7 +253,7 @@ impl ObjectCache {
         self.get(&ObjectKey::new(Node::RESOURCE, "", name)).map(Node::new)
     }
 
-    /// The implementation that the ConfigMap `kube-system/parts` selects.
+    /// Returns the implementation that the ConfigMap `kube-system/parts` selects.
     #[must_use]
     pub(crate) fn choice(&self, part: Part) -> Choice {
         self.get(&ObjectKey::parts())
@@ -252,12 +265,12 @@ impl ObjectCache {
         objects.take_while(move |(key, _)| key.resource == resource).map(|(_, object)| &**object)
     }
 
-    /// Like [`Self::get`], for use in another task.
+    /// Returns an object like [`Self::get`], for use in another task.
     pub(crate) fn get_shared(&self, key: &ObjectKey) -> Option<Arc<Value>> {
         self.objects.get(key).cloned()
     }
 
-    /// The objects of one namespace or of all, for use in another task.
+    /// Returns the objects of one namespace or of all, for use in another task.
     pub(crate) fn list_shared(
         &self,
         resource: &str,
@@ -270,7 +283,7 @@ impl ObjectCache {
         objects.map(|(_, object)| object.clone())
     }
 
-    /// The routes to all other nodes, ordered by name.
+    /// Returns the routes to all other nodes, ordered by name.
     pub(crate) fn routes(&self) -> impl ExactSizeIterator<Item = Route> {
         self.routes.iter().map(|(node, &(range, address))| Route {
             node: node.clone(),
@@ -284,8 +297,8 @@ impl ObjectCache {
         Some(Route { node: node.to_owned(), range, address })
     }
 
-    /// The objects that a pod of `namespace` can refer to. The caller adds the facts about the
-    /// node.
+    /// Returns the objects that a pod of `namespace` can refer to. The caller adds the facts about
+    /// the node.
     #[must_use]
     pub(crate) fn sources(&self, namespace: &str) -> Sources {
         let of = |resource: &str| -> BTreeMap<String, Arc<Value>> {

@@ -4,11 +4,14 @@ use api::typed::core_v1::Pod;
 use messages::{PodVersion, ToNode};
 
 impl ObjectCache {
-    /// Returns the key that `message` has changed in the cache of `node`.
+    /// Applies a message about objects to the cache of `node`. Returns the key of the changed
+    /// object, so that the loop can update what depends on it.
     pub(super) fn apply(&mut self, node: &str, message: ToNode) -> Option<ObjectKey> {
         let inserted = match message {
             ToNode::Set { resource, object } => self.insert(resource, object.get()),
             ToNode::Edit { resource, namespace, name, difference } => {
+                // An edit is only the difference from the previous text. If it does not fit, the
+                // node's copy is wrong, and only a complete copy can repair that.
                 let key = ObjectKey { resource, namespace, name };
                 let Some(text) = self.text(&key).and_then(|old| difference.apply(old)) else {
                     tracing::warn!(
@@ -28,6 +31,8 @@ impl ObjectCache {
                 return Some(key);
             }
             ToNode::Unchanged { pods } => {
+                // A new session names the pods that the node has already, instead of sending them.
+                // They must be confirmed, or the next bookmark would remove them.
                 for PodVersion { namespace, name, revision } in pods {
                     self.confirm(&ObjectKey::new(Pod::RESOURCE, &namespace, &name), revision);
                 }
@@ -36,11 +41,14 @@ impl ObjectCache {
             _ => return None,
         };
 
-        let ignore = |error| {
-            tracing::warn!(error, "cannot parse an object from the member; ignoring it");
+        let key = match inserted {
+            Ok(key) => key,
+            Err(error) => {
+                tracing::warn!(error, "cannot parse an object from the member; ignoring it");
+                return None;
+            }
         };
-        let key = inserted.map_err(ignore).ok()?;
-        // All nodes receive the same routes.
+        // All nodes receive the same routes, so each must drop the route to itself.
         if key.resource == ROUTES && key.name == node {
             self.remove(&key);
             return None;

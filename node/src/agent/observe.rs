@@ -8,8 +8,10 @@ use model::injected_bugs::{Bug, injected};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Updates the observed state from a listing. Pods without their own address get `host_ip`.
+/// Replaces the observed sandboxes and containers of a pod by those of a listing, because only the
+/// runtime knows what really runs. A ready sandbox without its own address gets `host_ip`.
 pub(crate) fn apply_listing(observed: &mut Observed, views: &[SandboxView], host_ip: Option<&str>) {
+    // Containers start only in the newest sandbox. An older one can be removed once it is empty.
     observed.sandbox = views.iter().max_by_key(|view| view.attempt).map(|view| ObservedSandbox {
         id: view.id.clone(),
         attempt: view.attempt,
@@ -25,6 +27,9 @@ pub(crate) fn apply_listing(observed: &mut Observed, views: &[SandboxView], host
     let empty =
         views.iter().filter(|view| view.containers.is_empty() && Some(view.id.as_str()) != newest);
     observed.empty_sandboxes = empty.map(|view| view.id.clone()).collect();
+
+    // The runs of a container are collected from all sandboxes, so that its restart count and its
+    // last exit survive a new sandbox.
     let mut containers: BTreeMap<String, Vec<ContainerRun>> = BTreeMap::new();
     for view in views {
         for container in &view.containers {
@@ -37,6 +42,8 @@ pub(crate) fn apply_listing(observed: &mut Observed, views: &[SandboxView], host
     for attempts in containers.values_mut() {
         attempts.sort_by_key(|attempt| attempt.attempt);
     }
+
+    // Only tests of the simulator switch this bug on: a container that has exited seems to run on.
     if injected(Bug::ExitNotNoticed) {
         let ran = |name: &str| {
             observed
@@ -51,9 +58,14 @@ pub(crate) fn apply_listing(observed: &mut Observed, views: &[SandboxView], host
             containers.entry(name).or_insert(all);
         }
     }
+
+    // The removal of an evicted pod's data also removes its containers. The status must still show
+    // how they ended, so the last observation stays.
     if observed.data_removal < DataRemoval::Begun {
         observed.containers = containers;
     }
+
+    // A container that has exited needs no record of its stop any more.
     let running: BTreeSet<String> =
         observed.running().map(|(_, attempt)| attempt.id.clone()).collect();
     observed.stopping.retain(|id, _| running.contains(id));

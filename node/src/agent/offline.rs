@@ -34,7 +34,7 @@ pub(crate) struct StateFiles {
 }
 
 impl StateFiles {
-    /// The content of both files; `None` if there is no state file.
+    /// Returns the content of both files, or `None` if there is no state file.
     pub(super) async fn read(&self) -> Result<Option<SavedState>, String> {
         let Some(mut saved) = read(&*self.node).await? else { return Ok(None) };
         if let (true, Some(file)) = (saved.is_split, &self.cluster) {
@@ -45,7 +45,7 @@ impl StateFiles {
     }
 }
 
-/// Returns `None` if there is no file.
+/// Reads and decodes one file. Returns `None` if there is no file.
 pub(super) async fn read(file: &dyn StateFile) -> Result<Option<SavedState>, String> {
     let content = file.read().await.map_err(|error| error.to_string())?;
     content.as_deref().map(SavedState::decode).transpose()

@@ -13,7 +13,7 @@ pub(crate) struct Orphans {
     /// The uids whose removal is running, or finished after the last search began.
     removing: BTreeSet<String>,
     finished: Vec<String>,
-    /// `None` until a search has succeeded.
+    /// The orphans that have a running container; `None` until a search has succeeded.
     running: Option<Vec<RunningPod>>,
 }
 
@@ -22,9 +22,9 @@ impl Orphans {
         self.search_at = Some(self.search_at.map_or(at, |scheduled| scheduled.min(at)));
     }
 
-    /// The time of the next search; `None` while one is running.
+    /// Returns the time of the next search, or `None` while one is running.
     pub(crate) fn next_search(&self) -> Option<Millis> {
-        self.search_at.filter(|_| !self.searching)
+        if self.searching { None } else { self.search_at }
     }
 
     /// Marks a search as running if one is due, and returns whether it did.
@@ -69,12 +69,12 @@ impl Orphans {
         found.into_keys().filter(|uid| self.removing.insert(uid.clone())).collect()
     }
 
-    /// Whether a search has succeeded since the agent's start.
+    /// Returns whether a search has succeeded since the agent's start.
     pub(crate) fn has_searched(&self) -> bool {
         self.running.is_some()
     }
 
-    /// The orphans that had a running container in the last successful search.
+    /// Returns the orphans that had a running container in the last successful search.
     pub(crate) fn running(&self) -> impl Iterator<Item = &RunningPod> {
         self.running.iter().flatten()
     }

@@ -24,7 +24,7 @@ impl Outbox {
         Self { node: node.to_owned(), queue, recorder, last_request: 0, connected: false }
     }
 
-    /// Returns whether the message was queued.
+    /// Queues a message. Returns false if the queue is full or closed.
     pub(super) fn send(&self, message: FromNode) -> bool {
         self.queue.try_send(message).is_ok()
     }
@@ -66,7 +66,7 @@ impl Outbox {
         }
     }
 
-    /// Events are best effort, so none is sent again.
+    /// Queues an Event. Events are best effort, so none is sent again.
     fn send_event(&self, object: &Value) {
         if let Ok(object) = serde_json::value::to_raw_value(object) {
             self.send(FromNode::Event { object });

@@ -1,5 +1,9 @@
 //! The pods of this node, and the decisions that depend on several of them: admission, resizes and
 //! the use of claims (kubelet: pod manager, allocation manager).
+//!
+//! Pods are kept by uid and not by name, because a pod that is still stopping can have the same
+//! name as its successor. A pod stays here after the deletion of its object, until its containers
+//! and volumes are removed.
 use super::context::NodeContext;
 use super::events::Event;
 use super::object_cache::ObjectKey;
@@ -21,7 +25,7 @@ use std::sync::Arc;
 
 #[derive(Default)]
 pub(super) struct PodManager {
-    /// By uid.
+    /// The state of each pod, by uid.
     pods: BTreeMap<String, PodState>,
     /// The pods that get no sandbox yet, by uid.
     waiting: BTreeMap<String, Wait>,
@@ -40,7 +44,7 @@ impl PodManager {
         self.pods.get_mut(uid)
     }
 
-    /// All pods, ordered by uid.
+    /// Returns all pods, ordered by uid.
     pub(super) fn iter(&self) -> impl Iterator<Item = &PodState> {
         self.pods.values()
     }
@@ -58,7 +62,7 @@ impl PodManager {
         }
     }
 
-    /// The uids of the matching pods.
+    /// Returns the uids of the matching pods.
     pub(super) fn select(&self, matches: impl Fn(&PodState) -> bool) -> Vec<String> {
         self.iter().filter(|state| matches(state)).map(|state| state.uid.clone()).collect()
     }
@@ -68,13 +72,14 @@ impl PodManager {
         self.waiting.remove(uid);
     }
 
-    /// A member of this generation begins to send all pods.
+    /// Records that a member of this generation begins to send all pods.
     pub(super) fn begin_session(&mut self, generation: u64) {
         self.is_after_recovery |= self.generation.is_some_and(|known| known < generation);
         self.generation = self.generation.max(Some(generation));
     }
 
-    /// The member has sent all pods. One that vanishes from now on was deleted.
+    /// Records that the member has sent all pods. A pod that vanishes from now on was deleted, and
+    /// was not lost in a recovery.
     pub(super) fn finish_resync(&mut self) {
         self.is_after_recovery = false;
     }
@@ -194,6 +199,9 @@ impl PodManager {
     }
 
     /// Plans the pod's next actions and starts them.
+    ///
+    /// The plan sees only this pod. This function drops the actions that must wait for something
+    /// outside the pod. A dropped action is not lost, because the next sync plans it again.
     pub(super) fn start_actions(
         &mut self,
         pod: &Arc<Pod>,
@@ -204,6 +212,8 @@ impl PodManager {
     ) {
         let uid = &pod.metadata.uid;
         let Some(state) = self.pods.get_mut(uid) else { return };
+
+        // Complete the observed state with the facts that no listing of the runtime shows.
         let interfaces = &context.interfaces;
         state.observed.uses_plugins =
             interfaces.plugins.has_pod(uid) || interfaces.pods_with_devices().contains(uid);
@@ -213,11 +223,14 @@ impl PodManager {
             state.sync_at = state.sync_at.min(wake_at);
         }
 
+        // A sandbox waits while an earlier pod with the same name or claim may still run.
         let is_sandbox = |action: &Action| matches!(action, Action::RunSandbox { .. });
         if plan.actions.iter().any(is_sandbox) && self.hold_back(uid, orphans, context) {
             plan.actions.retain(|action| !is_sandbox(action));
         }
 
+        // The volumes wait for their tokens and attachments. Preparing them shows which tokens
+        // their drivers need, so the tokens are requested after that.
         let sets_up = plan.actions.contains(&Action::Volumes);
         let mut volumes = if sets_up { self.prepare_setup(pod, context, now) } else { None };
         let Some(state) = self.pods.get_mut(uid) else { return };
@@ -232,6 +245,7 @@ impl PodManager {
             plan.actions.retain(|action| !is_start(action));
         }
 
+        // Mark the remaining actions as running, so that the next plan does not start them again.
         for action in &plan.actions {
             state.begin(action, now);
         }
@@ -258,19 +272,25 @@ impl PodManager {
 
         for request in requests.values_mut() {
             let attached = request.as_ref().ok().and_then(|request| request.attachment.as_ref());
-            if attached.is_some_and(|one| !context.volumes_in_use.is_confirmed(&one.unique_name)) {
+            if attached
+                .is_some_and(|volume| !context.volumes_in_use.is_confirmed(&volume.unique_name))
+            {
                 let message = "the node has not yet reported the volume as in use";
                 *request = Err(Unavailable::Waiting(message.into()));
             }
         }
-        let waits = requests.values().any(|one| matches!(one, Err(Unavailable::Waiting(_))));
+        let waits =
+            requests.values().any(|request| matches!(request, Err(Unavailable::Waiting(_))));
         state.waiting_since = waits.then(|| state.waiting_since.unwrap_or(now));
+
+        // A short wait is usual, and is not reported. After a longer one the setup runs and fails,
+        // so that the user sees the reason in an Event.
         let silent = state.waiting_since.is_some_and(|since| now < since + ATTACH_WAIT_SILENT);
         (!silent && state.tokens.complete(pod)).then_some(requests)
     }
 
-    /// For each of the pod's volumes that a driver or a plug-in publishes: the request, or why the
-    /// pod cannot use the volume.
+    /// Returns an entry for each of the pod's volumes that a driver or a plug-in publishes: the
+    /// request to the driver, or the reason why the pod cannot use the volume.
     pub(super) fn volume_requests(
         &self,
         state: &PodState,
@@ -279,26 +299,30 @@ impl PodManager {
         let Ok(pod) = &state.pod else { return BTreeMap::new() };
         let cache = &context.cache;
         let node = &context.interfaces.node;
+
+        // Find the PersistentVolume behind each claim. A `ReadWriteOncePod` claim belongs to the
+        // pod that has mounted it first, so a pod that has its volumes never finds it in use.
         let claimed = claims::of_pod(pod).map(|(volume, key)| {
-            let mounts_claim = |other: &PodState| {
-                let mounted = other.has_volumes() || other.observed.is_busy(&ActionKey::Volumes);
-                mounted && (other.deleted || other.holds_resources()) && other.uses_claim(&key)
-            };
             let in_use = || {
                 !state.has_volumes()
-                    && self.iter().any(|other| other.uid != state.uid && mounts_claim(other))
+                    && self.iter().any(|other| other.uid != state.uid && mounts_claim(other, &key))
             };
             let owner = volume.ephemeral.is_some().then_some(state.uid.as_str());
             (volume, claims::resolve(cache, node, &key, owner, in_use))
         });
+
+        // An inline volume gets the form of a PersistentVolume, so that both share the next steps.
         let inline = pod.spec.volumes.iter();
         let inline =
             inline.filter_map(|volume| Some((volume, Ok(volume_requests::inline(pod, volume)?))));
 
-        // As with a kubelet, a volume is not mounted unless a container uses it.
+        // As with a kubelet, a volume is not mounted unless a container uses it. A claim that
+        // cannot be used blocks the pod in either case.
         let needed = claimed
             .chain(inline)
             .filter(|(volume, source)| source.is_err() || pod.spec.uses_volume(volume));
+
+        // Add what the driver needs besides the volume: Secrets, the attachment and tokens.
         let requests = needed.map(|(volume, source)| {
             let mut request = source
                 .map_err(Unavailable::Refused)
@@ -310,6 +334,14 @@ impl PodManager {
         });
         requests.collect()
     }
+}
+
+/// Returns whether the pod has mounted the claim, or is mounting it. A pod that was deleted by
+/// force counts until it is removed, because its containers may still run.
+fn mounts_claim(state: &PodState, claim: &ObjectKey) -> bool {
+    let is_mounted = state.has_volumes() || state.observed.is_busy(&ActionKey::Volumes);
+    let may_run = || state.deleted || state.holds_resources();
+    is_mounted && may_run() && state.uses_claim(claim)
 }
 
 fn shutdown_rejection() -> Rejection {

@@ -1,4 +1,13 @@
 //! The agent's state of one pod: desired spec, observed containers and reported status. Pure.
+//!
+//! Three inputs change the state. `update` takes a new version of the Pod object, a listing of the
+//! runtime replaces the observed containers (`observe.rs`), and `begin` and `finish` record each
+//! action. Every `begin` needs its `finish`, because the plan never repeats an action that is
+//! marked as running.
+//!
+//! The end of a pod has two independent parts. `deleted` says that its object no longer exists, and
+//! `removed` says that nothing of it is left on the machine. After an ordinary deletion the pod is
+//! removed first, and after a forced one it is deleted first.
 use super::actions::ActionResult;
 use super::claims::{self, VolumeHealth};
 use super::listing::Listing;
@@ -37,6 +46,7 @@ pub(crate) struct ResizeRank {
     revision: u64,
 }
 
+/// All that the agent knows about one pod.
 pub(crate) struct PodState {
     /// The desired pod, or the error if it could not be parsed.
     pub(crate) pod: Result<Arc<Pod>, String>,
@@ -85,10 +95,13 @@ fn has_ended(status: &Value) -> bool {
 }
 
 impl PodState {
+    /// Creates the state of a pod that this agent sees for the first time. An earlier agent may
+    /// have run the pod already, so the state does not assume that the pod is new on the machine.
     #[must_use]
     pub(crate) fn new(object: core_v1::Pod<'_>) -> Self {
         let metadata = object.metadata();
         let mut state = Self {
+            // As with a kubelet, the objects of a volume that no container mounts need not exist.
             pod: Pod::read(object.json()).map(Pod::with_unused_files_optional).map(Arc::new),
             uid: metadata.uid().to_owned(),
             namespace: metadata.namespace().to_owned(),
@@ -102,6 +115,7 @@ impl PodState {
             status: None,
             tokens: Tokens::default(),
             address: None,
+            // A time in the past makes the first sync due at once.
             sync_at: Millis::EPOCH,
             deleted: false,
             removed: false,
@@ -113,8 +127,12 @@ impl PodState {
             waiting_since: None,
             measuring: false,
         };
+
+        // An earlier agent may have mounted the volumes, so they must be released in any case.
         state.observed.may_have_volumes =
             state.pod.as_ref().is_ok_and(|pod| !pod.spec.volumes.is_empty());
+
+        // An eviction that an earlier agent has reported goes on, or the pod would start again.
         if let Some(eviction) = Eviction::reported(object.status()) {
             state.evict(eviction);
         }
@@ -130,22 +148,28 @@ impl PodState {
         state
     }
 
-    /// Stores a new version of the Pod. Returns whether a field changed that downward API volumes
-    /// can show.
+    /// Stores a new version of the Pod. Returns whether its labels, annotations or spec have
+    /// changed, which downward API volumes can show. The caller must then refresh their files.
     pub(crate) fn update(&mut self, object: core_v1::Pod<'_>) -> bool {
-        // A recovery has taken back the deletion. The pod terminates first, and then starts anew.
+        // Only a recovery of the cluster can take a deletion back. The termination has begun, so
+        // the pod ends as a deleted one, and the loop then starts it anew.
         let was_ending =
             self.pod.as_ref().is_ok_and(|pod| pod.metadata.deletion_timestamp.is_some());
         self.deleted = was_ending && !object.metadata().deletion_timestamp().is_set();
         if self.deleted {
             return false;
         }
-        // The state file can be older than the eviction.
+        // An agent that has started from an older state file learns of an earlier eviction only
+        // from the pod's status.
         if self.observed.evicted.is_none()
             && let Some(eviction) = Eviction::reported(object.status())
         {
             self.evict(eviction);
         }
+
+        // New resources for an admitted pod are a resize, for which the node may lack capacity. So
+        // the new version waits in `pending_resize`, and the pod gets all its other changes now. A
+        // pod that was waiting already keeps its place among the pending resizes.
         let was_waiting = self.pending_resize.take().is_some();
         let mut pod = Pod::read(object.json()).map(Pod::with_unused_files_optional).map(Arc::new);
         let requests = Requests::of(object);
@@ -169,6 +193,8 @@ impl PodState {
         } else {
             self.requests = requests;
         }
+
+        // Compare the versions, to find out what the change has made outdated.
         let old = std::mem::replace(&mut self.pod, pod);
         let (Ok(old), Ok(new)) = (&old, &self.pod) else { return false };
         let mains = old.spec.containers.iter().zip(&new.spec.containers);
@@ -187,7 +213,7 @@ impl PodState {
         (&was.labels, &was.annotations, &old.spec) != (&is.labels, &is.annotations, &new.spec)
     }
 
-    /// The resources that a pending resize requests.
+    /// Returns the resources that a pending resize requests.
     #[must_use]
     pub(crate) fn pending_resize(&self) -> Option<&Requests> {
         self.pending_resize.as_ref().map(|(requests, _)| requests)
@@ -231,8 +257,8 @@ impl PodState {
         }
     }
 
-    /// Whether the pod needs no admission: it runs here, this node has reported its status before,
-    /// or it is terminating.
+    /// Returns whether the pod needs no admission: it runs here, this node has reported its status
+    /// before, or it is terminating.
     #[must_use]
     pub(crate) fn skips_admission(&self) -> bool {
         let Ok(pod) = &self.pod else { return true };
@@ -248,7 +274,7 @@ impl PodState {
         matches!(self.admission, Some(Ok(())))
     }
 
-    /// Whether the pod's resources count as used when other pods are admitted.
+    /// Returns whether the pod's resources count as used when other pods are admitted.
     #[must_use]
     pub(crate) fn holds_resources(&self) -> bool {
         let stored = self.pod.as_ref().is_ok_and(|pod| has_ended(&pod.status));
@@ -257,14 +283,14 @@ impl PodState {
         self.is_admitted() && !released
     }
 
-    /// Whether the pod was admitted, and has neither ended nor begun to terminate.
+    /// Returns whether the pod was admitted, and has neither ended nor begun to terminate.
     #[must_use]
     pub(crate) fn should_run(&self, now: Millis) -> bool {
         self.holds_resources()
             && self.pod.as_ref().is_ok_and(|pod| stage(pod, &self.observed, now) == Stage::Run)
     }
 
-    /// Whether only the machine's shutdown keeps the pod from running.
+    /// Returns whether only the machine's shutdown keeps the pod from running.
     pub(crate) fn is_shutting_down(&self, now: Millis) -> bool {
         let cause = self.observed.evicted.as_ref().map(|eviction| eviction.cause);
         cause == Some(EvictionCause::Shutdown)
@@ -272,8 +298,8 @@ impl PodState {
             && self.pod.as_ref().is_ok_and(|pod| stage(pod, &self.observed, now) == Stage::Evicted)
     }
 
-    /// Whether the shutdown has stopped a pod that can complete, and no member has stored its end.
-    /// After the boot, its exit codes alone could make it count as `Succeeded`.
+    /// Returns whether the shutdown has stopped a pod that can complete, and no member has stored
+    /// its end. After the boot, its exit codes alone could make it count as `Succeeded`.
     pub(crate) fn is_interrupted(&self, now: Millis) -> bool {
         let cause = self.observed.evicted.as_ref().map(|eviction| eviction.cause);
         cause == Some(EvictionCause::Shutdown)
@@ -306,7 +332,7 @@ impl PodState {
         self.observed.timestamps.update(&all, now);
     }
 
-    /// Whether the next report lets the cluster reuse the pod's resources or its name.
+    /// Returns whether the next report lets the cluster reuse the pod's resources or its name.
     #[must_use]
     pub(crate) fn has_new_end(&self) -> bool {
         let stored = self.pod.as_ref().is_ok_and(|pod| has_ended(&pod.status));
@@ -335,12 +361,12 @@ impl PodState {
             ending.then(|| self.observed.terminating_since.unwrap_or(now));
     }
 
-    /// The key of the Pod object.
+    /// Returns the key of the Pod object.
     pub(crate) fn key(&self) -> ObjectKey {
         ObjectKey::new(core_v1::Pod::RESOURCE, &self.namespace, &self.name)
     }
 
-    /// Whether the pod has got its volumes, perhaps from an earlier agent.
+    /// Returns whether the pod has got its volumes, perhaps from an earlier agent.
     pub(crate) fn has_volumes(&self) -> bool {
         self.observed.volumes_ready
             || self.pod.as_ref().is_ok_and(|pod| pod.status().phase() == PodPhase::Running)
@@ -358,7 +384,7 @@ impl PodState {
         }
     }
 
-    /// The attached volumes that a setup, now or later, may mount without a record of them.
+    /// Returns the attached volumes that a setup, now or later, may mount without a record of them.
     pub(crate) fn volumes_to_mount(&self, now: Millis) -> impl Iterator<Item = &String> {
         self.attached.iter().filter(move |_| {
             !self.observed.volumes_ready
@@ -371,14 +397,17 @@ impl PodState {
             && self.pod.as_ref().is_ok_and(|pod| claims::of_pod(pod).any(|(_, key)| key == *claim))
     }
 
-    /// `namespace/name`, for logs.
+    /// Returns `namespace/name`, for logs.
     pub(crate) fn full_name(&self) -> String {
         format!("{}/{}", self.namespace, self.name)
     }
 
-    /// The pod, unless it is unreadable, deleted or removed.
+    /// Returns the pod, unless it is unreadable, deleted or removed.
     pub(crate) fn live_pod(&self) -> Option<Arc<Pod>> {
-        self.pod.as_ref().ok().filter(|_| !self.deleted && !self.removed).cloned()
+        if self.deleted || self.removed {
+            return None;
+        }
+        self.pod.as_ref().ok().cloned()
     }
 
     /// Returns the pod if its volumes must be refreshed now. A refresh never overlaps the setup or
@@ -433,7 +462,9 @@ impl PodState {
         }
     }
 
-    /// Records the result of an action and clears its mark.
+    /// Records the result of an action, and clears the mark that [`Self::begin`] has set. Nothing
+    /// is retried here: a failure is stored, so that the plan repeats the action after a back-off
+    /// and the status can show the reason.
     pub(crate) fn finish(&mut self, finished: ActionResult, now: Millis) {
         const FAILED_KILL: &str = "FailedKillPod";
 
@@ -443,6 +474,8 @@ impl PodState {
                 self.end_action(ActionKey::Volumes, result, "FailedMount", now);
             }
             ActionResult::VolumesReleased(result) => {
+                // A failed release may have unmounted only some volumes. They are then neither
+                // usable nor released.
                 self.observed.may_have_volumes = result.is_err();
                 self.observed.volumes_ready = false;
                 self.end_action(ActionKey::Volumes, result, "FailedUnmount", now);
@@ -452,6 +485,8 @@ impl PodState {
             }
             ActionResult::Image(container, result) => {
                 self.observed.busy.remove(&ActionKey::Image(container.clone()));
+                // If the container's image has changed during the pull, the result is about the old
+                // image. Dropping it makes the plan ask for the new one.
                 if !self.outdated_pulls.remove(&container) {
                     self.record_image(container, result.map(|image| image.id), now);
                 }
@@ -469,6 +504,7 @@ impl PodState {
                 self.end_action(ActionKey::Discard(id), result, FAILED_KILL, now);
             }
             ActionResult::Probed { container, id, kind, answer } => {
+                // A failed probe gets no back-off. It counts towards the probe's threshold.
                 self.observed.busy.remove(&ActionKey::Probe(container.clone(), kind));
                 let spec =
                     self.pod.as_ref().ok().and_then(|pod| kind.of(pod.container(&container)?));
@@ -486,12 +522,16 @@ impl PodState {
                 self.observed.busy.remove(&ActionKey::PreStop(id));
             }
             ActionResult::Stopped(id, result) => {
+                // The plan does not repeat a stop while `stopping` has it. After a success, the
+                // listing that shows the exit removes the entry.
                 if result.is_err() {
                     self.observed.stopping.remove(&id);
                 }
                 self.end_action(ActionKey::Stop(id), result, FAILED_KILL, now);
             }
             ActionResult::SandboxStopped(result) => {
+                // The stop has run under the key of the sandbox's creation, so that the two never
+                // overlap. Its failures have a back-off of their own.
                 self.observed.busy.remove(&ActionKey::Sandbox);
                 self.end_action(ActionKey::StopSandbox, result, FAILED_KILL, now);
             }
@@ -542,6 +582,7 @@ impl PodState {
         self.sync_at = now + MAKE_WAIT_FIRST;
     }
 
+    /// Records that the container's image is present, or counts the failed attempt to get it.
     fn record_image(
         &mut self,
         container: String,

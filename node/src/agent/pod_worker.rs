@@ -66,8 +66,9 @@ pub(super) fn finish_listing(
     true
 }
 
-/// A Node that was deleted and registered again may have another podCIDR. A sandbox with an address
-/// from the earlier one counts as lost, because a pod of another node can get the same address.
+/// Marks a sandbox as lost if its address is outside the node's podCIDR. A Node that was deleted
+/// and registered again may have another podCIDR, and a pod of another node can then get the same
+/// address.
 fn discard_foreign_sandbox(state: &mut PodState, context: &NodeContext) {
     if state.pod.as_ref().is_ok_and(|pod| context.interfaces.needs_pod_cidr(pod))
         && let Some(sandbox) = &mut state.observed.sandbox

@@ -1,5 +1,9 @@
 //! Applies the NetworkPolicies of the node's pods, and holds a container back until the rules of
 //! its pod are in effect.
+//!
+//! The rules name addresses, and a pod gets its address with its sandbox. So a new pod first gets
+//! its sandbox, then an update writes the rules for that address, and only then do its containers
+//! start. Addresses are reused, so each update also records for which pod an address stands.
 use super::object_cache::{ObjectCache, ObjectKey};
 use super::pod_state::PodState;
 use crate::limits::POLICIES_NAMED_MAX;
@@ -34,7 +38,8 @@ pub(crate) struct PolicySync {
     filter: Option<Arc<dyn PolicyFilter>>,
     /// How pods can evade the rules, whatever the cluster's settings are.
     evasion: Option<&'static str>,
-    /// `None` until an update has succeeded. The rules of an earlier agent are unknown.
+    /// The rules in effect; `None` until an update has succeeded, because the rules of an earlier
+    /// agent are unknown.
     applied: Option<AppliedPolicies>,
     /// The last update failed.
     failed: bool,
@@ -65,7 +70,7 @@ impl PolicySync {
         Self { filter, evasion, applied: None, failed: false, waiting: BTreeSet::new() }
     }
 
-    /// Whether a change of a local pod can change the rules.
+    /// Returns whether a change of a local pod can change the rules.
     pub(super) fn is_active(&self, cache: &ObjectCache) -> bool {
         self.has_rules() || cache.list(NetworkPolicy::RESOURCE).next().is_some()
     }
@@ -74,7 +79,9 @@ impl PolicySync {
         self.applied.as_ref().is_some_and(|applied| !applied.isolated.is_empty())
     }
 
-    /// Takes the inputs from the cache and the pods, and returns the call that applies them.
+    /// Takes the inputs from the cache and the pods, and returns the call that applies them. The
+    /// call also builds the rules, so that this work does not delay the loop. Its result says which
+    /// pods are isolated, which [`Self::may_start`] needs.
     pub(super) fn update<'a>(
         &self,
         cache: &ObjectCache,
@@ -88,11 +95,14 @@ impl PolicySync {
             peer_pods: cache.list_shared(PEER_PODS, None).collect(),
             peer_namespaces: cache.list_shared(PEER_NAMESPACES, None).collect(),
         };
+
+        // Find the pod behind each local address.
         let mut owners = BTreeMap::new();
         let mut closed = Vec::new();
         let pods = match self.filter {
             Some(_) => Vec::from_iter(by_address(pods)),
-            // All pods may have the machine's address.
+            // This node has no packet filter for policies, and all its pods may have the machine's
+            // address.
             None => pods.filter_map(|state| Some((address(state)?, state))).collect(),
         };
         for (address, state) in pods {
@@ -101,13 +111,19 @@ impl PolicySync {
                 Some(object) if !state.deleted => {
                     inputs.local_pods.push(LocalPod { address, object });
                 }
-                // Its policies may be gone, but a forced deletion must not free its containers.
-                _ => closed.extend(self.isolation(address, &state.uid).map(|one| (one, address))),
+                // The pod's object is deleted, and perhaps its policies too. A forced deletion must
+                // not free its containers, so each direction that was isolated now allows nothing.
+                _ => closed.extend(
+                    self.isolation(address, &state.uid).map(|direction| (direction, address)),
+                ),
             }
         }
 
         let settings = NetworkSettings(cache.get(&ObjectKey::parts()));
+        // `evasion` says how pods could get around the rules. It only leads to a warning.
         let evasion = self.evasion.or((!settings.checks_pod_sources()).then_some(CHECKS_OFF));
+
+        // If the machine is known to have no rules and needs none, the filter is not called.
         let is_clear = self.applied.is_some() && !self.has_rules() && !self.failed;
         let filter = self.filter.clone();
         Box::pin(async move {
@@ -125,7 +141,7 @@ impl PolicySync {
         })
     }
 
-    /// Returns the update's warning.
+    /// Records the rules that are now in effect, and returns the update's warning.
     pub(super) fn record_success(&mut self, applied: AppliedPolicies) -> Option<String> {
         self.failed = false;
         self.applied.insert(applied).warning.clone()
@@ -135,13 +151,13 @@ impl PolicySync {
         self.failed = true;
     }
 
-    /// The uids of the pods that [`Self::may_start`] has refused since the last call.
+    /// Returns the uids of the pods that [`Self::may_start`] has refused since the last call.
     pub(super) fn take_waiting(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.waiting)
     }
 
-    /// Whether the rules isolate the pod as its policies demand, and do not take it for an earlier
-    /// pod with its address.
+    /// Returns whether the rules isolate the pod as its policies demand, and do not take it for an
+    /// earlier pod with its address.
     pub(super) fn may_start(&mut self, state: &PodState, cache: &ObjectCache) -> bool {
         let uses_host = state.pod.as_ref().is_ok_and(|pod| pod.spec.host_network);
         if self.filter.is_none() || uses_host || injected(Bug::PodStartsBeforePolicies) {
@@ -167,7 +183,8 @@ impl PolicySync {
                 .and_then(|(applied, address)| applied.owners.get(&address));
             !self.has_rules() || owner.is_none_or(|owner| *owner == state.uid)
         } else {
-            let isolated = address.into_iter().flat_map(|one| self.isolation(one, &state.uid));
+            let isolated =
+                address.into_iter().flat_map(|address| self.isolation(address, &state.uid));
             !self.failed && required.is_subset(&isolated.collect())
         };
         if !ready {
@@ -176,7 +193,7 @@ impl PolicySync {
         ready
     }
 
-    /// The directions in which the applied rules isolate this pod at this address.
+    /// Returns the directions in which the applied rules isolate this pod at this address.
     fn isolation(&self, address: Ipv4Addr, uid: &str) -> impl Iterator<Item = Direction> {
         [Direction::Ingress, Direction::Egress].into_iter().filter(move |direction| {
             self.applied.as_ref().is_some_and(|applied| {
@@ -187,8 +204,8 @@ impl PolicySync {
     }
 }
 
-/// The address at which the pod's containers may run. Until the first listing of a restarted agent,
-/// only the status has it.
+/// Returns the address at which the pod's containers may run. Until the first listing of a
+/// restarted agent, only the status has it.
 pub(super) fn address(state: &PodState) -> Option<Ipv4Addr> {
     let pod = state.pod.as_ref().ok().filter(|pod| !pod.spec.host_network && !state.removed)?;
     match &state.observed.sandbox {
@@ -202,11 +219,12 @@ pub(super) fn address(state: &PodState) -> Option<Ipv4Addr> {
     }
 }
 
-/// If two pods seem to have the same address, the one with the newer sandbox has it.
+/// Returns the pod at each address. If two pods seem to have the same address, the one with the
+/// newer sandbox has it.
 fn by_address<'a>(pods: impl Iterator<Item = &'a PodState>) -> BTreeMap<Ipv4Addr, &'a PodState> {
     let mut pods: Vec<&PodState> = pods.collect();
     pods.sort_by_key(|state| {
-        state.observed.sandbox.as_ref().map_or(Millis::EPOCH, |one| one.created)
+        state.observed.sandbox.as_ref().map_or(Millis::EPOCH, |sandbox| sandbox.created)
     });
     pods.into_iter().filter_map(|state| Some((address(state)?, state))).collect()
 }

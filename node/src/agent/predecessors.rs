@@ -59,6 +59,7 @@ pub(super) fn reason_to_wait<'a>(
     (is_uncertain && state.observed.sandbox.is_none()).then_some(Wait::Uncertain)
 }
 
+/// Returns whether a container of the pod may run. That is unknown before the first listing.
 fn may_run(state: &PodState) -> bool {
     state.observed.active() || !state.listing.has_succeeded()
 }

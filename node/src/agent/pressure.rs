@@ -10,20 +10,21 @@ use std::collections::BTreeMap;
 /// be measured is 0.
 pub trait ResourceMeter: Send + Sync {
     fn measure(&self) -> FreeResources;
-    /// The counters of the whole machine; `None` if they cannot be read.
+    /// Returns the counters of the whole machine, or `None` if they cannot be read.
     fn counters(&self) -> Option<Counters>;
-    /// The working set of a whole pod, including the files that exited containers left in memory.
+    /// Returns the working set of a whole pod, including the files that exited containers left in
+    /// memory.
     fn pod_memory_bytes(&self, _uid: &str) -> u64 {
         0
     }
     fn pod_threads(&self, _uid: &str) -> u64 {
         0
     }
-    /// The size of the files on the node's disks that the pod has deleted, but keeps open.
+    /// Returns the size of the files on the node's disks that the pod has deleted, but keeps open.
     fn pod_deleted_file_bytes(&self, _uid: &str) -> u64 {
         0
     }
-    /// With two file systems: whether the node's claims are on that of the images.
+    /// Returns whether the node's claims are on the file system of the images, if there are two.
     fn has_claims_with_images(&self) -> bool {
         false
     }
@@ -121,15 +122,23 @@ pub(crate) struct PressureTracker {
 }
 
 impl PressureTracker {
+    /// Compares a measurement with the thresholds. Returns the Node conditions that are true, and
+    /// the shortages for which pods may be evicted. A condition can begin earlier and lasts longer
+    /// than its shortage, because keeping new pods away does less harm than evicting.
     pub(crate) fn update(
         &mut self,
         free: &FreeResources,
         settings: &ResourceSettings,
         now: rt::Instant,
     ) -> Reading {
+        // A hard threshold allows an eviction at once. `Shortage::hard` returns a shortage if the
+        // given threshold is met, so it also tests the other thresholds below.
         let hard = settings.hard.iter();
         let mut shortages: Vec<Shortage> =
             hard.filter_map(|(signal, limit)| Shortage::hard(*signal, *limit, free)).collect();
+
+        // A soft threshold raises its condition at once too, but allows an eviction only when it
+        // has been met for its whole grace period.
         let mut met = shortages.clone();
         for (&signal, &(threshold, grace)) in &settings.soft {
             let Some(shortage) = Shortage::hard(signal, threshold, free) else {
@@ -144,10 +153,13 @@ impl PressureTracker {
 
         // With one file system, the signals of imagefs repeat those of nodefs.
         if free.image_bytes.is_none() {
-            shortages.sort_by_key(|one| (one.is_soft, one.signal.resource(), one.signal));
-            shortages.dedup_by_key(|one| (one.is_soft, one.signal.resource()));
+            shortages.sort_by_key(|shortage| {
+                (shortage.is_soft, shortage.signal.resource(), shortage.signal)
+            });
+            shortages.dedup_by_key(|shortage| (shortage.is_soft, shortage.signal.resource()));
         }
 
+        // A condition ends only when none of its thresholds was met for the transition period.
         self.last_met.retain(|pressure, at| {
             let stays = now.since(*at) < settings.transition_period
                 || met.iter().any(|shortage| shortage.signal.pressure() == *pressure);

@@ -1,6 +1,10 @@
 //! Records the credentials with which images were pulled (KEP-2535, "Ensure Secret Pulled Images").
 //! A pod may use such an image without asking the registry only if it has one of those credentials.
 //! An image without a record was imported or pulled anonymously, and every pod may use it.
+//!
+//! The runtime stores an image before the agent can record its credentials. A crash in between must
+//! not make a private image public, so an *intent* is saved before each pull with credentials. An
+//! image that may stem from an unfinished intent must be pulled again.
 use crate::limits::{PULL_RECORD_KEYS_MAX, PULL_RECORDS_UNCHECKED_MAX};
 use crate::runtime::{ImageInfo, Runtime, RuntimeError};
 use crate::state_file::StateFile;
@@ -14,17 +18,17 @@ use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 pub struct PullRecords {
     file: Option<Arc<dyn StateFile>>,
     sharing: ImageSharing,
-    /// `None` until the file has been read.
+    /// The records; `None` until the file has been read.
     records: Mutex<Option<Records>>,
 }
 
 /// Which pods may use an image that was pulled with credentials.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ImageSharing {
-    /// Those with valid credentials (kubelet: `NeverVerifyPreloadedImages`).
+    /// Only pods with valid credentials may use it (kubelet: `NeverVerifyPreloadedImages`).
     #[default]
     WithCredentials,
-    /// All (kubelet: `NeverVerify`).
+    /// All pods may use it (kubelet: `NeverVerify`).
     WithAll,
 }
 
@@ -40,7 +44,7 @@ pub(crate) struct Pull<'a> {
 
 #[derive(Default, Serialize, Deserialize)]
 struct Records {
-    /// By the ID of the image.
+    /// The credentials that give access to each image, by the image's ID.
     images: BTreeMap<String, Access>,
     /// The pulls with credentials that have not ended, by the name of the image. The runtime may
     /// have the image before it has a record.
@@ -71,7 +75,8 @@ impl PullRecords {
         Self { file: Some(file), sharing, records: Mutex::default() }
     }
 
-    /// Whether a pod whose credentials have `keys` may use the present image `id` by `name`.
+    /// Returns whether a pod whose credentials have `keys` may use the present image `id` by
+    /// `name`.
     pub(crate) async fn allow(
         &self,
         name: &str,
@@ -132,6 +137,7 @@ impl PullRecords {
         Ok(())
     }
 
+    /// Saves the intent of a pull. The caller keeps the returned value while the pull runs.
     async fn begin(&self, pull: &Pull<'_>) -> Result<Arc<()>, RuntimeError> {
         let mut records = self.lock().await?;
         // An interrupted pull may have left the image. It needs a record before the intent ends.
@@ -177,7 +183,7 @@ impl PullRecords {
 }
 
 impl Records {
-    /// Whether a pull with credentials that has not ended may have brought the image.
+    /// Returns whether a pull with credentials that has not ended may have brought the image.
     fn is_unfinished(&self, name: &str, id: &str) -> bool {
         self.intents.get(name).is_some_and(|intent| intent.previous.as_deref() != Some(id))
     }

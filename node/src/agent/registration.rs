@@ -20,12 +20,12 @@ pub(super) struct Registration {
     settings: SettingsWriter,
     /// The time of the next update.
     at: Option<Millis>,
-    /// `None` until the agent has looked for drivers.
+    /// The CSI drivers that have registered; `None` until the agent has looked for them.
     csi_drivers: Option<Vec<CsiNodeDriver>>,
 }
 
 impl Registration {
-    /// The time of the next update; `None` without a session.
+    /// Returns the time of the next update, or `None` without a session.
     pub(super) fn next_update(&self, context: &NodeContext) -> Option<Millis> {
         if context.outbox.connected { self.at } else { None }
     }
@@ -54,8 +54,8 @@ impl Registration {
         }
     }
 
-    /// A node that has never had a driver has no CSINode. Each update of the Node repeats the
-    /// message, so a lost one does no harm.
+    /// Sends the list of CSI drivers, unless the node has never had one and so needs no CSINode.
+    /// Each update of the Node repeats the message, so a lost one does no harm.
     fn send_csi_drivers(&self, context: &NodeContext) {
         let listed = context.node().and_then(|node| node.metadata().annotations().get(NODE_IDS));
         if let Some(drivers) = &self.csi_drivers
@@ -117,7 +117,7 @@ impl Registration {
         };
         let mut node = node_object::build(&facts, context.node(), rt::wall());
         let counts =
-            context.interfaces.devices.iter().flat_map(|one| one.counts().borrow().clone());
+            context.interfaces.devices.iter().flat_map(|devices| devices.counts().borrow().clone());
         for (resource, count) in counts {
             Node::FIELD.status().capacity().insert(&mut node, &resource, count.all.to_string());
             Node::FIELD.status().allocatable().insert(
@@ -140,7 +140,7 @@ impl Registration {
         self.at = Some(now + pause);
     }
 
-    /// Why the node cannot run pods.
+    /// Returns the reason why the node cannot run pods, if there is one.
     fn not_ready(&self, context: &NodeContext) -> Option<&str> {
         if context.shutting_down_since.is_some() {
             return Some(shutdown::NOT_READY);

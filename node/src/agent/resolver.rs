@@ -27,9 +27,9 @@ pub(crate) struct PodDefaults {
     pub(crate) node_limits: Option<crate::pod::resources::Limits>,
 }
 
-/// The DNS server for pods: the node's own, at the first address of its podCIDR. If the Service
-/// `kube-system/kube-dns` has a selector, the operator runs another server, and pods use the
-/// Service's address.
+/// Returns the DNS server for pods: the node's own, at the first address of its podCIDR. If the
+/// Service `kube-system/kube-dns` has a selector, the operator runs another server, and pods use
+/// the Service's address.
 #[must_use]
 pub(crate) fn server(service: Option<Service<'_>>, range: Option<Cidr>) -> Option<String> {
     let custom =
@@ -38,8 +38,8 @@ pub(crate) fn server(service: Option<Service<'_>>, range: Option<Cidr>) -> Optio
     custom.or_else(|| range.map(|range| range.gateway().to_string()))
 }
 
-/// The pod's resolver configuration by its `dnsPolicy`, and warnings for Events. Without a cluster
-/// DNS server, pods get the host's.
+/// Returns the pod's resolver configuration by its `dnsPolicy`, and warnings for Events. Without a
+/// cluster DNS server, pods get the host's.
 #[must_use]
 pub(crate) fn pod_dns(pod: &Pod, defaults: &PodDefaults) -> (Dns, Vec<String>) {
     let spec = &pod.spec;
@@ -74,19 +74,18 @@ pub(crate) fn pod_dns(pod: &Pod, defaults: &PodDefaults) -> (Dns, Vec<String>) {
     (dns, warnings)
 }
 
-/// The host's configuration. Pods cannot reach a server on the host's loopback, so the node's DNS
-/// server forwards to it.
+/// Returns the host's configuration. Pods cannot reach a server on the host's loopback, so the
+/// node's DNS server forwards to it.
 fn host_dns(defaults: &PodDefaults, host_network: bool) -> Dns {
     let mut dns = defaults.resolver.clone();
     if let Some(own) = defaults.dns.as_ref()
         && !host_network
     {
-        let loopback =
-            |server: &String| server.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-        dns.servers
-            .iter_mut()
-            .filter(|server| loopback(server))
-            .for_each(|server| server.clone_from(own));
+        for server in &mut dns.servers {
+            if server.parse::<IpAddr>().is_ok_and(|address| address.is_loopback()) {
+                server.clone_from(own);
+            }
+        }
     }
     dns
 }
@@ -95,7 +94,7 @@ fn host_dns(defaults: &PodDefaults, host_network: bool) -> Dns {
 fn apply_limits(dns: &mut Dns) -> Vec<String> {
     for list in [&mut dns.servers, &mut dns.searches] {
         let mut unique = std::collections::BTreeSet::new();
-        list.retain(|one| unique.insert(one.clone()));
+        list.retain(|entry| unique.insert(entry.clone()));
     }
     let mut warnings = Vec::new();
     if dns.servers.len() > SERVERS_MAX {

@@ -20,7 +20,7 @@ pub struct ResourceSettings {
     pub images_target: Threshold,
     /// An image stays for this long after a container has started from it.
     pub image_age_min: Duration,
-    /// `None` reserves a share of the machine's memory.
+    /// The memory that pods cannot have; `None` reserves a share of the machine's memory.
     pub reserved_memory_bytes: Option<u64>,
     pub reserved_millicores: u64,
     /// The time for all pods to stop, and the part of it that belongs to critical pods.
@@ -58,7 +58,7 @@ impl Default for ResourceSettings {
 }
 
 impl ResourceSettings {
-    /// The memory that pods may request on a machine with `total` bytes.
+    /// Returns the memory that pods may request on a machine with `total` bytes.
     pub(super) fn allocatable_memory(&self, total: u64) -> u64 {
         let threshold = self.hard.get(&Signal::Memory).map_or(0, |threshold| threshold.of(total));
         self.unreserved_memory(total).saturating_sub(threshold)

@@ -1,5 +1,15 @@
 //! Decides when the state file is written, and defers the report of a pod's end while the file
 //! could start that pod again. Pure.
+//!
+//! Suppose that the node reports the end of `db-0`, and its replacement starts on another node. If
+//! this node then rebooted without a member, and its file still named `db-0`, two copies would run.
+//! So the report waits until a file without that pod is on the disk.
+//!
+//! # What must stay true
+//!
+//! - At most one save runs at a time.
+//! - `on_disk` has every pod that the file may name after a power loss. During a save, these are
+//!   the pods of both the old and the new file.
 use crate::limits::{MAKE_WAIT_MAX, SAVE_BYTES_PER_SECOND, SAVE_PAUSE_MIN};
 use model::backoff::doubling;
 use std::collections::BTreeSet;
@@ -92,13 +102,14 @@ impl SaveSchedule {
         self.due && self.saving.is_none()
     }
 
-    /// Whether a save is running, or starts without a pause.
+    /// Returns whether a save is running, or starts without a pause.
     pub(crate) fn is_busy(&self) -> bool {
         self.due || self.saving.is_some()
     }
 
     /// Marks a save of these pods as running.
     pub(crate) fn begin(&mut self, pods: BTreeSet<String>) {
+        assert!(self.saving.is_none(), "two saves of one file never overlap");
         if let Some(on_disk) = &mut self.on_disk {
             on_disk.extend(pods.iter().cloned());
         }
@@ -107,9 +118,11 @@ impl SaveSchedule {
         self.due = false;
     }
 
-    /// Returns the pods whose reports were deferred. The caller must try them again.
+    /// Records the result of the running save. Returns the pods whose reports were deferred, which
+    /// the caller must try again.
     pub(crate) fn finish(&mut self, result: &SaveResult) -> BTreeSet<String> {
         let saved = self.saving.take();
+        assert!(saved.is_some(), "only a running save has a result");
         self.failures = self.failures.saturating_add(1);
         match result {
             SaveResult::Saved { bytes } => {

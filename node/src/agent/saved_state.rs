@@ -33,7 +33,7 @@ pub(crate) struct SavedPod {
 }
 
 impl SavedState {
-    /// Copies the objects without parsing them.
+    /// Returns the content of the file. It copies the objects without parsing them.
     pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
         let facts = serde_json::to_string(self).map_err(|error| error.to_string())?;
         let mut content = first_line(&[]);

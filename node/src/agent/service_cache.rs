@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// All keys are `<namespace>/<name>`.
+/// The Services and EndpointSlices of the cluster. All keys are `<namespace>/<name>`.
 #[derive(Debug, Default)]
 pub(crate) struct ServiceCache {
     services: BTreeMap<String, Arc<str>>,
@@ -78,7 +78,7 @@ impl ServiceCache {
         Ok(key)
     }
 
-    /// Returns whether the Service existed.
+    /// Removes a Service, and returns whether it existed.
     pub(crate) fn remove_service(&mut self, key: &str) -> bool {
         let Some(old) = self.services.remove(key) else { return false };
         self.bytes -= old.len();
@@ -86,7 +86,7 @@ impl ServiceCache {
         true
     }
 
-    /// Returns whether the slice existed.
+    /// Removes a slice, and returns whether it existed.
     pub(crate) fn remove_slice(&mut self, key: &str) -> bool {
         let Some((owner, old)) = self.slices.remove(key) else { return false };
         self.bytes -= old.len();
@@ -101,7 +101,8 @@ impl ServiceCache {
             || !service.status().load_balancer().ingress().is_empty();
         set_membership(&mut self.exposed, key, is_exposed);
         if set_membership(&mut self.wide, key, is_wide(service)) {
-            // Their shares depend on their number.
+            // The wide Services of a namespace share one limit on their rules, so each one's share
+            // changes with their number.
             let prefix = service_key(split_service_key(key).0, "");
             let others = self.wide.range(prefix.clone()..);
             self.changed.extend(others.take_while(|other| other.starts_with(&prefix)).cloned());
@@ -109,7 +110,7 @@ impl ServiceCache {
         self.changed.insert(key.to_owned());
     }
 
-    /// The Services whose rules or names may have changed since the last call.
+    /// Returns the Services whose rules or names may have changed since the last call.
     pub(crate) fn take_changed(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.changed)
     }
@@ -137,7 +138,7 @@ impl ServiceCache {
         services.map(|(_, json)| json.clone()).collect()
     }
 
-    /// A Service and its slices, which are ordered by name.
+    /// Returns a Service and its slices, which are ordered by name.
     pub(crate) fn objects(&self, key: &str) -> ServiceObjects {
         let owned = self.owners.range((key.to_owned(), String::new())..);
         let owned = owned.take_while(|(owner, _)| owner == key);
@@ -149,7 +150,7 @@ impl ServiceCache {
         keys.into_iter().map(|key| (key.clone(), self.objects(&key))).collect()
     }
 
-    /// All Services that exist.
+    /// Returns all Services that exist.
     pub(crate) fn all(&self) -> ServiceMap {
         self.select(self.services.keys().cloned())
     }
@@ -158,7 +159,7 @@ impl ServiceCache {
         count_by_namespace(self.wide.iter().map(|key| split_service_key(key).0))
     }
 
-    /// The Services with external IPs or load balancer addresses.
+    /// Returns the Services with external IPs or load balancer addresses.
     pub(crate) fn exposed(&self) -> &BTreeSet<String> {
         &self.exposed
     }
@@ -168,7 +169,7 @@ impl ServiceCache {
     }
 }
 
-/// Returns whether the set has changed.
+/// Adds `key` to the set or removes it. Returns whether the set has changed.
 fn set_membership(set: &mut BTreeSet<String>, key: &str, is_member: bool) -> bool {
     if is_member { set.insert(key.to_owned()) } else { set.remove(key) }
 }

@@ -24,7 +24,7 @@ pub(super) struct ProxySettings {
     pub(super) own: Option<Cidr>,
     /// The other nodes with the same address.
     pub(super) others: Vec<Route>,
-    /// Those of `others` with which the node shares the machine's ports.
+    /// The nodes among `others` with which this node shares the machine's ports.
     pub(super) neighbours: Vec<String>,
     pub(super) dns_address: Option<Ipv4Addr>,
     pub(super) service_ranges: BTreeSet<Cidr>,
@@ -33,7 +33,7 @@ pub(super) struct ProxySettings {
 
 #[derive(Default)]
 pub(super) struct ProxySync {
-    /// `None`: the next update replaces the whole table.
+    /// The settings of the last update. With `None`, the next update replaces the whole table.
     applied: Option<ProxySettings>,
     /// The Services for the next update.
     pub(super) pending: BTreeSet<String>,
@@ -57,8 +57,11 @@ impl ProxySync {
         }
     }
 
-    /// Returns the call that updates the proxy. Its result lists all unserved ports, given those of
-    /// the last update.
+    /// Returns the call that updates the proxy. It passes only the changed Services if it can, so
+    /// that one change does not cost more in a larger cluster.
+    ///
+    /// `unserved` are the ports that the node could not serve after the last update. The call
+    /// returns the new list for all Services.
     pub(super) fn update(
         &mut self,
         proxy: Arc<dyn ServiceProxy>,
@@ -66,11 +69,18 @@ impl ProxySync {
         cache: &ObjectCache,
         unserved: &[UnservedPort],
     ) -> BoxFuture<'static, Result<Vec<UnservedPort>, String>> {
+        // The rules of every Service depend on the settings, so new settings replace the table.
         let is_whole = self.applied.replace(settings.clone()).as_ref() != Some(&settings);
         let mut pending = std::mem::take(&mut self.pending);
+
+        // The Services of this update are judged anew. The others keep their unserved ports.
         let mut unserved = unserved.to_vec();
         let count = unserved.len();
         unserved.retain(|port| !is_whole && !pending.contains(&port.service));
+
+        // No Service may take an address of a node or a pod. Collecting those addresses costs more
+        // with each node, so it waits until a Service needs them: one that had an unserved port, or
+        // one with an external address.
         let needs_routes = unserved.len() < count || !pending.is_disjoint(cache.services.exposed());
         if is_whole || (self.cluster_is_outdated && needs_routes) {
             let (mut pods, nodes): (BTreeSet<_>, _) =
@@ -86,6 +96,7 @@ impl ProxySync {
             pending = all.chain([API_SERVICE.to_owned()]).collect();
         }
 
+        // The loop only copies the texts. The call decodes them and builds the table in its task.
         let inputs = TableInputs {
             services: cache.services.select(pending),
             members: settings.members.clone(),
@@ -93,6 +104,8 @@ impl ProxySync {
         };
         let cluster = self.cluster.clone();
         Box::pin(async move {
+            // `own` is this node's podCIDR. `others` are the other nodes with the same address, and
+            // `neighbours` those of them with which this node shares the machine's ports.
             let ProxySettings { node, address, own, others, dns_address, .. } = &settings;
             let neighbours: Vec<&str> = settings.neighbours.iter().map(String::as_str).collect();
             let host = Host {
@@ -113,6 +126,7 @@ impl ProxySync {
             };
             unserved.extend(left_out);
             unserved.extend(result.map_err(|error| error.to_string())?);
+            // A fixed order lets the caller see whether the list has changed.
             unserved.sort_by(|first, second| first.service.cmp(&second.service));
             Ok(unserved)
         })

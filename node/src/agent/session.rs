@@ -53,6 +53,8 @@ pub(crate) async fn run_session(
     }
 }
 
+/// Greets the member, and then forwards messages until the session ends. `on_welcome` is called
+/// when the member has accepted the node. An error means that the greeting has failed.
 async fn exchange_messages(
     session: &Session,
     node: &str,
@@ -63,6 +65,9 @@ async fn exchange_messages(
 ) -> Result<SessionEnd, LinkError> {
     let closed = |error: &str| LinkError::Closed(error.into());
     let (mut sender, mut receiver) = session.open().await?;
+
+    // The hello says what the node has, so that the member can continue from there. If objects have
+    // arrived since the last bookmark, no revision describes the cache, and 0 asks for all.
     let hello = FromNode::Hello {
         node: node.into(),
         seen: if seen.log.is_past_position { 0 } else { seen.revision },
@@ -76,6 +81,9 @@ async fn exchange_messages(
     let first = rt::timeout(WELCOME_MAX, receiver.json::<ToNode>()).await;
     let first = first.ok_or_else(|| closed("the member did not answer in time"))??;
     let first = first.ok_or_else(|| closed("the member gave no answer"))?;
+
+    // The generation is checked before the node takes anything from this member, even the name of a
+    // leader. A member from before a recovery has a history that the cluster has given up.
     let features = match &first {
         ToNode::Elsewhere { leader, generation } => {
             seen.log.check(*generation)?;
@@ -101,6 +109,8 @@ async fn exchange_messages(
     // A lost feature counts at once, and a new one when all its objects have arrived.
     *seen.features = seen.features.shared_with(&features);
     let on_bookmark = || seen.features.clone_from(&features);
+
+    // Both directions run at once, and the first failure ends the session.
     let exchanging = rt::race(
         receive(receiver, inbox, seen.log, seen.monitor, on_bookmark),
         send(sender, outbox, seen.monitor),
@@ -108,6 +118,7 @@ async fn exchange_messages(
     Ok(SessionEnd::Failed(rt::race(exchanging, session.closed()).await))
 }
 
+/// Passes the member's messages to `inbox`, and returns the error that ends the stream.
 async fn receive(
     mut receiver: Receiver,
     inbox: &mpsc::Sender<ToNode>,
@@ -126,6 +137,8 @@ async fn receive(
                 if matches!(message, ToNode::Pong { .. }) {
                     continue;
                 }
+                // The session can be cancelled at this wait. So the message is noted only
+                // afterwards, when it is certain to reach the loop.
                 let Ok(place) = inbox.reserve().await else {
                     return LinkError::Closed("the agent is stopping".into());
                 };
@@ -141,6 +154,7 @@ async fn receive(
     }
 }
 
+/// Sends the messages of `outbox`, and returns the error that ends the stream.
 async fn send(
     mut sender: Sender,
     outbox: &mut mpsc::Receiver<FromNode>,

@@ -42,9 +42,9 @@ impl ShortageHistory {
         }
     }
 
-    /// The pod's share, without its request and priority. An eviction frees nothing of a claim,
-    /// but stops its growth. So a claim counts with what exceeds its size, or with what it has
-    /// gained during the shortage.
+    /// Returns the pod's share, without its request and priority. An eviction frees nothing of a
+    /// claim, but stops its growth. So a claim counts with what exceeds its size, or with what it
+    /// has gained during the shortage.
     pub(super) fn consumer(&self, uid: &str, remedy: Remedy, measured: &Measurement) -> Consumer {
         let own = measured.pods.get(uid);
         let used = own.map_or(0, |own| own.own);

@@ -58,12 +58,14 @@ pub(super) fn end_interrupted(state: &mut PodState, context: &NodeContext) {
     }
 }
 
-/// A pod that serves is first reported as not ready. Its hooks and stop signals wait until the
-/// member has stored that, and the Service proxies have had time to follow.
+/// Ends a pod for the shutdown. A pod that serves is first reported as not ready. Its hooks and
+/// stop signals wait until the member has stored that, and the Service proxies have had time to
+/// follow.
 fn stop(state: &mut PodState, kill_at: Millis, context: &NodeContext, now: Millis) {
     let Ok(pod) = &state.pod else { return };
     let mut conditions = pod.status().conditions().iter();
-    let is_ready = conditions.any(|one| one.r#type() == POD_READY && one.status().is_true());
+    let is_ready =
+        conditions.any(|condition| condition.r#type() == POD_READY && condition.status().is_true());
     let stop_at = match &state.observed.evicted {
         None if !state.holds_resources() => return,
         None if is_ready && context.outbox.connected && state.should_run(now) => {
@@ -80,8 +82,8 @@ fn stop(state: &mut PodState, kill_at: Millis, context: &NodeContext, now: Milli
     }
 }
 
-/// With a member, the pod's end must be stored and its volumes unmounted, so that another node can
-/// take over.
+/// Returns whether the shutdown need not wait for the pod any longer. With a member, the pod's end
+/// must be stored and its volumes unmounted, so that another node can take over.
 fn is_finished(state: &PodState, context: &NodeContext) -> bool {
     let is_stored = state.pod.as_ref().is_ok_and(|pod| terminal_phase(pod).is_some());
     let is_released = is_stored && !state.observed.uses_plugins;

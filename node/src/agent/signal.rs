@@ -78,8 +78,8 @@ impl Pressure {
         }
     }
 
-    /// The condition's reason and message. They have no numbers, so that a new measurement does not
-    /// rewrite the Node.
+    /// Returns the condition's reason and message. They have no numbers, so that a new measurement
+    /// does not rewrite the Node.
     pub(crate) fn describe(self, active: bool) -> (&'static str, &'static str) {
         match (self, active) {
             (Self::Memory, false) => {

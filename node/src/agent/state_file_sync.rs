@@ -103,6 +103,8 @@ impl StateFileSync {
         });
     }
 
+    /// Handles the end of a wait, a read or a save. A member's objects are newer than those of the
+    /// file, so the file is not used while there is a session or after one has sent all objects.
     pub(super) fn handle(&mut self, event: OfflineEvent, context: &NodeContext) -> FollowUp {
         match event {
             OfflineEvent::Waited(_) | OfflineEvent::Read(..) if context.cache_synced => {}
@@ -154,13 +156,19 @@ impl StateFileSync {
         });
     }
 
-    /// Starts the next save or the pause before it, and sends a waiting Event.
+    /// Starts the next save or the pause before it, and sends a waiting Event. The loop calls it
+    /// after every event, so it only starts tasks and never waits for the disk.
+    ///
+    /// The result can name pods whose reports have waited for a save, and which the loop must now
+    /// send.
     pub(super) fn sync(
         &mut self,
         pods: &PodManager,
         context: &mut NodeContext,
         now: Millis,
     ) -> FollowUp {
+        // A save that hangs returns no error, but holds back the reports of ended pods. So it gets
+        // a warning, which becomes an Event as soon as there is a session.
         if self.saving_since.take_if(|since| rt::now().since(*since) > SAVE_SLOW).is_some() {
             let error = format!("writing the state file takes more than {} s", SAVE_SLOW.as_secs());
             let effect = "the node cannot report the end of a pod; check its disk";
@@ -171,23 +179,33 @@ impl StateFileSync {
         {
             context.outbox.record_node_event(&event);
         }
+
+        // A change first starts a pause, in which further changes are collected for the same save.
         self.sync_cluster_file(context);
         if let Some(pause) = self.saves.begin_pause() {
             send_after(pause, OfflineEvent::PauseEnded, context);
         }
+
+        // The old file must be read before it is replaced. Only it knows which pods the last
+        // shutdown has interrupted.
         let Some(interrupted) = &self.interrupted else { return FollowUp::None };
         if !self.saves.is_due() {
             return FollowUp::None;
         }
 
+        // If the operator has switched the file off, a save without content removes it.
         let enabled = context.cache.choice(Part::StateFile) == Choice::Builtin;
         let saved = enabled.then(|| state_to_save(pods, interrupted, context, now));
+
+        // When the Services move to or from the second file, that file must follow at once.
         let is_split = saved.as_ref().is_some_and(|saved| saved.is_split);
         if self.is_split.replace(is_split) != Some(is_split) {
             self.cluster_saves.hurry();
             self.sync_cluster_file(context);
         }
         self.saves.begin(saved.iter().flat_map(|saved| saved.pods.keys().cloned()).collect());
+
+        // The file is removed already. The save still counts, so that deferred reports are sent.
         if self.switched_off && !enabled {
             return self.finish_save(&SaveResult::Saved { bytes: 0 });
         }
@@ -222,6 +240,7 @@ impl StateFileSync {
         });
     }
 
+    /// Warns about a failed save, and returns the reports that have waited for the save.
     fn finish_save(&mut self, result: &SaveResult) -> FollowUp {
         self.saving_since = None;
         match result {
@@ -253,8 +272,9 @@ fn send_after(pause: Duration, event: OfflineEvent, context: &NodeContext) {
     });
 }
 
-/// Leaves out the pods that have ended or are terminating, and the Secrets that no other pod and no
-/// volume needs.
+/// Collects what an agent needs to run the node's pods without a member. It leaves out the pods
+/// that have ended or are terminating, so that they never start again. It also leaves out the
+/// Secrets that no saved pod and no volume needs, because the file is not encrypted.
 fn state_to_save(
     pods: &PodManager,
     interrupted: &BTreeSet<String>,
@@ -262,16 +282,12 @@ fn state_to_save(
     now: Millis,
 ) -> SavedState {
     let mut saved = SavedState { domain: context.defaults.domain.clone(), ..SavedState::default() };
+    // An interrupted pod stays listed until a member has stored its end, also over further reboots.
     saved.interrupted.extend(interrupted.iter().cloned());
     saved.interrupted.extend(pods.select(|state| state.is_interrupted(now)));
 
     let mut needed = BTreeSet::new();
-    // Without a member, nothing replaces a server that the shutdown stops, so it must run again.
-    let is_kept = |state: &&PodState| {
-        let returns = state.is_shutting_down(now) && !state.is_interrupted(now);
-        state.should_run(now) || (!context.outbox.connected && returns)
-    };
-    for state in pods.iter().filter(is_kept) {
+    for state in pods.iter().filter(|state| runs_after_reboot(state, context, now)) {
         let key = state.key();
         let secrets = context.cache.get(&key).into_iter().flat_map(references::secrets);
         needed.extend(secrets.map(|name| ObjectKey::new(Secret::RESOURCE, &state.namespace, name)));
@@ -288,9 +304,21 @@ fn state_to_save(
     };
     let objects = context.cache.texts().filter(|(key, _)| is_needed(key));
     saved.objects = objects.map(|(key, json)| (key.resource.clone(), json.clone())).collect();
+
+    // Many Services get a file of their own, so that a change of a pod does not write them again.
     saved.is_split = context.cache.cluster_wide_bytes() > SAVE_TOGETHER_BYTES_MAX;
     if !saved.is_split {
         saved.objects.extend(context.cache.cluster_wide_texts());
     }
     saved
+}
+
+/// Returns whether the state file should start the pod again after a reboot.
+fn runs_after_reboot(state: &PodState, context: &NodeContext, now: Millis) -> bool {
+    if state.should_run(now) {
+        return true;
+    }
+    // Without a member, nothing replaces a server that the shutdown stops, so it must run again.
+    let is_stopped_server = state.is_shutting_down(now) && !state.is_interrupted(now);
+    is_stopped_server && !context.outbox.connected
 }

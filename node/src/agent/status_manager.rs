@@ -1,5 +1,12 @@
 //! Generates the statuses of pods, and reports them until the member acknowledges them (kubelet:
 //! `pkg/kubelet/status`).
+//!
+//! There is no queue of statuses. Each sync of a pod generates its whole status anew, and sends it
+//! if it differs from the last acknowledged one. So the next sync repairs a lost report.
+//!
+//! A report that was refused, or whose session has ended, may still be written later, even after a
+//! newer one. From then on the pod's status is *in doubt*, and the agent repeats it whenever the
+//! stored status changes.
 use super::clock;
 use super::context::NodeContext;
 use super::events::back_offs;
@@ -20,7 +27,7 @@ use std::collections::BTreeMap;
 
 pub(super) struct StatusManager {
     host: HostInfo,
-    /// By the pod's uid.
+    /// The reports of each pod, by uid.
     reports: BTreeMap<String, Reports>,
     /// The present session has sent all pods. Before that, a status could follow from a deletion
     /// that a recovery has taken back.
@@ -41,14 +48,16 @@ impl StatusManager {
         ip.clone_into(&mut self.host.ip);
     }
 
-    /// Sends the pod's status if it has changed. A step of its preparation waits for the next ones.
-    /// The end of a pod waits while the state file could start that pod again.
+    /// Generates the pod's status, and sends it if the member does not have it yet. For a pod that
+    /// has been removed from the node, it reports the removal instead.
     pub(super) fn report(
         &mut self,
         state: &mut PodState,
         saves: &mut SaveSchedule,
         context: &mut NodeContext,
     ) {
+        // The session must first have sent all pods. Otherwise a status could follow from a
+        // deletion that a recovery has taken back.
         let can_report = context.outbox.connected && self.has_current_pods;
         // Before the first listing, a restarted agent would report running containers as waiting.
         if !can_report || state.deleted || !state.listing.has_succeeded() {
@@ -56,6 +65,7 @@ impl StatusManager {
         }
 
         let now = clock::now();
+        // The status is `None` if the pod has been removed from the node.
         let status = self.generate(state, now);
         if let Some(status) = &status {
             let previous = state.status.as_ref().map(PodStatus::new);
@@ -69,16 +79,24 @@ impl StatusManager {
         }
 
         let stored = state.pod.as_ref().map_or(&Value::Null, |pod| pod.status().json());
-        // A report of an earlier agent may also be on its way.
+        // If the pod ran before this agent started, a report of the earlier agent may still be on
+        // its way, and overwrite a newer one. So the stored status is watched from the start.
         let was_reported = PodStatus::new(stored).phase() == PodPhase::Running;
         let new = || Reports { watched: was_reported.then_some(Value::Null), ..Reports::default() };
         let reports = self.reports.entry(state.uid.clone()).or_insert_with(new);
+        // This makes a status that is in doubt due again if the stored one has changed.
         reports.follow(stored);
-        if !reports.is_due(status.as_ref(), now)
-            || (state.has_new_end() && saves.defer_report(&state.uid))
-        {
+        if !reports.is_due(status.as_ref(), now) {
             return;
         }
+
+        // The cluster may replace a pod that has ended. So the end is reported only when the state
+        // file can no longer start that pod after a reboot.
+        if state.has_new_end() && saves.defer_report(&state.uid) {
+            return;
+        }
+
+        // A step before the first container waits briefly for the next ones, which saves writes.
         if let (Some(status), Ok(pod)) = (&status, &state.pod)
             && let Some(until) = reports.delay(PodStatus::new(status), pod.status(), now)
         {
@@ -95,7 +113,7 @@ impl StatusManager {
         }
     }
 
-    /// Returns `None` if the pod has been removed from the node.
+    /// Returns the pod's present status, or `None` if the pod has been removed from the node.
     fn generate(&self, state: &PodState, now: Millis) -> Option<Value> {
         if state.removed {
             return None;
@@ -178,12 +196,15 @@ fn report_message(
     Ok(FromNode::Status { id, resource: Pod::RESOURCE.into(), namespace, name, uid, status })
 }
 
-/// Whether no container has started, and nothing has failed.
+/// Returns whether no container has started, and nothing has failed.
 fn is_preparing(status: PodStatus<'_>) -> bool {
-    let waits = |container: ContainerStatus<'_>| {
-        matches!(container.state().waiting().reason(), "ContainerCreating" | "PodInitializing")
-    };
-    status.phase() == PodPhase::Pending && status::container_statuses(status).all(waits)
+    status.phase() == PodPhase::Pending
+        && status::container_statuses(status).all(awaits_first_start)
+}
+
+/// Returns whether the container waits for one of the usual steps before its start.
+fn awaits_first_start(container: ContainerStatus<'_>) -> bool {
+    matches!(container.state().waiting().reason(), "ContainerCreating" | "PodInitializing")
 }
 
 /// The reports of one pod. A report without a status tells of the pod's removal.
@@ -205,7 +226,8 @@ struct SentReport {
     at: Millis,
 }
 
-/// The same report is retried with back-off; a different one is sent immediately.
+/// A report that the member has refused. The same report is retried with back-off, and a different
+/// one is sent immediately.
 struct RefusedReport {
     status: Option<Value>,
     /// Consecutive refusals.
@@ -214,13 +236,14 @@ struct RefusedReport {
 }
 
 impl Reports {
-    /// A report may have been written, or may be written after a later one that changes nothing.
+    /// Records that the outcome of a report is unknown. It may have been written, or may be written
+    /// after a later one that changes nothing.
     fn doubt(&mut self) {
         self.acknowledged = None;
         self.watched.get_or_insert_default();
     }
 
-    /// In doubt, each change of the stored status makes the present one due again.
+    /// Makes the present status due again if it is in doubt and the stored status has changed.
     fn follow(&mut self, stored: &Value) {
         if self.sent.is_none() && self.watched.as_ref().is_some_and(|last| last != stored) {
             self.acknowledged = None;
@@ -228,7 +251,7 @@ impl Reports {
         }
     }
 
-    /// Whether to send `status` now: it has changed, or its acknowledgement is overdue.
+    /// Returns whether to send `status` now: it has changed, or its acknowledgement is overdue.
     fn is_due(&self, status: Option<&Value>, now: Millis) -> bool {
         match (&self.sent, &self.refused) {
             (Some(sent), _) if sent.status.as_ref() == status => {
@@ -267,7 +290,7 @@ impl Reports {
         }
     }
 
-    /// Returns the time of the retry.
+    /// Records that the member has refused the last report, and returns the time of the retry.
     fn refuse(&mut self, now: Millis) -> Millis {
         let status = self.sent.take().and_then(|sent| sent.status);
         self.doubt();

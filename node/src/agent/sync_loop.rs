@@ -5,6 +5,26 @@
 //! The loop never waits for the runtime, the network or a disk: its handlers are not `async`. Each
 //! such call runs in its own task and returns as a [`LoopEvent`], so a call that hangs delays only
 //! the pod that needs it.
+//!
+//! # The sync of a pod
+//!
+//! 1. Something concerns the pod: its object changes, the runtime announces a change, an action
+//!    ends, or a timer is due. Each of these only requests a *listing* of the pod's containers.
+//! 2. The listing arrives, and replaces the pod's observed state.
+//! 3. `sync_pod` starts the actions of the plan, and reports the status.
+//! 4. The end of each action leads back to step 1, until the plan is empty.
+//!
+//! The plan depends on the state and not on the event, and each pod is also listed periodically. So
+//! a missed change of a container only causes a delay.
+//!
+//! # What must stay true
+//!
+//! - The result of an action counts only together with a listing that began after it. Otherwise a
+//!   container could start twice (`listing.rs`).
+//! - A decision that needs all pods of the node waits for a *bookmark*, the member's message that
+//!   it has sent all changes up to a revision. Such decisions are the admission of new pods and the
+//!   removal of orphans.
+//! - `next_timer` names only work that `run_timers` can start, or the loop would spin.
 use super::actions::{ActionResult, PodInterfaces};
 use super::clock;
 use super::consumption::EvictionEvent;
@@ -46,6 +66,7 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::mpsc::{self, Receiver, Sender, UnboundedReceiver, UnboundedSender};
 
+/// The state of a running agent. Only the loop's task touches it, so it needs no locks.
 pub(crate) struct SyncLoop {
     context: NodeContext,
     pods: PodManager,
@@ -67,7 +88,8 @@ pub(crate) struct SyncLoop {
 }
 
 impl SyncLoop {
-    /// Also starts the health checks, which end with the loop.
+    /// Creates the loop. It also starts the health checks and the sampling of usage, which end with
+    /// the loop.
     #[must_use]
     pub(crate) fn new(
         interfaces: Arc<PodInterfaces>,
@@ -117,6 +139,8 @@ impl SyncLoop {
         self.state_file.start(&self.context);
         let mut timer = rt::sleep(Duration::ZERO);
         loop {
+            // Wait for one input. The sources are polled in a fixed order, so a simulated run
+            // repeats exactly. The timer yields `None`, because it only has to wake the loop.
             let next = std::future::poll_fn(|task| {
                 if let Poll::Ready(Some((uid, event))) = self.pod_events.poll_recv(task) {
                     return Poll::Ready(Some(LoopEvent::PodEvent(uid, event)));
@@ -137,6 +161,8 @@ impl SyncLoop {
             }
             revision.store(self.context.cache.revision, Ordering::SeqCst);
 
+            // Due work runs after every input and not only after the timer, because the input may
+            // have made work due, and because a busy loop never gets to poll its timer.
             let now = clock::now();
             self.run_timers(now);
             let saves = &self.state_file.saves;
@@ -147,13 +173,13 @@ impl SyncLoop {
         }
     }
 
-    /// Whether the cache is complete, though perhaps outdated.
+    /// Returns whether the cache is complete, though perhaps outdated.
     fn has_objects(&self) -> bool {
         self.context.cache_synced || self.restored
     }
 
-    /// The time of the next timer. Work that cannot start yet is left out, because the loop would
-    /// spin on it.
+    /// Returns the time of the next timer. Work that cannot start yet is left out, because the loop
+    /// would spin on it.
     fn next_timer(&self, now: Millis) -> Millis {
         let pods = self.pods.iter().map(|state| state.sync_at);
         let register = self.registration.next_update(&self.context);
@@ -164,6 +190,8 @@ impl SyncLoop {
         pods.chain(register).chain(network).chain(cleanup).fold(now + longest, Millis::min)
     }
 
+    /// Starts all work that is due. The state file and the network wait for a complete cache,
+    /// because a partial one would remove what an earlier agent has written.
     fn run_timers(&mut self, now: Millis) {
         self.state_file.end_interrupted(&mut self.pods, &self.context);
         self.volumes.run_checks(&mut self.pods, &mut self.context, now);
@@ -185,17 +213,23 @@ impl SyncLoop {
         }
     }
 
+    /// Passes an event to the parts that it concerns. Handlers only change the loop's state and
+    /// start tasks, so no event can delay the next one. A result for a pod that has left the node
+    /// meanwhile is dropped.
     fn handle(&mut self, event: LoopEvent) {
         match event {
+            // A task that has panicked sends no result, for which the loop would wait for ever.
             LoopEvent::Panicked(payload) => resume_unwind(payload),
             LoopEvent::Connected => self.context.outbox.connected = true,
             LoopEvent::Disconnected => {
+                // Pods keep running. Only the work that needs a member or current objects pauses.
                 self.context.outbox.connected = false;
                 self.statuses.has_current_pods = false;
                 self.volumes.set_cache_current(false);
                 self.registration.stop();
             }
             LoopEvent::Moved(address) => {
+                // The address is part of the Node, of the network's rules and of each pod's status.
                 self.statuses.set_host_ip(&address.ip);
                 self.registration.update_now();
                 network_worker::follow(
@@ -206,7 +240,9 @@ impl SyncLoop {
                 );
             }
             LoopEvent::Message(message) => self.handle_message(message),
+            // The header identifies the cluster's newest key for service account tokens.
             LoopEvent::TokenHeader(header) => self.pods.renew_tokens(&header, &mut self.context),
+            // These events concern the state file, with which the agent can start without a member.
             LoopEvent::Offline(event) => {
                 let follow_up = self.state_file.handle(event, &self.context);
                 self.follow_up(follow_up);
@@ -221,6 +257,7 @@ impl SyncLoop {
                 volume_manager::finish_check(state, upkeep, context);
             }),
             LoopEvent::CsiDrivers(drivers) => {
+                // A pod may have waited for one of these drivers.
                 self.registration.set_csi_drivers(drivers, &self.context);
                 volume_manager::retry_waiting(&mut self.pods, &self.context);
             }
@@ -236,6 +273,7 @@ impl SyncLoop {
             LoopEvent::Health(update) => self.handle_health(update),
             LoopEvent::Eviction(event) => self.handle_eviction(event),
             LoopEvent::ShutDown => {
+                // `run` stops the pods. The Node becomes NotReady at once, so that it gets no more.
                 tracing::info!("the machine shuts down; stopping the pods");
                 self.context.shutting_down_since = Some(clock::now());
                 self.registration.update_now();
@@ -269,6 +307,7 @@ impl SyncLoop {
         }
     }
 
+    /// Handles a message of the member. The session and `run` handle those about the connection.
     fn handle_message(&mut self, message: ToNode) {
         let cache = &mut self.context.cache;
         match message {
@@ -290,7 +329,11 @@ impl SyncLoop {
             ToNode::Unchanged { .. } => {
                 cache.apply(&self.context.interfaces.node, message);
             }
-            ToNode::Batch(messages) => messages.into_iter().for_each(|it| self.handle_message(it)),
+            ToNode::Batch(messages) => {
+                for message in messages {
+                    self.handle_message(message);
+                }
+            }
             ToNode::Through { revision, .. } => self.handle_bookmark(revision),
             ToNode::Reported { id, result, .. } => {
                 self.statuses.handle_response(id, result, &mut self.pods);
@@ -301,7 +344,8 @@ impl SyncLoop {
         }
     }
 
-    /// The member has sent all changes up to `revision`.
+    /// Handles the member's message that it has sent all changes up to `revision`. The cache is
+    /// complete at this moment, so the decisions that need all objects are made here.
     fn handle_bookmark(&mut self, revision: u64) {
         for key in self.context.cache.advance(revision) {
             self.handle_change(&key);
@@ -337,7 +381,7 @@ impl SyncLoop {
         }
     }
 
-    /// An object in the cache was added, changed or removed.
+    /// Updates what depends on an object that was added to the cache, changed or removed.
     fn handle_change(&mut self, key: &ObjectKey) {
         self.state_file.record_change(key);
         let context = &self.context;
@@ -355,6 +399,7 @@ impl SyncLoop {
         volume_manager::handle_change(key, &mut self.pods, &mut self.context);
     }
 
+    /// Gives the response to a token request to its pod, whose volumes must then be written again.
     fn handle_token(&mut self, id: u64, response: Result<IssuedToken, String>) {
         let Some(state) = self.pods.iter_mut().find(|state| state.tokens.awaits(id)) else {
             return;
@@ -373,6 +418,8 @@ impl SyncLoop {
         }
     }
 
+    /// Syncs a pod with its new listing, and starts the next listing if one was requested
+    /// meanwhile.
     fn handle_listing(&mut self, uid: &str, listing: Result<Vec<SandboxView>, RuntimeError>) {
         let Some(state) = self.pods.get_mut(uid) else { return };
         let now = clock::now();
@@ -395,6 +442,7 @@ impl SyncLoop {
                 if !state.should_run(now) {
                     self.state_file.saves.record_end(uid);
                 }
+                // A rejected pod starts nothing, but its deletion still needs the plan.
                 if state.is_admitted() || pod.metadata.deletion_timestamp.is_some() {
                     self.pods.start_actions(
                         &pod,
@@ -435,6 +483,8 @@ impl SyncLoop {
         }
     }
 
+    /// Keeps the result of an action until a new listing shows its effect, and requests that
+    /// listing.
     fn handle_action_result(&mut self, uid: &str, result: ActionResult) {
         match &result {
             ActionResult::Started(_, Ok(())) => self.usage.report_soon(),

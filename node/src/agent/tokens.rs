@@ -33,13 +33,13 @@ struct StoredToken {
     renew_at: Millis,
     #[serde(skip)]
     received: Millis,
-    /// By the wall clock of the member that has issued the token.
+    /// The expiry, by the wall clock of the member that has issued the token.
     #[serde(default)]
     expires: Millis,
 }
 
 impl Tokens {
-    /// The tokens to request at `now`: missing ones, and those that are due for renewal.
+    /// Returns the tokens to request at `now`: missing ones, and those that are due for renewal.
     #[must_use]
     pub(crate) fn due(&self, pod: &Pod, now: Millis) -> Vec<TokenKey> {
         let free =
@@ -48,13 +48,13 @@ impl Tokens {
         self.needed(pod).into_iter().filter(|key| old(key) && free(key)).collect()
     }
 
-    /// Whether the pod has all its tokens.
+    /// Returns whether the pod has all its tokens.
     #[must_use]
     pub(crate) fn complete(&self, pod: &Pod) -> bool {
         self.needed(pod).iter().all(|key| self.issued.contains_key(key))
     }
 
-    /// The time at which the next request is due.
+    /// Returns the time at which the next request is due.
     #[must_use]
     pub(crate) fn next_due(&self, pod: &Pod) -> Option<Millis> {
         let at = |key: &TokenKey| {
@@ -68,7 +68,8 @@ impl Tokens {
         self.requested.insert(key, (id, now + REPORT_AGAIN_AFTER));
     }
 
-    /// Makes the tokens of other keys than that of `header` due. Returns whether there are any.
+    /// Makes the tokens due that do not begin with `header`, because an older key has signed them.
+    /// Returns whether there are any.
     pub(crate) fn renew_unless_signed(&mut self, header: &str) -> bool {
         let mut found = false;
         for issued in self.issued.values_mut().filter(|issued| !issued.token.starts_with(header)) {
@@ -83,7 +84,7 @@ impl Tokens {
         self.requested.clear();
     }
 
-    /// Whether this pod made the request `id`.
+    /// Returns whether this pod made the request `id`.
     #[must_use]
     pub(crate) fn awaits(&self, id: u64) -> bool {
         self.key_of(id).is_some()
@@ -126,7 +127,7 @@ impl Tokens {
         needed
     }
 
-    /// An issued token and its expiry.
+    /// Returns an issued token and its expiry.
     pub(crate) fn get(&self, key: &TokenKey) -> Option<(&str, Millis)> {
         self.issued.get(key).map(|issued| (issued.token.as_str(), issued.expires))
     }
@@ -135,10 +136,13 @@ impl Tokens {
         self.requested.iter().find(|(_, (requested, _))| *requested == id).map(|(key, _)| key)
     }
 
+    /// Returns the tokens for the state file. They are marked as due, because the monotonic times
+    /// of this process mean nothing to the next one.
     #[must_use]
     pub(crate) fn saved(&self) -> SavedTokens {
         let issued = self.issued.clone().into_iter();
-        let due = issued.map(|(key, one)| (key, StoredToken { renew_at: Millis::EPOCH, ..one }));
+        let due =
+            issued.map(|(key, token)| (key, StoredToken { renew_at: Millis::EPOCH, ..token }));
         SavedTokens(due.collect())
     }
 
@@ -150,7 +154,7 @@ impl Tokens {
         }
     }
 
-    /// The tokens, for the pod's volumes.
+    /// Returns the tokens, for the pod's volumes.
     #[must_use]
     pub(crate) fn texts(&self) -> BTreeMap<TokenKey, String> {
         self.issued.iter().map(|(key, issued)| (key.clone(), issued.token.clone())).collect()

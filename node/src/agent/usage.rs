@@ -50,6 +50,7 @@ impl UsageReporter {
     }
 }
 
+/// Reads and reports the usage about once in each `WINDOW`, and earlier on request.
 async fn run(
     runtime: Arc<dyn Runtime>,
     meter: Arc<dyn ResourceMeter>,

@@ -57,7 +57,8 @@ impl VolumeManager {
         check_published_volumes(pods, context, now);
     }
 
-    /// Volumes are reclaimed only while the cache is up to date in a session.
+    /// Records whether the cache is up to date in a session. Volumes are reclaimed only while it
+    /// is.
     pub(super) fn set_cache_current(&mut self, current: bool) {
         self.reclaims.current = current;
     }
@@ -83,7 +84,8 @@ impl VolumeManager {
     /// Starts to remove the data of deleted volumes that is due. An outdated cache could lack a
     /// volume that was restored.
     fn purge(&mut self, context: &NodeContext) {
-        let drivers = context.interfaces.drivers.iter().filter(|one| one.keeps_deleted_data());
+        let drivers =
+            context.interfaces.drivers.iter().filter(|driver| driver.keeps_deleted_data());
         let drivers: Vec<_> = drivers.cloned().collect();
         if self.is_purging || !self.reclaims.current || drivers.is_empty() {
             return;
@@ -91,7 +93,10 @@ impl VolumeManager {
         self.is_purging = true;
         let restored = claims::restored_volumes(&context.cache);
         context.tasks.spawn("volume purge", async move {
-            while drivers.iter().any(|one| one.purge_oldest(Purge::Due(rt::wall()), &restored)) {}
+            while drivers
+                .iter()
+                .any(|driver| driver.purge_oldest(Purge::Due(rt::wall()), &restored))
+            {}
             LoopEvent::Reclaim(ReclaimEvent::Purged)
         });
     }
@@ -260,6 +265,7 @@ pub(super) fn finish_measurement(
     pod_worker::request_sync(state, context);
 }
 
+/// Starts the periodic calls for the published volumes of each pod that has no such call running.
 fn check_published_volumes(pods: &mut PodManager, context: &NodeContext, now: Millis) {
     let is_due = |state: &PodState| {
         !has_unfinished_call(state)
@@ -312,7 +318,7 @@ pub(super) fn finish_check(state: &mut PodState, upkeep: Upkeep, context: &mut N
     }
 }
 
-/// The names of the CSI and flex drivers of the pod's volumes.
+/// Returns the names of the CSI and flex drivers of the pod's volumes.
 fn plugin_drivers(pod: &Pod, cache: &ObjectCache) -> BTreeSet<String> {
     let claimed = claims::of_pod(pod).filter_map(|(_, key)| {
         let name = PersistentVolumeClaim::new(cache.get(&key)?).spec().volume_name();

@@ -43,18 +43,25 @@ pub(super) fn inline(pod: &Pod, volume: &Volume) -> Option<Value> {
     Some(made)
 }
 
-/// Completes the request for `source`, which is the pod's `volume`.
+/// Builds the request to the driver of `source`, the PersistentVolume behind the pod's `volume`.
+/// The driver runs in another task and cannot read the cache, so the request has copies of all that
+/// it needs. Only the tokens are added later.
+///
+/// Fails if the pod may not use the volume, or if a Secret or the attachment is missing.
 pub(super) fn complete(
     cache: &ObjectCache,
     node: &str,
     (pod, volume): (&Arc<Pod>, &Volume),
     mut source: Value,
 ) -> Result<VolumeRequest, Unavailable> {
+    // Mark a volume of the built-in provisioner that is older than this machine's join.
     if cache.node(node).is_some_and(|node| precedes_join(&source, node, rt::wall())) {
         // The driver then creates no empty directory in place of one that an earlier machine had.
         PersistentVolume::FIELD.metadata().annotations().insert(&mut source, RESTORED, node);
     }
 
+    // A volume has only one source. The fields of the other sources read as empty, so the same code
+    // serves CSI, flex and NFS volumes.
     let inline = !volume.has_claim();
     let typed = PersistentVolume::new(&source);
     let csi = typed.spec().csi();
@@ -63,6 +70,8 @@ pub(super) fn complete(
     let csi_driver = csi_driver.cloned().unwrap_or_default();
     check_use(pod, volume, typed, CSIDriver::new(&csi_driver))?;
 
+    // The pod's author writes an inline volume, so it gets only Secrets of the pod's namespace. An
+    // administrator's PersistentVolume may name any namespace.
     let secret = |reference: SecretReference<'_>| {
         let own = inline || reference.namespace().is_empty();
         let namespace = if own { &pod.metadata.namespace } else { reference.namespace() };
@@ -93,7 +102,8 @@ pub(super) fn complete(
     })
 }
 
-/// Whether a volume of the built-in provisioner was created before the node's machine joined.
+/// Returns whether a volume of the built-in provisioner was created before the node's machine
+/// joined.
 fn precedes_join(volume: &Value, node: Node<'_>, now: Millis) -> bool {
     let join = node.metadata().annotations().get(JOIN_ANNOTATION);
     let seconds = join.and_then(|join| join.rsplit_once('@')?.1.parse::<u64>().ok());
@@ -104,7 +114,7 @@ fn precedes_join(volume: &Value, node: Node<'_>, now: Millis) -> bool {
     is_older && joined <= now + JOIN_CLOCK_ERROR_MAX && local_path::node_of(volume).is_some()
 }
 
-/// The service account tokens that the volume's CSIDriver requests.
+/// Returns the service account tokens that the volume's CSIDriver requests.
 pub(super) fn token_keys(request: &VolumeRequest) -> impl Iterator<Item = TokenKey> {
     CSIDriver::new(&request.csi_driver).spec().token_requests().iter().map(|token| {
         let seconds = token.expiration_seconds().and_then(|seconds| seconds.try_into().ok());
@@ -122,7 +132,8 @@ pub(super) fn add_tokens(request: &mut VolumeRequest, tokens: &Tokens) {
     request.tokens = (!issued.is_empty()).then(|| Value::from(issued).to_string());
 }
 
-/// A driver gets a pod's own attributes only if its CSIDriver allows inline volumes.
+/// Checks that the pod uses the volume in a way that its driver and its `volumeMode` allow. A
+/// driver gets a pod's own attributes only if its CSIDriver allows inline volumes.
 fn check_use(
     pod: &Pod,
     volume: &Volume,
@@ -161,7 +172,8 @@ fn check_use(
     Ok(())
 }
 
-/// As with a kubelet, a pod can pass only a Secret that was made for the driver.
+/// Checks the Secret of an inline flex volume. As with a kubelet, a pod can pass only a Secret that
+/// was made for the driver.
 fn check_flex_secret(
     cache: &ObjectCache,
     pod: &Pod,
@@ -189,6 +201,8 @@ fn secret_data(
     Ok(env::data(secret.ok_or_else(missing)?).collect())
 }
 
+/// Returns the volume's attachment to this node. Both the VolumeAttachment and the Node's status
+/// must show it, and no detachment may have begun.
 fn attachment(
     cache: &ObjectCache,
     node: &str,
@@ -202,10 +216,10 @@ fn attachment(
     let object = cache.get(&ObjectKey::new(VolumeAttachment::RESOURCE, "", &name));
     let object = VolumeAttachment::new(object.ok_or_else(missing)?);
     let mut listed = cache.node(node).into_iter().flat_map(|node| node.status().volumes_attached());
-    if object.status().attached() != Some(true)
-        || object.metadata().deletion_timestamp().is_set()
-        || !listed.any(|listed| listed.name() == storage.unique_name)
-    {
+    let is_attached = object.status().attached() == Some(true)
+        && !object.metadata().deletion_timestamp().is_set()
+        && listed.any(|listed| listed.name() == storage.unique_name);
+    if !is_attached {
         if !storage.has_external_attacher() {
             return Err(missing());
         }

@@ -32,7 +32,7 @@ pub(crate) struct Upkeep {
     pub(super) reports: Vec<FromNode>,
 }
 
-/// Only checks are due without `may_change`.
+/// Returns the work for each of a pod's volumes. Without `may_change`, they are only checked.
 pub(super) fn plan(cache: &ObjectCache, requests: VolumeRequests, may_change: bool) -> Vec<Task> {
     // The error is the reason why the pod cannot use the volume, which its setup reports.
     let tasks = requests.into_iter().filter_map(|(name, request)| {
@@ -49,10 +49,13 @@ pub(super) fn plan(cache: &ObjectCache, requests: VolumeRequests, may_change: bo
 }
 
 fn due_expansion(cache: &ObjectCache, request: &VolumeRequest) -> Option<FromNode> {
+    if request.read_only {
+        return None;
+    }
     let volume = PersistentVolume::new(&request.volume);
     let key = claims::of_volume(volume);
     let claim = PersistentVolumeClaim::new(cache.get(&key)?);
-    let capacity = expansion::pending(claim, volume).filter(|_| !request.read_only)?.to_owned();
+    let capacity = expansion::pending(claim, volume)?.to_owned();
     let uid = claim.metadata().uid().to_owned();
     Some(FromNode::Expanded { namespace: key.namespace, name: key.name, uid, capacity })
 }

@@ -19,12 +19,13 @@ pub(super) struct VolumesInUse {
 }
 
 impl VolumesInUse {
-    /// An earlier agent has reported the volumes that it has `mounted`.
+    /// Starts with the volumes that an earlier agent has `mounted`. They count as confirmed,
+    /// because that agent has reported them first.
     pub(super) fn new(mounted: BTreeSet<String>) -> Self {
         Self { names: mounted.clone(), confirmed: mounted, pending: None }
     }
 
-    /// Returns whether the names have changed, and must be reported.
+    /// Replaces the list. Returns whether the names have changed, and must be reported.
     pub(super) fn update(&mut self, names: BTreeSet<String>, id: impl FnOnce() -> u128) -> bool {
         if names == self.names {
             return false;

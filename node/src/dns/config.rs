@@ -27,7 +27,7 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
-    /// Also returns a warning if the ConfigMap is invalid.
+    /// Builds the configuration. It also returns a warning if the ConfigMap is invalid.
     #[must_use]
     pub fn new(inputs: &DnsInputs, range: Cidr, foreign_pods: bool) -> (Self, Option<String>) {
         let (mut upstreams, warnings) = Upstreams::read(inputs.settings.as_ref());
@@ -45,7 +45,7 @@ impl ServerConfig {
         )
     }
 
-    /// Whether this address is in the range of this node's pods.
+    /// Returns whether this address is in the range of this node's pods.
     #[must_use]
     pub fn in_range(&self, address: Ipv4Addr) -> bool {
         let differ = self.address.to_bits() ^ address.to_bits();
@@ -53,7 +53,8 @@ impl ServerConfig {
     }
 }
 
-/// The addresses that reach this server: its listen address and the cluster IP of the DNS Service.
+/// Returns the addresses that reach this server: its listen address and the cluster IP of the DNS
+/// Service.
 fn own_addresses(inputs: &DnsInputs, address: Ipv4Addr) -> Vec<IpAddr> {
     let service = inputs.services.get(DNS_SERVICE).map(ServiceObjects::decode_service);
     let ours = service.as_ref().map(Service::new).filter(|service| !has_selector(*service));
@@ -61,14 +62,14 @@ fn own_addresses(inputs: &DnsInputs, address: Ipv4Addr) -> Vec<IpAddr> {
     [IpAddr::V4(address)].into_iter().chain(cluster_ip).collect()
 }
 
-/// Whether this is the cluster's DNS Service, `kube-system/kube-dns`.
+/// Returns whether this is the cluster's DNS Service, `kube-system/kube-dns`.
 #[must_use]
 pub fn is_cluster_dns(service: Service<'_>) -> bool {
     service.metadata().namespace() == "kube-system" && service.metadata().name() == "kube-dns"
 }
 
-/// Whether the Service has a selector. If the DNS Service has one, its pods serve DNS instead of
-/// the nodes.
+/// Returns whether the Service has a selector. If the DNS Service has one, its pods serve DNS
+/// instead of the nodes.
 #[must_use]
 pub fn has_selector(service: Service<'_>) -> bool {
     !service.spec().selector().is_empty()
@@ -91,17 +92,8 @@ impl Upstreams {
     #[must_use]
     pub fn read(settings: Option<&Value>) -> (Self, Option<String>) {
         let mut warnings = Vec::new();
-        let mut parse = |name: &str| -> Option<Value> {
-            let text = ConfigMap::new(settings?)
-                .data()
-                .get(name)
-                .filter(|text| !text.trim().is_empty())?;
-            serde_json::from_str(text)
-                .map_err(|error| warnings.push(format!("{name} is not valid JSON: {error}")))
-                .ok()
-        };
-        let stubs = parse("stubDomains");
-        let upstream = parse("upstreamNameservers");
+        let stubs = parse_setting(settings, "stubDomains", &mut warnings);
+        let upstream = parse_setting(settings, "upstreamNameservers", &mut warnings);
         let mut upstreams = Self::default();
         for (domain, list) in stubs.as_ref().and_then(Value::as_object).into_iter().flatten() {
             let domain = domain.trim_matches('.').to_ascii_lowercase();
@@ -123,8 +115,8 @@ impl Upstreams {
         )
     }
 
-    /// The servers of the longest matching stub domain, or else the default ones. `machine` lists
-    /// the host's servers.
+    /// Returns the servers of the longest matching stub domain, or else the default ones. `machine`
+    /// lists the host's servers.
     #[must_use]
     pub fn servers(&self, name: &str, machine: &[SocketAddr]) -> Vec<SocketAddr> {
         let mut rest = Some(name);
@@ -137,7 +129,7 @@ impl Upstreams {
         self.without_own(if self.upstream.is_empty() { machine } else { &self.upstream })
     }
 
-    /// The IPv4 addresses that reach this server.
+    /// Returns the IPv4 addresses that reach this server.
     pub fn own(&self) -> impl Iterator<Item = &IpAddr> {
         self.own.iter().filter(|address| address.is_ipv4())
     }
@@ -147,6 +139,19 @@ impl Upstreams {
     }
 }
 
+/// Parses the JSON under the key `name` of the ConfigMap. Returns `None` if the key is missing or
+/// empty, and also, with a warning, if its text is invalid.
+fn parse_setting(
+    settings: Option<&Value>,
+    name: &str,
+    warnings: &mut Vec<String>,
+) -> Option<Value> {
+    let text = ConfigMap::new(settings?).data().get(name).filter(|text| !text.trim().is_empty())?;
+    serde_json::from_str(text)
+        .map_err(|error| warnings.push(format!("{name} is not valid JSON: {error}")))
+        .ok()
+}
+
 /// Parses a list of addresses with optional ports.
 fn parse_servers(list: &Value, key: &str, warnings: &mut Vec<String>) -> Vec<SocketAddr> {
     let Some(list) = list.as_array() else {
@@ -154,11 +159,11 @@ fn parse_servers(list: &Value, key: &str, warnings: &mut Vec<String>) -> Vec<Soc
         return Vec::new();
     };
     let mut found = Vec::new();
-    for one in list {
-        match one.as_str().and_then(server) {
+    for entry in list {
+        match entry.as_str().and_then(server) {
             Some(address) => found.push(address),
             None => {
-                warnings.push(format!("{key}: {one} is not an IP address with an optional port"))
+                warnings.push(format!("{key}: {entry} is not an IP address with an optional port"))
             }
         }
     }
@@ -169,7 +174,7 @@ fn server(text: &str) -> Option<SocketAddr> {
     text.parse().ok().or_else(|| Some(SocketAddr::new(text.parse().ok()?, PORT)))
 }
 
-/// The name servers in a machine's `resolv.conf`.
+/// Returns the name servers in a machine's `resolv.conf`.
 #[must_use]
 pub fn parse_nameservers(text: &str) -> Vec<SocketAddr> {
     let words = text.lines().map(str::split_whitespace);

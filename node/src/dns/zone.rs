@@ -33,13 +33,14 @@ pub enum Lookup {
     OutsideZone,
 }
 
-/// All names that its methods take and return are in lower case, without the trailing dot.
+/// The names of the cluster's Services and pods. All names that its methods take and return are in
+/// lower case, without the trailing dot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Zone {
     domain: String,
     /// The address of this node's DNS server.
     server: Option<Ipv4Addr>,
-    /// By namespace, then by name.
+    /// The names of each Service, by its namespace and then by its name.
     namespaces: BTreeMap<String, BTreeMap<String, ServiceNames>>,
     /// The names of each address. Only a server that gets a reverse query needs them.
     #[serde(skip)]
@@ -89,7 +90,7 @@ impl Zone {
         zone
     }
 
-    /// The cost does not depend on the other Services.
+    /// Replaces the names of some Services. The cost does not depend on the other Services.
     pub fn update(&mut self, change: ZoneChange) {
         for (key, names) in change.0 {
             let (namespace, name) = split_service_key(&key);
@@ -114,25 +115,27 @@ impl Zone {
         &self.domain
     }
 
-    /// The records of a name, except for SRV and PTR.
+    /// Returns the records of a name, except for SRV and PTR.
     #[must_use]
     pub fn find(&self, name: &str) -> Lookup {
         let Some(labels) = self.labels(name) else { return Lookup::OutsideZone };
-        let one = |address: IpAddr| vec![RecordData::Address(address)];
+        let address_record = |address: IpAddr| vec![RecordData::Address(address)];
         let records = match labels[..] {
             [] => Some(vec![RecordData::Server(self.server().0)]),
             ["dns-version"] => Some(vec![RecordData::Text(VERSION.into())]),
-            ["ns", "dns"] => self.server().1.map(one),
+            ["ns", "dns"] => self.server().1.map(address_record),
             // The node has no list of namespaces, so every namespace may have pods.
             ["svc" | "pod"] | [_, "pod"] => Some(Vec::new()),
-            [.., address, _, "pod"] if labels.len() <= 5 => parse_dashed(address).map(one),
+            [.., address, _, "pod"] if labels.len() <= 5 => {
+                parse_dashed(address).map(address_record)
+            }
             [namespace, "svc"] => self.namespaces.contains_key(namespace).then(Vec::new),
             _ => self.service(&labels).and_then(|(service, selection)| service.records(selection)),
         };
         records.map_or(Lookup::Missing, Lookup::Records)
     }
 
-    /// At most `limit` SRV records of a name. `rotation` chooses the first endpoint.
+    /// Returns at most `limit` SRV records of a name. `rotation` chooses the first endpoint.
     #[must_use]
     pub fn service_records(&self, name: &str, rotation: usize, limit: usize) -> Vec<RecordData> {
         let labels = self.labels(name).unwrap_or_default();
@@ -141,8 +144,8 @@ impl Zone {
         service.service_records(selection, &own_name, rotation, limit)
     }
 
-    /// The PTR records of a name below `in-addr.arpa` or `ip6.arpa`: the Service with that cluster
-    /// IP, or else each endpoint with that address.
+    /// Returns the PTR records of a name below `in-addr.arpa` or `ip6.arpa`: the Service with that
+    /// cluster IP, or else each endpoint with that address.
     #[must_use]
     pub fn pointer_records(&self, name: &str) -> Vec<RecordData> {
         let Some(address) = parse_reverse(name) else { return Vec::new() };
@@ -154,8 +157,8 @@ impl Zone {
         pointers.map(|pointer| RecordData::Pointer(pointer.name.clone())).collect()
     }
 
-    /// The name and the address of the zone's server: those of the Service `kube-dns`, if it
-    /// exists.
+    /// Returns the name and the address of the zone's server: those of the Service `kube-dns`, if
+    /// it exists.
     fn server(&self) -> (String, Option<IpAddr>) {
         let service = self.service(&["kube-dns", "kube-system", "svc"]);
         match service.and_then(|(service, _)| service.cluster_ips().first()) {
@@ -175,7 +178,7 @@ impl Zone {
         pointers
     }
 
-    /// The labels before the cluster domain; `None` for a name outside it.
+    /// Returns the labels before the cluster domain, or `None` for a name outside it.
     fn labels<'a>(&self, name: &'a str) -> Option<Vec<&'a str>> {
         match name.strip_suffix(&self.domain)? {
             "" => Some(Vec::new()),

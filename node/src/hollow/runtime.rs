@@ -38,7 +38,8 @@ pub(super) struct HollowRuntime {
 
 #[derive(Default)]
 struct State {
-    /// By id. A container's id is that of its sandbox, a slash, its name and its attempt.
+    /// The sandboxes by id. A container's id is that of its sandbox, a slash, its name and its
+    /// attempt.
     sandboxes: BTreeMap<String, SandboxView>,
     /// The exit codes of the containers that end when they start, by pod uid and container name.
     ending: BTreeMap<String, BTreeMap<String, i32>>,
@@ -106,7 +107,9 @@ impl HollowRuntime {
     ) -> RuntimeFuture<'static, ()> {
         let mut result = Err(RuntimeError::NotFound(format!("container {id} not found")));
         self.change(id, |sandbox| {
-            if let Some(container) = sandbox.containers.iter_mut().find(|one| one.id == id) {
+            if let Some(container) =
+                sandbox.containers.iter_mut().find(|container| container.id == id)
+            {
                 change(container);
                 result = Ok(());
             }
@@ -119,7 +122,7 @@ impl State {
     /// Returns `wanted` if it is free, and otherwise the first free address after the gateway's.
     fn free_address(&self, wanted: Option<Ipv4Addr>) -> Option<String> {
         let range = self.range?;
-        let used: BTreeSet<_> = self.sandboxes.values().flat_map(|one| &one.ips).collect();
+        let used: BTreeSet<_> = self.sandboxes.values().flat_map(|sandbox| &sandbox.ips).collect();
         let all = (range.network().to_bits() + 2..u32::MAX).map(Ipv4Addr::from_bits);
         let candidates = wanted.into_iter().chain(all.take_while(|ip| range.holds(*ip)));
         candidates.map(|ip| ip.to_string()).find(|ip| !used.contains(ip))
@@ -295,7 +298,8 @@ impl Runtime for HollowRuntime {
 
     fn list<'a>(&'a self, uid: Option<&'a str>) -> RuntimeFuture<'a, Vec<SandboxView>> {
         let state = self.state();
-        let wanted = state.sandboxes.values().filter(|one| uid.is_none_or(|uid| one.uid == uid));
+        let wanted =
+            state.sandboxes.values().filter(|sandbox| uid.is_none_or(|uid| sandbox.uid == uid));
         let mut sandboxes: Vec<_> = wanted.cloned().collect();
         sandboxes.sort_by_key(|sandbox| sandbox.attempt);
         for sandbox in &mut sandboxes {

@@ -3,10 +3,18 @@
 use super::ImageError;
 use std::fmt;
 
+/// The name of an image, with the defaults that its short form leaves out.
+///
+/// ```
+/// use node::image::reference::Reference;
+///
+/// let image = Reference::parse("busybox").expect("the name is valid");
+/// assert_eq!(image.to_string(), "docker.io/library/busybox:latest");
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reference {
     pub registry: String,
-    /// `library/busybox`.
+    /// The repository within the registry, such as `library/busybox`.
     pub path: String,
     pub tag: Option<String>,
     pub digest: Option<String>,
@@ -16,15 +24,18 @@ pub struct Reference {
 const BUILTIN: (&str, &str) = ("rutter.dev", "hello");
 
 impl Reference {
-    /// Parses an image reference.
+    /// Parses an image reference of the form `[registry/]path[:tag][@digest]`, and fills in the
+    /// defaults, so that two spellings of one image are equal.
     ///
     /// # Errors
-    /// The message for `InvalidImageName`.
+    /// Fails with the message for `InvalidImageName`.
     pub fn parse(text: &str) -> Result<Self, ImageError> {
         let wrong = |reason| Err(ImageError::InvalidName { name: text.to_owned(), reason });
         if text.is_empty() || text.len() > 512 {
             return wrong("it is empty or too long");
         }
+
+        // The digest and the registry can contain a colon, so both are split off before the tag.
         let (rest, digest) = match text.split_once('@') {
             Some((rest, digest)) => (rest, Some(digest.to_owned())),
             None => (text, None),
@@ -32,6 +43,9 @@ impl Reference {
         if digest.as_ref().is_some_and(|digest| super::hex(digest).is_err()) {
             return wrong("the digest must be sha256: followed by 64 hex digits");
         }
+
+        // The first part is a registry only if it looks like a host: `example.com/app` names one,
+        // and `team/app` does not.
         let (first, path) = rest.split_once('/').unwrap_or(("", rest));
         let (registry, path) = match first.contains(['.', ':']) || first == "localhost" {
             true => (first, path),
@@ -46,28 +60,17 @@ impl Reference {
         } else {
             path.to_owned()
         };
-        let letters = |part: &str| {
-            !part.is_empty()
-                && !part.starts_with('.')
-                && part
-                    .bytes()
-                    .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"._-".contains(&b))
-        };
-        if !path.split('/').all(letters) {
+
+        // The parts end up in the URLs of a registry, so each may have only its own characters.
+        if !path.split('/').all(is_path_segment) {
             return wrong(
                 "invalid repository name (use lower-case letters, digits, . _ - and / only)",
             );
         }
-        if tag.as_ref().is_some_and(|tag| {
-            tag.is_empty()
-                || tag.len() > 128
-                || !tag.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
-        }) {
+        if tag.as_deref().is_some_and(|tag| !is_tag(tag)) {
             return wrong("the tag must be 1 to 128 letters, digits, . _ or -");
         }
-        let host =
-            registry.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '[');
-        if !host || !registry.bytes().all(|b| b.is_ascii_alphanumeric() || b".:-[]".contains(&b)) {
+        if !is_registry(registry) {
             return wrong("invalid registry host");
         }
         let tag = tag.or_else(|| digest.is_none().then(|| "latest".to_owned()));
@@ -84,14 +87,14 @@ impl Reference {
         format!("{}/{}", self.registry, self.path)
     }
 
-    /// The digest if there is one, else the tag.
+    /// Returns the digest if there is one, else the tag.
     #[must_use]
     pub fn version(&self) -> &str {
         self.digest.as_deref().or(self.tag.as_deref()).unwrap_or("latest")
     }
 
-    /// A file name for the reference. It is a hash, because references can be too long and contain
-    /// slashes.
+    /// Returns a file name for the reference. It is a hash, because references can be too long and
+    /// contain slashes.
     #[must_use]
     pub fn file(&self) -> String {
         super::digest_of(self.to_string().as_bytes()).split_off("sha256:".len())
@@ -107,6 +110,25 @@ impl fmt::Display for Reference {
             (None, None) => Ok(()),
         }
     }
+}
+
+/// Returns whether `part` may stand between the slashes of a repository. `..` may not.
+fn is_path_segment(part: &str) -> bool {
+    let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'_' | b'-');
+    !part.is_empty() && !part.starts_with('.') && part.bytes().all(is_allowed)
+}
+
+/// Returns whether `tag` has the length and the characters of a tag.
+fn is_tag(tag: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    (1..=128).contains(&tag.len()) && tag.bytes().all(is_allowed)
+}
+
+/// Returns whether `host` has only the characters of a host name or an IP address, with a port.
+fn is_registry(host: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".:-[]".contains(&byte);
+    host.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '[')
+        && host.bytes().all(is_allowed)
 }
 
 #[cfg(test)]

@@ -15,13 +15,13 @@ pub struct HostNetwork {
 }
 
 impl HostNetwork {
-    /// Whether this network would capture traffic for the pod CIDR. A wider network does not,
-    /// because the longest prefix wins.
+    /// Returns whether this network would capture traffic for the pod CIDR. A wider network does
+    /// not, because the longest prefix wins.
     fn conflicts_with(&self, range: Cidr) -> bool {
         range.contains(self.range)
     }
 
-    /// Whether pod routes may shadow hosts of this network.
+    /// Returns whether pod routes may shadow hosts of this network.
     fn is_shadowed_by(&self, pods: &BTreeSet<Cidr>) -> bool {
         self.connected
             && pods.iter().any(|range| range.overlaps(self.range) && !self.conflicts_with(*range))
@@ -79,7 +79,8 @@ impl IndexedPlan {
         &self.plan
     }
 
-    /// `None` if the change needs a new [`plan`].
+    /// Applies the changed routes without looking at the others. Returns `None` if a change could
+    /// cause a warning or concerns a machine with several nodes, and so needs a new [`plan`].
     #[must_use]
     pub fn change(mut self, changed: &RouteChanges) -> Option<(Self, PlanChange)> {
         let mut change = PlanChange::default();
@@ -118,7 +119,11 @@ impl IndexedPlan {
     }
 }
 
-/// `ip` is this host's address; `networks` are its other networks.
+/// Decides to which of the `others` this node gets a route. A route that would misdirect traffic is
+/// left out with a warning, so that one wrong Node does not break the whole network.
+///
+/// `own` is this node's pod CIDR, `ip` is this host's address, and `networks` are its other
+/// networks.
 pub fn plan(
     own: Cidr,
     others: &[Route],
@@ -127,13 +132,18 @@ pub fn plan(
 ) -> RoutePlan {
     let mut plan =
         RoutePlan { own, pods: [own].into(), routes: BTreeMap::new(), warnings: Vec::new() };
-    // A rejected CIDR must not make another node's address look like a pod address.
+    // Collect the ranges of pods, in which no node's address may lie. A CIDR that conflicts with a
+    // network of the host is left out, because it must not make another node's address look like a
+    // pod address. Nested ranges are dropped, because `overlapping` needs disjoint ones.
     let free = |range: &Cidr| !networks.iter().any(|network| network.conflicts_with(*range));
     let mut ranges: Vec<Cidr> =
         others.iter().map(|route| route.range).filter(free).chain([own]).collect();
     ranges.sort();
     ranges.dedup_by(|later, earlier| earlier.contains(*later));
     let ranges = BTreeSet::from_iter(ranges);
+
+    // Of two nodes with overlapping ranges, the first by name gets the route. So the result does
+    // not depend on the order of the input.
     let mut others: Vec<&Route> = others.iter().collect();
     others.sort_by(|a, b| a.node.cmp(&b.node));
     for Route { node, range, address } in &others {
@@ -167,6 +177,9 @@ pub fn plan(
             }
         }
     }
+
+    // A wider network around a pod range only gets a warning. The route to the pods works, because
+    // the longest prefix wins, but it hides the hosts of that network that have such an address.
     for HostNetwork { range, link, .. } in
         networks.iter().filter(|network| network.is_shadowed_by(&plan.pods))
     {

@@ -20,7 +20,7 @@ pub struct Rejection {
 /// The resources and host ports that a pod requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Requests {
-    /// By resource name, in thousandths.
+    /// The requested amount of each resource, in thousandths.
     amounts: Vec<(Box<str>, i64)>,
     ports: Vec<HostPort>,
 }
@@ -33,23 +33,32 @@ impl Requests {
             ports: host_ports(pod.json()),
         }
     }
+
+    /// Returns the request for a resource in thousandths, in a type whose sums cannot overflow.
+    fn amount(&self, resource: &str) -> i128 {
+        let found = self.amounts.iter().find(|(name, _)| &**name == resource);
+        found.map_or(0, |(_, amount)| i128::from(*amount))
+    }
 }
 
-/// Checks that `pod` may run on `node`. `others` are the requests of the admitted pods, and
-/// `sysctls` the unsafe sysctls that the node allows.
+/// Checks that `pod` may run on `node`. It repeats checks of the scheduler, because a pod that
+/// names its node has bypassed them. `others` are the requests of the admitted pods, and `sysctls`
+/// the unsafe sysctls that the node allows.
 ///
 /// # Errors
-/// The first check that failed.
+/// Returns the first check that has failed, with the reason that a kubelet gives.
 pub fn check(
     pod: Pod<'_>,
     node: Node<'_>,
     others: &[&Requests],
     sysctls: &[SysctlPattern],
 ) -> Result<(), Rejection> {
+    // These checks concern the node's present state and its abilities.
     check_pressure(pod, node)?;
     check_sysctls(pod, sysctls)?;
     check_features(pod, node)?;
 
+    // The remaining checks are those of the scheduler.
     let requests = Requests::of(pod);
     check_resources(&requests, node, others)
         .map_err(|(resource, error)| rejection(&format!("OutOf{resource}"), &error))?;
@@ -67,6 +76,9 @@ pub fn check(
             "node(s) didn't have free ports for the requested pod ports",
         ));
     }
+
+    // Only `NoExecute` forbids a pod to run here. `NoSchedule` is meant for the scheduler, so a pod
+    // that names a cordoned node is admitted.
     let tolerations = pod.spec().tolerations().as_slice();
     let evicts = |taint: &scheduling::Taint| {
         taint.effect == "NoExecute" && !scheduling::tolerated(tolerations, taint)
@@ -95,12 +107,12 @@ pub fn resize(
     })
 }
 
-/// A node under pressure takes only critical pods. If it lacks only memory, it refuses only
-/// `BestEffort` pods that do not tolerate that.
+/// Checks the Node's pressure conditions. A node under pressure takes only critical pods. If it
+/// lacks only memory, it refuses only `BestEffort` pods that do not tolerate that.
 fn check_pressure(pod: Pod<'_>, node: Node<'_>) -> Result<(), Rejection> {
-    let active = node.status().conditions().iter().filter(|one| one.status().is_true());
+    let active = node.status().conditions().iter().filter(|condition| condition.status().is_true());
     let pressures: Vec<&str> = active
-        .map(|one| one.r#type())
+        .map(|condition| condition.r#type())
         .filter(|kind| matches!(*kind, "MemoryPressure" | "DiskPressure" | "PIDPressure"))
         .collect();
     let admitted = match pressures[..] {
@@ -121,8 +133,12 @@ fn check_pressure(pod: Pod<'_>, node: Node<'_>) -> Result<(), Rejection> {
 }
 
 fn check_sysctls(pod: Pod<'_>, allowed: &[SysctlPattern]) -> Result<(), Rejection> {
-    let mut names =
-        pod.spec().security_context().sysctls().iter().map(|one| sysctl::dotted(one.name()));
+    let mut names = pod
+        .spec()
+        .security_context()
+        .sysctls()
+        .iter()
+        .map(|setting| sysctl::dotted(setting.name()));
     let Some(name) = names.find(|name| !sysctl::is_allowed(name, allowed)) else { return Ok(()) };
     let cause = format!(
         "forbidden sysctl: {name:?} not allowlisted; start the node with --allowed-unsafe-sysctls \
@@ -132,6 +148,7 @@ fn check_sysctls(pod: Pod<'_>, allowed: &[SysctlPattern]) -> Result<(), Rejectio
     Err(rejection("SysctlForbidden", &cause))
 }
 
+/// Checks that the pod asks for Linux, and for no groups policy that the runtime lacks.
 fn check_features(pod: Pod<'_>, node: Node<'_>) -> Result<(), Rejection> {
     let spec = pod.spec();
     let security = pod.spec().security_context();
@@ -152,7 +169,7 @@ fn check_features(pod: Pod<'_>, node: Node<'_>) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// The further check of a node without AppArmor.
+/// Checks that no container needs an AppArmor profile. Only a node without AppArmor calls it.
 pub(crate) fn check_unconfined(pod: &super::spec::Pod) -> Result<(), Rejection> {
     let is_confined = pod.spec.all_containers().any(|container| needs_app_armor(pod, container));
     if is_confined { Err(rejection("AppArmor", NO_APP_ARMOR)) } else { Ok(()) }
@@ -174,12 +191,8 @@ fn check_resources(
         }
     }
     for (resource, capacity) in &allocatable {
-        let of = |requests: &Requests| {
-            let mut amounts = requests.amounts.iter();
-            amounts.find(|(name, _)| name == resource).map_or(0, |(_, amount)| i128::from(*amount))
-        };
-        let requested = of(requests);
-        let used = others.iter().map(|other| of(other)).sum::<i128>();
+        let requested = requests.amount(resource);
+        let used = others.iter().map(|other| other.amount(resource)).sum::<i128>();
         if requested > 0 && used + requested > i128::from(*capacity) {
             // The CPU is shown in thousandths, everything else in whole units.
             let shown =

@@ -9,19 +9,19 @@ use crate::limits::{
 use model::backoff::doubling;
 use model::revision::Millis;
 
-/// Whether an exited container restarts: by its own rules, its own policy, or the pod's. Init
-/// containers run until they succeed. Ephemeral containers run once.
+/// Returns whether an exited container restarts: by its own rules, its own policy, or the pod's.
+/// Init containers run until they succeed. Ephemeral containers run once.
 #[must_use]
 pub fn should_restart(pod: &Pod, container: &Container, exit: &Exit) -> bool {
-    let of = |list: &[Container]| list.iter().any(|one| one.name == container.name);
-    if of(&pod.spec.ephemeral_containers) {
+    let is_among = |list: &[Container]| list.iter().any(|other| other.name == container.name);
+    if is_among(&pod.spec.ephemeral_containers) {
         return false;
     }
     if container.restart_action(exit.code).is_some() {
         return true;
     }
     let inherited = match pod.spec.restart_policy {
-        RestartPolicy::Always if of(&pod.spec.init_containers) => RestartPolicy::OnFailure,
+        RestartPolicy::Always if is_among(&pod.spec.init_containers) => RestartPolicy::OnFailure,
         policy => policy,
     };
     match container.restart_policy.unwrap_or(inherited) {
@@ -31,8 +31,8 @@ pub fn should_restart(pod: &Pod, container: &Container, exit: &Exit) -> bool {
     }
 }
 
-/// The time of the next restart. The first is immediate; then the delay is 10 s and doubles up to
-/// 300 s.
+/// Returns the time of the next restart. The first is immediate; then the delay is 10 s and doubles
+/// up to 300 s.
 #[must_use]
 pub fn restart_due(attempt: &ContainerRun, exit: &Exit, times: &Timestamps) -> Millis {
     let finished = times.monotonic(exit.finished);
@@ -42,7 +42,7 @@ pub fn restart_due(attempt: &ContainerRun, exit: &Exit, times: &Timestamps) -> M
     finished + doubling(RESTART_WAIT_FIRST, attempt.level - 1, RESTART_WAIT_MAX)
 }
 
-/// The back-off level of the next run.
+/// Returns the back-off level of the next run.
 #[must_use]
 pub fn level_after(attempt: &ContainerRun, exit: &Exit, times: &Timestamps) -> u32 {
     if resets_backoff(exit, times) { 1 } else { attempt.level.saturating_add(1) }
@@ -52,20 +52,20 @@ fn resets_backoff(exit: &Exit, times: &Timestamps) -> bool {
     times.monotonic(exit.finished).since(times.monotonic(exit.started)) >= RESTART_BACKOFF_RESET
 }
 
-/// The time at which a failed pull is retried.
+/// Returns the time at which a failed pull is retried.
 #[must_use]
 pub fn pull_due(failure: &Failure) -> Millis {
     failure.at + doubling(PULL_WAIT_FIRST, failure.count.saturating_sub(1), PULL_WAIT_MAX)
 }
 
-/// The time at which any other failed action is retried.
+/// Returns the time at which any other failed action is retried.
 #[must_use]
 pub fn retry_due(failure: &Failure) -> Millis {
     failure.at + doubling(MAKE_WAIT_FIRST, failure.count.saturating_sub(1), MAKE_WAIT_MAX)
 }
 
-/// The time at which a dead sandbox may be replaced. The delay counts from its creation and doubles
-/// with each sandbox.
+/// Returns the time at which a dead sandbox may be replaced. The delay counts from its creation and
+/// doubles with each sandbox.
 #[must_use]
 pub fn sandbox_due(lost: &ObservedSandbox, times: &Timestamps) -> Millis {
     times.monotonic(lost.created) + doubling(MAKE_WAIT_FIRST, lost.attempt, MAKE_WAIT_MAX)

@@ -10,13 +10,13 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// `subject` begins the error.
+    /// Creates a budget of `limit` bytes. Its error message begins with `subject`.
     #[must_use]
     pub fn new(subject: &'static str, limit: usize) -> Self {
         Self { subject, limit, used: 0 }
     }
 
-    /// The share of one of the pod's containers.
+    /// Returns the share of one of the pod's containers.
     #[must_use]
     pub fn of_container(subject: &'static str, pod: &Pod) -> Self {
         let containers = pod.spec.containers.len()

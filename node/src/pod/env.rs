@@ -41,12 +41,13 @@ pub struct Sources {
 /// Identifies a service account token that a volume requests.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct TokenKey {
-    /// Empty: the API server's audience.
+    /// The token's audience. An empty text stands for the API server.
     pub audience: String,
     pub seconds: u64,
 }
 
-/// The container's variables in order. A later variable replaces an earlier one of the same name.
+/// Returns the container's variables in order. A later variable replaces an earlier one of the same
+/// name.
 ///
 /// # Errors
 /// If a required source is missing, or the variables are too large. The container then waits
@@ -59,19 +60,27 @@ pub fn resolve(
     resolve_with_files(pod, container, sources, &|_, _| Ok(String::new()))
 }
 
-/// As `resolve`. `read_file` gets the name of a volume and a path in it.
+/// Returns the container's variables like [`resolve`], and also those from files. `read_file` gets
+/// the name of a volume and a path in it.
+///
+/// A later definition replaces an earlier one, so the sources are read from the weakest to the
+/// strongest: Services, `envFrom`, and `env`.
 pub(crate) fn resolve_with_files(
     pod: &Pod,
     container: &Container,
     sources: &Sources,
     read_file: &dyn Fn(&str, &str) -> Result<String, String>,
 ) -> Result<Vec<(String, String)>, String> {
+    // The Service `kubernetes` gets its variables even without `enableServiceLinks`, because
+    // clients find the API server through them.
     let mut known: BTreeMap<String, String> = BTreeMap::new();
     let has_links = pod.spec.enable_service_links.unwrap_or(true);
     let linked = if has_links { &sources.services[..] } else { &[] };
     for service in linked.iter().chain(&sources.api_service.service) {
         add_service_variables(Service::new(&decode_text(service)), &mut known);
     }
+
+    // A small spec can refer to a large object many times, so each copy is charged to a budget.
     let mut budget = Budget::of_container("the container's variables", pod);
     // The names in the order of their definitions.
     let mut names: Vec<String> = known.keys().cloned().collect();
@@ -94,6 +103,9 @@ pub(crate) fn resolve_with_files(
             known.insert(name, value);
         }
     }
+
+    // `$(NAME)` sees only the variables that are defined before it. An optional source that is
+    // missing defines nothing.
     for variable in &container.env {
         let value = match &variable.value_from {
             None => expand(&variable.value, &known, &mut budget)?,
@@ -153,6 +165,7 @@ pub fn expand(
     Ok(out)
 }
 
+/// Returns the value of a `valueFrom`, or `None` if its source is optional and missing.
 fn resolve_value_from(
     pod: &Pod,
     container: &Container,
@@ -187,26 +200,15 @@ fn resolve_value_from(
     }
 }
 
-/// The value of a downward API field.
+/// Returns the value of a downward API field.
 ///
 /// # Errors
 /// If there is no such field.
 pub fn field(pod: &Pod, path: &str, sources: &Sources) -> Result<String, String> {
-    let lines = |map: &BTreeMap<String, String>| {
-        map.iter()
-            .map(|(key, value)| format!("{key}={}", Value::from(value.as_str())))
-            .collect::<Vec<_>>()
-            .join("\n")
-    };
-    let keyed = |prefix: &str| {
-        path.strip_prefix(prefix)
-            .and_then(|rest| rest.strip_prefix("['"))
-            .and_then(|rest| rest.strip_suffix("']"))
-    };
-    if let Some(key) = keyed("metadata.labels") {
+    if let Some(key) = subscript(path, "metadata.labels") {
         return Ok(pod.metadata.labels.get(key).cloned().unwrap_or_default());
     }
-    if let Some(key) = keyed("metadata.annotations") {
+    if let Some(key) = subscript(path, "metadata.annotations") {
         return Ok(pod.metadata.annotations.get(key).cloned().unwrap_or_default());
     }
     let first = || sources.pod_ips.first().cloned().unwrap_or_default();
@@ -214,8 +216,8 @@ pub fn field(pod: &Pod, path: &str, sources: &Sources) -> Result<String, String>
         "metadata.name" => pod.metadata.name.clone(),
         "metadata.namespace" => pod.metadata.namespace.clone(),
         "metadata.uid" => pod.metadata.uid.clone(),
-        "metadata.labels" => lines(&pod.metadata.labels),
-        "metadata.annotations" => lines(&pod.metadata.annotations),
+        "metadata.labels" => as_lines(&pod.metadata.labels),
+        "metadata.annotations" => as_lines(&pod.metadata.annotations),
         "spec.nodeName" => sources.node_name.clone(),
         "spec.serviceAccountName" => pod.spec.service_account_name.clone(),
         "status.hostIP" | "status.hostIPs" => sources.host_ip.clone(),
@@ -226,7 +228,18 @@ pub fn field(pod: &Pod, path: &str, sources: &Sources) -> Result<String, String>
     })
 }
 
-/// The value of `resourceFieldRef`, in units of its divisor, rounded up.
+/// Formats labels or annotations as lines of the form `key="value"`.
+fn as_lines(map: &BTreeMap<String, String>) -> String {
+    let lines = map.iter().map(|(key, value)| format!("{key}={}", Value::from(value.as_str())));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the key of a path of the form `field['key']`.
+fn subscript<'a>(path: &'a str, field: &str) -> Option<&'a str> {
+    path.strip_prefix(field)?.strip_prefix("['")?.strip_suffix("']")
+}
+
+/// Returns the value of `resourceFieldRef`, in units of its divisor, rounded up.
 ///
 /// # Errors
 /// If the container does not exist or the divisor is invalid.
@@ -242,6 +255,11 @@ pub fn resource(
             pod.container(name).ok_or_else(|| format!("resourceFieldRef: no container {name}"))?
         }
     };
+
+    // All amounts are in thousandths, so that a divisor such as `1m` needs no fractions. If the
+    // container has no limit on CPU or memory, the value is the node's whole capacity, even if the
+    // pod has a limit of its own. A missing request for them defaults to the container's limit. Any
+    // other missing amount is 0.
     let resources = &container.resources;
     let amount = match reference.resource.as_str() {
         "limits.cpu" => i128::from(millicores(&resources.limits).unwrap_or(sources.cpu_milli)),
@@ -264,6 +282,9 @@ pub fn resource(
             side.get(name).and_then(thousandths).unwrap_or(0)
         }
     };
+
+    // The default divisor is one whole unit, so a limit of `250m` CPU gives 1. Clients write an
+    // unset divisor as "0".
     let divisor = match &reference.divisor {
         Some(Quantity::Text(text)) if text == "0" => 1_000,
         Some(divisor) => thousandths(divisor)
@@ -274,18 +295,18 @@ pub fn resource(
     Ok((amount / divisor + i128::from(amount % divisor != 0)).to_string())
 }
 
-/// The `data` of a ConfigMap or Secret as text. A Secret's base64 is decoded.
+/// Returns the `data` of a ConfigMap or Secret as text. A Secret's base64 is decoded.
 pub(crate) fn texts(object: &Value) -> BTreeMap<String, String> {
     data(object).map(|(key, bytes)| (key, String::from_utf8_lossy(&bytes).into_owned())).collect()
 }
 
-/// The `data` of a ConfigMap or Secret as bytes. Entries with invalid base64 are left out.
+/// Returns the `data` of a ConfigMap or Secret as bytes. Entries with invalid base64 are left out.
 pub(crate) fn data(object: &Value) -> impl Iterator<Item = (String, Vec<u8>)> {
     let keys = ConfigMap::new(object).data().iter();
     keys.filter_map(|(key, _)| Some((key.to_owned(), entry(object, key)?)))
 }
 
-/// One entry of `data`.
+/// Returns one entry of `data`.
 pub(crate) fn entry(object: &Value, key: &str) -> Option<Vec<u8>> {
     // Both kinds have the same field.
     let text = ConfigMap::new(object).data().get(key)?;

@@ -1,8 +1,8 @@
 //! Reads a variable from a file with lines such as `NAME='value'` (KEP-3721). Pure.
 use super::spec::FileKeyRef;
 
-/// Returns `None` for an optional variable that is missing or empty. An error never quotes the
-/// file, which may hold secrets.
+/// Returns the value of the referenced variable in `text`, or `None` for an optional variable that
+/// is missing or empty. An error never quotes the file, which may hold secrets.
 pub(super) fn value<'a>(text: &'a str, reference: &FileKeyRef) -> Result<Option<&'a str>, String> {
     let FileKeyRef { key, path, optional, .. } = reference;
     match find(text, key) {
@@ -13,7 +13,8 @@ pub(super) fn value<'a>(text: &'a str, reference: &FileKeyRef) -> Result<Option<
     }
 }
 
-/// Returns `None` for invalid text before the key.
+/// Returns the value of `key`, which is empty if the key is missing. Returns `None` for invalid
+/// text before the key.
 fn find<'a>(mut rest: &'a str, key: &str) -> Option<&'a str> {
     let split_line = |text: &'a str| text.split_once('\n').unwrap_or((text, ""));
     let is_comment = |line: &str| matches!(line.trim().chars().next(), None | Some('#'));

@@ -34,7 +34,7 @@ pub enum EvictionCause {
 }
 
 impl EvictionCause {
-    /// Whether the pod ends for a reason that is not its own, which a Job may ignore.
+    /// Returns whether the pod ends for a reason that is not its own, which a Job may ignore.
     #[must_use]
     pub fn is_disruption(self) -> bool {
         matches!(self, Self::Pressure | Self::Shutdown)
@@ -42,14 +42,14 @@ impl EvictionCause {
 }
 
 impl Eviction {
-    /// An eviction without a grace period.
+    /// Returns an eviction without a grace period.
     #[must_use]
     pub fn immediate(cause: EvictionCause, message: String, now: Millis) -> Self {
         Self { cause, message, at: now, stop_at: Millis::EPOCH, kill_at: now }
     }
 
-    /// The eviction that an earlier agent has reported. A stored `DisruptionTarget` stays without
-    /// being reported again.
+    /// Returns the eviction that an earlier agent has reported. A stored `DisruptionTarget` stays
+    /// without being reported again.
     #[must_use]
     pub fn reported(status: PodStatus<'_>) -> Option<Self> {
         let cause = match status.reason() {
@@ -106,7 +106,7 @@ pub enum Remedy {
 pub struct Scarcity {
     pub threshold: u64,
     pub available: u64,
-    /// It includes other programs, and the pods of other agents.
+    /// The used amount, which includes other programs and the pods of other agents.
     pub used: u64,
     /// How much less is available than at the beginning of the shortage.
     pub lost: u64,
@@ -128,27 +128,34 @@ pub enum Choice<'a> {
 /// shortage, and otherwise only if evictions can end it.
 #[must_use]
 pub fn choose<'a>(consumers: &'a [Consumer], scarcity: &Scarcity) -> Choice<'a> {
-    let dominates = |one: &Consumer| one.used > scarcity.used / 2;
+    // Unless one pod has most of what is used, a pod that is quickly taking the rest goes first.
+    let dominates = |consumer: &Consumer| consumer.used > scarcity.used / 2;
     if !consumers.iter().any(dominates) {
-        let growing = consumers.iter().filter(|one| is_exhausting(one, scarcity));
-        if let Some(first) = growing.min_by_key(|one| rank(one)) {
+        let growing = consumers.iter().filter(|consumer| is_exhausting(consumer, scarcity));
+        if let Some(first) = growing.min_by_key(|consumer| rank(consumer)) {
             return Choice::Remove(first);
         }
     }
 
+    // Evicting a small pod would free next to nothing, so only large ones are candidates.
     let mut candidates = large_consumers(consumers, scarcity.threshold);
-    candidates.retain(|one| dominates(one) || one.used > one.spared_up_to);
-    let Some(first) = candidates.iter().copied().min_by_key(|one| rank(one)) else {
+    candidates.retain(|consumer| dominates(consumer) || consumer.used > consumer.spared_up_to);
+    let Some(first) = candidates.iter().copied().min_by_key(|consumer| rank(consumer)) else {
         return Choice::Nobody;
     };
     if first.remedy == Remedy::RemoveData || candidates.iter().copied().any(dominates) {
         return Choice::Remove(first);
     }
 
-    let amounts = || candidates.iter().map(|one| one.used);
+    // No pod is evidently the cause. If even all candidates together cannot end the shortage, as
+    // when another program has filled the disk, none is evicted.
+    let amounts = || candidates.iter().map(|consumer| consumer.used);
     if amounts().fold(scarcity.available, u64::saturating_add) < scarcity.threshold {
         return Choice::Nobody;
     }
+
+    // Another agent on this machine may have a larger pod. The smaller this agent's largest pod is,
+    // the longer it waits: one step for half of what is used, and three for an eighth.
     let halvings = (scarcity.used / amounts().fold(1, u64::max)).max(1).ilog2();
     if scarcity.lasted < EVICTION_WAIT_STEP * halvings {
         Choice::Wait
@@ -157,24 +164,28 @@ pub fn choose<'a>(consumers: &'a [Consumer], scarcity: &Scarcity) -> Choice<'a> 
     }
 }
 
-fn rank(one: &Consumer) -> (Remedy, bool, i64, Reverse<i128>) {
-    let excess = i128::from(one.used) - i128::from(one.requested);
-    (one.remedy, excess <= 0, one.priority, Reverse(excess))
+/// Returns the key by which pods are removed, the smallest first. The data of an ended pod goes
+/// before any running pod.
+fn rank(consumer: &Consumer) -> (Remedy, bool, i64, Reverse<i128>) {
+    let excess = i128::from(consumer.used) - i128::from(consumer.requested);
+    (consumer.remedy, excess <= 0, consumer.priority, Reverse(excess))
 }
 
-/// Whether half of the threshold is gone, and the pod's growth beyond its request has taken much.
-fn is_exhausting(one: &Consumer, scarcity: &Scarcity) -> bool {
-    let taken = one.growth.min(one.used.saturating_sub(one.requested)).min(scarcity.lost);
-    one.remedy != Remedy::None
+/// Returns whether half of the threshold is gone, and the pod's growth beyond its request has taken
+/// much.
+fn is_exhausting(consumer: &Consumer, scarcity: &Scarcity) -> bool {
+    let taken =
+        consumer.growth.min(consumer.used.saturating_sub(consumer.requested)).min(scarcity.lost);
+    consumer.remedy != Remedy::None
         && scarcity.available < scarcity.threshold / 2
         && taken > scarcity.threshold / EVICTION_SHARE_MIN
         && taken > scarcity.lost / EVICTION_GROWTH_SHARE_MIN
 }
 
-/// The pods that can be removed, except those whose share is negligible.
+/// Returns the pods that can be removed, except those whose share is negligible.
 fn large_consumers(consumers: &[Consumer], threshold: u64) -> Vec<&Consumer> {
     let measures: [fn(&Consumer) -> u64; 2] =
-        [|one| one.used.saturating_sub(one.requested), |one| one.used];
+        [|consumer| consumer.used.saturating_sub(consumer.requested), |consumer| consumer.used];
     let share = measures.into_iter().find(|share| {
         consumers.iter().map(share).fold(0, u64::saturating_add) > threshold / EVICTION_SHARE_MIN
     });
@@ -183,7 +194,9 @@ fn large_consumers(consumers: &[Consumer], threshold: u64) -> Vec<&Consumer> {
     let largest = consumers.iter().map(share).fold(0, u64::max);
     consumers
         .iter()
-        .filter(|one| one.remedy != Remedy::None && share(one) > largest / EVICTION_SHARE_MIN)
+        .filter(|consumer| {
+            consumer.remedy != Remedy::None && share(consumer) > largest / EVICTION_SHARE_MIN
+        })
         .collect()
 }
 

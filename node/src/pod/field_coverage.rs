@@ -74,6 +74,8 @@ fn each_pod_field_has_an_effect_or_a_warning() {
         field.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
     };
     let mut used = BTreeSet::new();
+    // Each row has a message of the API's schema, its path in a pod, and the fields that the node
+    // decodes. `ELSEWHERE` lists the fields that the node need not read.
     for (message, parent, read) in [
         ("PodSpec", "spec", read_by_node::<PodSpec>()),
         ("PodSecurityContext", "spec.securityContext", read_by_node::<PodSecurityContext>()),

@@ -50,7 +50,7 @@ pub struct ObservedSandbox {
     pub id: String,
     pub attempt: u32,
     pub ready: bool,
-    /// It may hold an address, even if `ips` is empty.
+    /// The sandbox may hold an address, even if `ips` is empty.
     pub needs_stop: bool,
     pub ips: Vec<String>,
     pub created: Millis,
@@ -91,7 +91,7 @@ pub enum ContainerState {
 pub struct Exit {
     pub code: i32,
     pub signal: i32,
-    /// `Completed`, `Error`, `OOMKilled`, `StartError`, `ContainerStatusUnknown`.
+    /// The reason: `Completed`, `Error`, `OOMKilled`, `StartError` or `ContainerStatusUnknown`.
     pub reason: String,
     pub message: String,
     pub started: Millis,
@@ -120,7 +120,7 @@ impl Observed {
         self.containers.get(container).and_then(|attempts| attempts.last())
     }
 
-    /// All running containers, with their names.
+    /// Returns all running containers, with their names.
     pub fn running(&self) -> impl Iterator<Item = (&str, &ContainerRun)> {
         self.containers
             .iter()
@@ -130,7 +130,7 @@ impl Observed {
             .filter(|(_, attempt)| matches!(attempt.state, ContainerState::Running { .. }))
     }
 
-    /// The timestamps of the newest sandbox and of all containers.
+    /// Returns the timestamps of the newest sandbox and of all containers.
     pub fn runtime_timestamps(&self) -> impl Iterator<Item = Millis> {
         let runs = self.containers.values().flatten().flat_map(|run| match &run.state {
             ContainerState::Created => [None, None],
@@ -140,7 +140,8 @@ impl Observed {
         runs.flatten().chain(self.sandbox.as_ref().map(|sandbox| sandbox.created))
     }
 
-    /// A container runs or is being started: the pod still uses its resources.
+    /// Returns whether a container runs or is being started, so that the pod still uses its
+    /// resources.
     #[must_use]
     pub fn active(&self) -> bool {
         self.running().next().is_some() || self.is_starting_a_container()
@@ -151,7 +152,7 @@ impl Observed {
         self.busy.iter().any(|key| matches!(key, ActionKey::Start(_)))
     }
 
-    /// Whether the action is running.
+    /// Returns whether the action is running.
     #[must_use]
     pub fn is_busy(&self, key: &ActionKey) -> bool {
         self.busy.contains(key)
@@ -168,7 +169,7 @@ impl Observed {
         self.failures.insert(key, Failure { reason: reason.into(), message, at: now, count });
     }
 
-    /// The probe states of the run `id`. They are reset when the id changes.
+    /// Returns the probe states of the run `id`. They are reset when the id changes.
     pub fn probes_mut(&mut self, container: &str, id: &str) -> &mut Probes {
         let probes = self.probes.entry(container.into()).or_default();
         if probes.id != id {

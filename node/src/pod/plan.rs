@@ -1,5 +1,44 @@
 //! Computes a pod's next actions from its spec, its observed state and the time (kubelet:
 //! `computePodActions`). Pure.
+//!
+//! # How it works
+//!
+//! [`plan`] remembers nothing. It compares what should run with what does, and returns only the
+//! actions that can start *now*. The agent runs them, observes the pod again, and asks for the next
+//! plan. So a restarted agent continues wherever the last one has stopped.
+//!
+//! A pod that should run gets its volumes, then a sandbox, then its init containers one by one, and
+//! then its main containers. A pod that should end is taken down in the opposite order. [`stage`]
+//! decides between the two.
+//!
+//! # What must stay true
+//!
+//! - An action that is running is not planned again. Only a stop is repeated, to shorten its grace
+//!   period.
+//! - A pod that should end gets no new volumes, sandbox or container.
+//! - An action that only waits for a time, such as the end of a back-off, sets [`Plan::wake_at`].
+//!
+//! # Example
+//!
+//! ```
+//! use model::revision::Millis;
+//! use node::pod::observed::Observed;
+//! use node::pod::plan::{Action, plan};
+//! use node::pod::spec::Pod;
+//!
+//! let object = serde_json::json!({
+//!     "metadata": {"namespace": "default", "name": "web", "uid": "1"},
+//!     "spec": {"containers": [{"name": "server", "image": "nginx"}]},
+//! });
+//! let pod = Pod::read(&object).expect("the pod is valid");
+//! let now = Millis(1_000);
+//!
+//! let mut observed = Observed::default();
+//! assert_eq!(plan(&pod, &observed, now).actions, [Action::Volumes]);
+//!
+//! observed.volumes_ready = true;
+//! assert_eq!(plan(&pod, &observed, now).actions, [Action::RunSandbox { attempt: 0 }]);
+//! ```
 use super::action_key::ActionKey;
 use super::backoff;
 use super::eviction::DataRemoval;
@@ -88,7 +127,7 @@ pub struct RunCounts {
 }
 
 impl Action {
-    /// The key in `Observed::busy` while the action runs. A stop is recorded in
+    /// Returns the key in `Observed::busy` while the action runs. A stop is recorded in
     /// `Observed::stopping` instead.
     #[must_use]
     pub fn busy_key(&self) -> Option<ActionKey> {
@@ -106,7 +145,7 @@ impl Action {
         })
     }
 
-    /// The action's name in logs.
+    /// Returns the action's name in logs.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -127,7 +166,7 @@ impl Action {
         }
     }
 
-    /// The name of the action's container; `None` if the action concerns the whole pod.
+    /// Returns the name of the action's container, or `None` if the action concerns the whole pod.
     #[must_use]
     pub fn container<'a>(&'a self, observed: &'a Observed) -> Option<&'a str> {
         match self {
@@ -152,6 +191,7 @@ impl Action {
     }
 }
 
+/// What the agent must do next for one pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     pub actions: Vec<Action>,
@@ -180,7 +220,8 @@ pub enum Stage {
     Terminating,
 }
 
-/// The pod's stage at `now`.
+/// Returns the pod's stage at `now`. A pod that has completed before its eviction or its deadline
+/// keeps its own result.
 #[must_use]
 pub fn stage(pod: &Pod, observed: &Observed, now: Millis) -> Stage {
     if pod.metadata.deletion_timestamp.is_some() {
@@ -206,8 +247,8 @@ pub fn stage(pod: &Pod, observed: &Observed, now: Millis) -> Stage {
     }
 }
 
-/// If the stored phase is terminal: whether it is `Failed`. A terminal phase never changes,
-/// whatever the runtime shows.
+/// Returns whether the stored phase is `Failed`, or `None` if it is not terminal. A terminal phase
+/// never changes, whatever the runtime shows.
 #[must_use]
 pub fn terminal_phase(pod: &Pod) -> Option<bool> {
     let phase = pod.status().phase();
@@ -220,23 +261,33 @@ fn deadline(pod: &Pod, observed: &Observed) -> Option<Millis> {
     Some(start + Duration::from_secs(seconds))
 }
 
-/// Returns the actions to start now, and the time at which to plan again.
+/// Returns the actions to start now, and the time at which to plan again. The pod's [`Stage`]
+/// decides whether the actions bring it up or take it down, and how much of it is removed.
+///
+/// `due_now` says whether an action is neither running nor in a back-off. During a back-off, it
+/// also makes the plan wake at its end.
 #[must_use]
 pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
     let mut plan = Plan::default();
+    // Any other action would race with a running removal.
     if observed.is_busy(&ActionKey::Remove) {
         return plan;
     }
-    match stage(pod, observed, now) {
-        stage if stage != Stage::Run && can_remove_data(observed) => {
+    let stage = stage(pod, observed, now);
+    match stage {
+        // An evicted pod gives up its data as soon as its containers have exited. It does not wait
+        // until its status is stored, because the members may share the full disk.
+        _ if stage != Stage::Run && can_remove_data(observed) => {
             if due_now(&ActionKey::Remove, observed, now, &mut plan) {
                 plan.actions.push(Action::RemoveData);
             }
         }
+        // A deleted pod is removed completely. In the three stages below, the object stays, and so
+        // the pod is only stopped.
         Stage::Terminating => {
-            if terminate_pod(pod, observed, now, "the pod is being deleted", &mut plan)
-                && due_now(&ActionKey::Remove, observed, now, &mut plan)
-            {
+            let has_stopped =
+                terminate_pod(pod, observed, now, "the pod is being deleted", &mut plan);
+            if has_stopped && due_now(&ActionKey::Remove, observed, now, &mut plan) {
                 plan.actions.push(Action::Remove);
             }
         }
@@ -249,12 +300,12 @@ pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
         }
         Stage::Done { .. } => {
             let reason = "the pod's other containers have ended";
-            // Until the final phase is stored, a restarted agent could run the pod again.
-            if terminate_pod(pod, observed, now, reason, &mut plan)
-                && (observed.may_have_volumes || observed.uses_plugins)
-                && terminal_phase(pod).is_some()
-                && due_now(&ActionKey::Volumes, observed, now, &mut plan)
-            {
+            let has_stopped = terminate_pod(pod, observed, now, reason, &mut plan);
+            let has_volumes = observed.may_have_volumes || observed.uses_plugins;
+            // The volumes are released so that another node can have them. That waits until the
+            // final phase is stored, because until then a restarted agent could run the pod again.
+            let may_release = has_stopped && has_volumes && terminal_phase(pod).is_some();
+            if may_release && due_now(&ActionKey::Volumes, observed, now, &mut plan) {
                 plan.actions.push(Action::ReleaseVolumes);
             }
         }
@@ -263,6 +314,7 @@ pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
                 plan.wake(deadline);
             }
             run_pod(pod, observed, now, &mut plan);
+            // Old runs and their sandboxes are removed, so that a crash loop cannot fill the disk.
             for attempts in observed.containers.values() {
                 discard_old(attempts, observed, now, &mut plan);
             }
@@ -273,9 +325,19 @@ pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
             }
         }
     }
+    assert!(
+        stage == Stage::Run || !plan.actions.iter().any(brings_pod_up),
+        "a pod that should end gets no new volumes, sandbox or container"
+    );
     plan
 }
 
+/// Returns whether the action gives the pod something that only a running pod needs.
+fn brings_pod_up(action: &Action) -> bool {
+    matches!(action, Action::Volumes | Action::RunSandbox { .. } | Action::Start { .. })
+}
+
+/// Returns whether the pod's data should be removed, and no container or action still uses it.
 fn can_remove_data(observed: &Observed) -> bool {
     matches!(observed.data_removal, DataRemoval::Wanted | DataRemoval::Begun)
         && !observed.active()
@@ -293,6 +355,8 @@ fn terminate_pod(
     reason: &str,
     plan: &mut Plan,
 ) -> bool {
+    // Find the end of the grace period. An eviction can shorten it. A shutdown can also delay its
+    // beginning, so that Services stop sending connections to the pod first.
     let since = observed.terminating_since.unwrap_or(now);
     let kill_at = match &observed.evicted {
         Some(eviction) if now < eviction.stop_at => {
@@ -302,17 +366,17 @@ fn terminate_pod(
         Some(eviction) => eviction.kill_at.min(since.max(eviction.stop_at) + pod.grace_period()),
         None => since + pod.grace_period(),
     };
-    let rank = |name: &str| {
-        let sidecar = |init: &Container| init.name == name && init.is_sidecar();
-        pod.spec.init_containers.iter().position(sidecar).unwrap_or(usize::MAX)
-    };
+
+    // Only the containers of the highest rank get the stop signal now, because they may need the
+    // sidecars until they exit. Readiness probes go on, so the status shows which still serve.
     let running: Vec<_> = observed.running().collect();
-    let first = running.iter().map(|(name, _)| rank(name)).max();
+    let first = running.iter().map(|(name, _)| stop_rank(pod, name)).max();
     for (name, attempt) in &running {
         if let Some(container) = pod.container(name) {
+            // `true` says that the container is stopping, which leaves only its readiness probe.
             plan_probes(observed, container, attempt, true, now, plan);
         }
-        let may_signal = Some(rank(name)) == first;
+        let may_signal = Some(stop_rank(pod, name)) == first;
         stop_container(
             pod,
             observed,
@@ -322,6 +386,9 @@ fn terminate_pod(
             plan,
         );
     }
+
+    // The sandbox goes last. A start that is still under way must end first, because it could
+    // create something after the pod counts as stopped.
     let starting = observed.is_starting_a_container()
         || observed.is_busy(&ActionKey::Sandbox)
         || observed.is_busy(&ActionKey::Volumes);
@@ -340,6 +407,13 @@ fn terminate_pod(
         }
         _ => true,
     }
+}
+
+/// Returns the container's place in the order of stopping, in which the highest goes first. A
+/// sidecar has its position among the init containers, and all other containers come before them.
+fn stop_rank(pod: &Pod, name: &str) -> usize {
+    let is_this_sidecar = |init: &Container| init.name == name && init.is_sidecar();
+    pod.spec.init_containers.iter().position(is_this_sidecar).unwrap_or(usize::MAX)
 }
 
 /// The parameters for stopping a container.
@@ -363,6 +437,8 @@ fn stop_container(
 ) {
     let container = name.to_owned();
     let id = attempt.id.clone();
+
+    // The hook and the signal share one grace period, which began with the hook.
     let hooked = observed.pre_stops.get(&id);
     let kill_at = hooked.map_or(by.kill_at, |planned| by.kill_at.min(*planned));
     if now < kill_at && !observed.stopping.contains_key(&id) {
@@ -416,20 +492,23 @@ fn plan_probes(
     }
 }
 
+/// Plans the first step that the pod lacks: volumes, sandbox, init containers, main containers.
 fn run_pod(pod: &Pod, observed: &Observed, now: Millis, plan: &mut Plan) {
     if !observed.volumes_ready {
-        let images = pod.spec.volumes.iter().filter(|volume| volume.image.is_some());
-        let missing = images.filter(|volume| {
-            !ensure_image(observed, &format!("volume/{}", volume.name), now, plan)
-        });
-        if missing.count() == 0 && due_now(&ActionKey::Volumes, observed, now, plan) {
+        // All images of volumes are pulled at the same time, and the setup needs all of them.
+        let mut has_images = true;
+        for volume in pod.spec.volumes.iter().filter(|volume| volume.image.is_some()) {
+            has_images &= ensure_image(observed, &format!("volume/{}", volume.name), now, plan);
+        }
+        if has_images && due_now(&ActionKey::Volumes, observed, now, plan) {
             plan.actions.push(Action::Volumes);
         }
         return;
     }
     let Some(sandbox) = observed.sandbox.as_ref().filter(|sandbox| sandbox.ready) else {
         let lost = observed.sandbox.as_ref();
-        let due = lost.map_or(Millis::EPOCH, |one| backoff::sandbox_due(one, &observed.timestamps));
+        let due =
+            lost.map_or(Millis::EPOCH, |lost| backoff::sandbox_due(lost, &observed.timestamps));
         if now < due {
             plan.wake(due);
         } else if due_now(&ActionKey::Sandbox, observed, now, plan) {
@@ -439,12 +518,15 @@ fn run_pod(pod: &Pod, observed: &Observed, now: Millis, plan: &mut Plan) {
         return;
     };
     let current = Current { sandbox: &sandbox.id, round: Round::of(pod, observed) };
+
+    // Ephemeral containers do not wait, so that a user can debug an init container that hangs.
     for container in &pod.spec.ephemeral_containers {
         sync_container(pod, observed, container, current, now, plan);
     }
-    if !end_previous_round(pod, observed, current.round, now, plan)
-        || !run_init_containers(pod, observed, current, now, plan)
-    {
+    if !end_previous_round(pod, observed, current.round, now, plan) {
+        return;
+    }
+    if !run_init_containers(pod, observed, current, now, plan) {
         return;
     }
     for container in &pod.spec.containers {
@@ -505,11 +587,13 @@ fn run_init_containers(
     now: Millis,
     plan: &mut Plan,
 ) -> bool {
+    // Once a main container exists, the initialization is over. A sidecar that restarts then holds
+    // nothing back.
     let begun = pod
         .spec
         .containers
         .iter()
-        .any(|c| observed.newest(&c.name).is_some_and(|attempt| current.has(attempt)));
+        .any(|main| observed.newest(&main.name).is_some_and(|attempt| current.has(attempt)));
     for container in &pod.spec.init_containers {
         let newest = observed.newest(&container.name);
         if container.is_sidecar() {
@@ -532,7 +616,13 @@ fn run_init_containers(
     true
 }
 
-/// Starts, probes, resizes or restarts one container, following its restart policy.
+/// Starts, probes, resizes or restarts one container, following its restart policy. The state of
+/// its newest run decides. A restart takes two plans: one stops the container, and a later one
+/// finds it exited and starts it.
+///
+/// `current` has the sandbox and the round in which the container should run. A new round begins
+/// when a rule restarts all containers of the pod. Of a run's counts, `attempt` is the restart
+/// count, and `level` is the number of consecutive exits, which determines the back-off.
 fn sync_container(
     pod: &Pod,
     observed: &Observed,
@@ -547,18 +637,24 @@ fn sync_container(
         let counts = RunCounts { attempt: 0, level: 0, round };
         return start_container(observed, container, counts, now, plan);
     };
+    // The image of a run is empty if it is unknown.
     let has_new_image = !newest.image.is_empty() && newest.image != container.image;
     match &newest.state {
+        // If no start is running, one was interrupted. Its container is removed, and a later plan
+        // starts afresh.
         ContainerState::Created => {
             let starting = observed.is_busy(&ActionKey::Start(container.name.clone()));
             if !starting && due_now(&ActionKey::Discard(newest.id.clone()), observed, now, plan) {
                 plan.actions.push(Action::Discard { id: newest.id.clone() });
             }
         }
+        // A reason to stop the container comes before a resize, because the next run gets the new
+        // resources anyway.
         ContainerState::Running { .. } => {
             let probes =
                 observed.probes.get(&container.name).filter(|probes| probes.id == newest.id);
             let failed_probe = probe::failed_probe(container, probes);
+            // After a failed probe the container is stopping, so only its readiness probe goes on.
             plan_probes(observed, container, newest, failed_probe.is_some(), now, plan);
             if let Some((reason, grace)) = failed_probe {
                 let grace = grace.unwrap_or_else(|| pod.grace_period());
@@ -573,6 +669,8 @@ fn sync_container(
                 resize(pod, observed, container, newest, now, plan);
             }
         }
+        // A rule restarts all containers, whatever their policies. Only a container whose exit
+        // matches such a rule gets a longer back-off.
         ContainerState::Exited(exit) if current.round.replaces(pod, container, newest) => {
             let level = match round::restarts_all(container, exit) {
                 true => backoff::level_after(newest, exit, times),
@@ -582,11 +680,14 @@ fn sync_container(
             start_container(observed, container, counts, now, plan);
         }
         ContainerState::Exited(exit) => {
-            let moved = newest.sandbox != current.sandbox;
-            let again = backoff::should_restart(pod, container, exit);
-            let at_once = again && (moved || has_new_image);
+            let has_new_sandbox = newest.sandbox != current.sandbox;
+            let policy_restarts = backoff::should_restart(pod, container, exit);
+            // The back-off slows down a container that keeps failing in the same way. With a new
+            // sandbox or image, it gets its next try at once.
+            let at_once = policy_restarts && (has_new_sandbox || has_new_image);
             let due = if at_once { now } else { backoff::restart_due(newest, exit, times) };
-            let again = again || (moved && is_init_container(pod, container));
+            // An init container prepares the sandbox, so it runs in a new one even after a success.
+            let again = policy_restarts || (has_new_sandbox && is_init_container(pod, container));
             if again && due <= now {
                 let level =
                     if has_new_image { 0 } else { backoff::level_after(newest, exit, times) };
@@ -599,13 +700,15 @@ fn sync_container(
     }
 }
 
-/// Whether the container runs again after any exit. Another one keeps its image until it exits,
-/// because stopping it could end the pod.
+/// Returns whether the container runs again after any exit. Another one keeps its image until it
+/// exits, because stopping it could end the pod.
 fn always_restarts(pod: &Pod, container: &Container) -> bool {
+    if container.is_sidecar() && is_init_container(pod, container) {
+        return true;
+    }
     let policy = container.restart_policy.unwrap_or(pod.spec.restart_policy);
-    container.is_sidecar() && is_init_container(pod, container)
-        || policy == RestartPolicy::Always
-            && pod.spec.containers.iter().any(|main| main.name == container.name)
+    let is_main = pod.spec.containers.iter().any(|main| main.name == container.name);
+    is_main && policy == RestartPolicy::Always
 }
 
 /// Applies changed CPU and memory to a running container. Restarts the container if its resize
@@ -640,11 +743,12 @@ fn resize(
     }
 }
 
-/// Whether the container is an init container. Those run again in a new sandbox.
+/// Returns whether the container is an init container. Those run again in a new sandbox.
 fn is_init_container(pod: &Pod, container: &Container) -> bool {
     pod.spec.init_containers.iter().any(|init| init.name == container.name)
 }
 
+/// Plans the start of a container, or first the check of its image.
 fn start_container(
     observed: &Observed,
     container: &Container,
@@ -690,7 +794,8 @@ fn ensure_image(observed: &Observed, name: &str, now: Millis, plan: &mut Plan) -
     false
 }
 
-/// Whether the action may start now: it is not running and not in back-off.
+/// Returns whether the action may start now: it is not running and not in back-off. During a
+/// back-off, it makes the plan wake at its end.
 fn due_now(key: &ActionKey, observed: &Observed, now: Millis, plan: &mut Plan) -> bool {
     if observed.is_busy(key) {
         return false;

@@ -68,7 +68,7 @@ impl ProbeKind {
     }
 }
 
-/// The time of the next probe for a container that started at `since`.
+/// Returns the time of the next probe for a container that started at `since`.
 #[must_use]
 pub fn due(probe: &Probe, state: &ProbeState, since: Millis) -> Millis {
     let period = Duration::from_secs(probe.period_seconds.unwrap_or(10).max(1));
@@ -78,7 +78,7 @@ pub fn due(probe: &Probe, state: &ProbeState, since: Millis) -> Millis {
     }
 }
 
-/// The timeout of one probe.
+/// Returns the timeout of one probe.
 #[must_use]
 pub fn timeout(probe: &Probe) -> Duration {
     Duration::from_secs(probe.timeout_seconds.unwrap_or(1).max(1))
@@ -103,14 +103,15 @@ pub fn record(probe: &Probe, state: &mut ProbeState, passed: bool, message: &str
     }
 }
 
-/// The container has started: it has no startup probe, or that has passed.
+/// Returns whether the container has started: it has no startup probe, or that has passed.
 #[must_use]
 pub fn started(container: &Container, probes: Option<&Probes>) -> bool {
     container.startup_probe.is_none()
         || probes.is_some_and(|probes| probes.startup.verdict == Some(true))
 }
 
-/// A running container is ready: started, and its readiness probe, if it has one, has passed.
+/// Returns whether a running container is ready: it has started, and its readiness probe, if it has
+/// one, has passed.
 #[must_use]
 pub fn ready(container: &Container, probes: Option<&Probes>) -> bool {
     started(container, probes)
@@ -118,7 +119,7 @@ pub fn ready(container: &Container, probes: Option<&Probes>) -> bool {
             || probes.is_some_and(|probes| probes.readiness.verdict == Some(true)))
 }
 
-/// If a startup or liveness probe has failed: the message, and the probe's own grace period.
+/// Returns the message and the probe's own grace period if a startup or liveness probe has failed.
 #[must_use]
 pub fn failed_probe(
     container: &Container,
@@ -127,14 +128,17 @@ pub fn failed_probe(
     let probes = probes?;
     [ProbeKind::Startup, ProbeKind::Liveness].into_iter().find_map(|kind| {
         let state = kind.state(probes);
-        let probe = kind.of(container).filter(|_| state.verdict == Some(false))?;
+        if state.verdict != Some(false) {
+            return None;
+        }
+        let probe = kind.of(container)?;
         let error =
             format!("Container {} failed {} probe: {}", container.name, kind.name(), state.message);
         Some((error, probe.termination_grace_period_seconds.map(Duration::from_secs)))
     })
 }
 
-/// The probes to run now, and the time at which the next one is due.
+/// Returns the probes to run now, and the time at which the next one is due.
 #[must_use]
 pub fn schedule(
     container: &Container,

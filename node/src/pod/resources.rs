@@ -2,7 +2,7 @@
 use super::spec::{Container, Pod, Quantity, Resources};
 use serde::{Deserialize, Serialize};
 
-/// The quantity in thousandths, rounded up; `None` if it is invalid.
+/// Returns the quantity in thousandths, rounded up, or `None` if it is invalid.
 #[must_use]
 pub fn thousandths(amount: &Quantity) -> Option<i128> {
     let text = match amount {
@@ -42,7 +42,7 @@ pub fn thousandths(amount: &Quantity) -> Option<i128> {
     Some(product.div_euclid(scale) + i128::from(product.rem_euclid(scale) != 0))
 }
 
-/// Thousandths of a core.
+/// Returns the amount of CPU in thousandths of a core.
 #[must_use]
 pub fn millicores(amounts: &std::collections::BTreeMap<String, Quantity>) -> Option<u64> {
     u64::try_from(thousandths(amounts.get("cpu")?)?).ok()
@@ -54,14 +54,14 @@ pub fn memory_bytes(amounts: &std::collections::BTreeMap<String, Quantity>) -> O
 }
 
 impl Resources {
-    /// The request for a resource, in whole units.
+    /// Returns the request for a resource, in whole units.
     #[must_use]
     pub fn requested(&self, resource: &str) -> Option<u64> {
         u64::try_from(thousandths(self.requests.get(resource)?)? / 1_000).ok()
     }
 }
 
-/// The pod's request for a resource in whole units, without its overhead.
+/// Returns the pod's request for a resource in whole units, without its overhead.
 #[must_use]
 pub fn requested(pod: &Pod, resource: &str) -> u64 {
     let of = |container: &Container| container.resources.requested(resource).unwrap_or(0);
@@ -71,7 +71,8 @@ pub fn requested(pod: &Pod, resource: &str) -> u64 {
     pod.spec.resources.requested(resource).unwrap_or(most)
 }
 
-/// CFS weight on cgroup v1: 1024 a core, at least 2 (kubelet's `MilliCPUToShares`).
+/// Returns the CFS weight of cgroup v1: 1024 for each core, and at least 2 (kubelet:
+/// `MilliCPUToShares`).
 #[must_use]
 pub fn shares(resources: &Resources) -> u64 {
     let milli =
@@ -79,7 +80,8 @@ pub fn shares(resources: &Resources) -> u64 {
     (milli.saturating_mul(1_024) / 1_000).clamp(2, 262_144)
 }
 
-/// CFS quota for a period of 100 ms, in microseconds; at least 1000 (kubelet's `MilliCPUToQuota`).
+/// Returns the CFS quota for a period of 100 ms in microseconds, at least 1000 (kubelet:
+/// `MilliCPUToQuota`).
 #[must_use]
 pub fn quota(resources: &Resources) -> Option<i64> {
     let milli = millicores(&resources.limits).filter(|milli| *milli > 0)?;
@@ -90,13 +92,13 @@ pub fn quota(resources: &Resources) -> Option<i64> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
     pub cpu_shares: u64,
-    /// Microseconds per 100 ms.
+    /// The CPU time in microseconds that the container may use in 100 ms.
     pub cpu_quota: Option<i64>,
     pub memory_bytes: Option<i64>,
 }
 
 impl Limits {
-    /// Whether there is an upper limit on CPU or memory.
+    /// Returns whether there is an upper limit on CPU or memory.
     #[must_use]
     pub fn is_bounded(self) -> bool {
         self.cpu_quota.is_some() || self.memory_bytes.is_some()
@@ -120,8 +122,8 @@ pub fn limits(resources: &Resources) -> Limits {
     Limits { cpu_shares: shares(resources), cpu_quota: quota(resources), memory_bytes }
 }
 
-/// The limits of a container's cgroup. Where it has none, it gets the pod-level one, because
-/// programs such as the JVM size themselves by their own cgroup (KEP-2837).
+/// Returns the limits of a container's cgroup. Where it has none, it gets the pod-level one,
+/// because programs such as the JVM size themselves by their own cgroup (KEP-2837).
 #[must_use]
 pub fn container_limits(pod: &Pod, container: &Container) -> Limits {
     let own = limits(&container.resources);
@@ -135,8 +137,8 @@ pub fn container_limits(pod: &Pod, container: &Container) -> Limits {
     }
 }
 
-/// The limits from pod-level `resources`, with the overhead. Zero CPU shares mean the sum of the
-/// containers' shares.
+/// Returns the limits from pod-level `resources`, with the overhead. Zero CPU shares mean the sum
+/// of the containers' shares.
 #[must_use]
 pub fn pod_limits(pod: &Pod) -> Limits {
     let resources = &pod.spec.resources;
@@ -145,7 +147,7 @@ pub fn pod_limits(pod: &Pod) -> Limits {
     Limits { cpu_shares: if names_cpu { all.cpu_shares } else { 0 }, ..all }
 }
 
-/// The pod's overhead (KEP-688). An amount that it does not name is zero.
+/// Returns the pod's overhead (KEP-688). An amount that it does not name is zero.
 #[must_use]
 pub fn overhead(pod: &Pod) -> Limits {
     let milli = millicores(&pod.spec.overhead).unwrap_or(0);
@@ -157,8 +159,8 @@ pub fn overhead(pod: &Pod) -> Limits {
     }
 }
 
-/// The most that the pod may use, with its overhead: its pod-level limits, or else those of the
-/// containers that run at the same time (kubelet: `ResourceConfigForPod`).
+/// Returns the most that the pod may use, with its overhead: its pod-level limits, or else those of
+/// the containers that run at the same time (kubelet: `ResourceConfigForPod`).
 #[must_use]
 pub fn total_limits(pod: &Pod) -> Limits {
     let add = |sum: Limits, container: &Container| {
@@ -202,8 +204,8 @@ impl Qos {
     }
 }
 
-/// The pod's QoS class, from CPU and memory. Pod-level resources take precedence over those of
-/// containers.
+/// Returns the pod's QoS class, from CPU and memory. Pod-level resources take precedence over those
+/// of containers.
 #[must_use]
 pub fn qos(pod: &Pod) -> Qos {
     let spec = &pod.spec;

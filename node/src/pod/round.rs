@@ -21,8 +21,13 @@ pub(super) struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
+    /// Finds the round from the newest runs. It is the next round if one of them has exited with a
+    /// code that restarts all containers.
     pub(super) fn of(pod: &Pod, observed: &'a Observed) -> Self {
-        let runs = || containers(pod).filter_map(|one| Some((one, observed.newest(&one.name)?)));
+        let runs = || {
+            containers(pod)
+                .filter_map(|container| Some((container, observed.newest(&container.name)?)))
+        };
         let number = runs().map(|(_, run)| run.round).max().unwrap_or(0);
         let completion = completion(pod, observed, number);
 
@@ -39,29 +44,31 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Whether the run is of an earlier round, so that its container starts again whatever its
-    /// policy. Ephemeral containers never do.
+    /// Returns whether the run is of an earlier round, so that its container starts again whatever
+    /// its policy. Ephemeral containers never do.
     pub(super) fn replaces(self, pod: &Pod, container: &Container, run: &ContainerRun) -> bool {
-        run.round < self.number && containers(pod).any(|one| one.name == container.name)
+        run.round < self.number && containers(pod).any(|other| other.name == container.name)
     }
 }
 
-/// Whether this exit matches a rule that restarts all containers.
+/// Returns whether this exit matches a rule that restarts all containers.
 pub(super) fn restarts_all(container: &Container, exit: &Exit) -> bool {
     container.restart_action(exit.code) == Some(RestartAction::RestartAllContainers)
 }
 
-/// Whether the pod has such a rule.
+/// Returns whether the pod has such a rule.
 pub(super) fn can_restart_all(pod: &Pod) -> bool {
     let mut rules = containers(pod).flat_map(|container| &container.restart_policy_rules);
     rules.any(|rule| rule.action == RestartAction::RestartAllContainers)
 }
 
-/// The containers that take part in rounds.
+/// Returns the containers that take part in rounds.
 pub(super) fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {
     pod.spec.init_containers.iter().chain(&pod.spec.containers)
 }
 
+/// Returns whether the pod has failed and when it ended, if none of its containers will run again
+/// in this round. Sidecars do not count.
 fn completion(pod: &Pod, observed: &Observed, round: u32) -> Option<(bool, Millis)> {
     let run =
         |container: &Container| observed.newest(&container.name).filter(|run| run.round == round);

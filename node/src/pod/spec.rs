@@ -376,7 +376,7 @@ impl Default for PortName {
 }
 
 impl PortName {
-    /// The port number in `container`.
+    /// Returns the port number in `container`.
     #[must_use]
     pub fn resolve(&self, container: &Container) -> Option<u16> {
         match self {
@@ -469,7 +469,7 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// The name and the content of a source that a plug-in mounts.
+    /// Returns the name and the content of a source that a plug-in mounts.
     #[must_use]
     pub fn plugin_source(&self) -> Option<(&'static str, &Value)> {
         ["csi", "flexVolume", "nfs"]
@@ -477,19 +477,19 @@ impl Volume {
             .find_map(|name| Some((name, self.other.get(name)?)))
     }
 
-    /// Whether a driver or a plug-in provides the content.
+    /// Returns whether a driver or a plug-in provides the content.
     #[must_use]
     pub fn is_published(&self) -> bool {
         self.has_claim() || self.plugin_source().is_some()
     }
 
-    /// Whether a PersistentVolume provides the content.
+    /// Returns whether a PersistentVolume provides the content.
     #[must_use]
     pub fn has_claim(&self) -> bool {
         self.persistent_volume_claim.is_some() || self.ephemeral.is_some()
     }
 
-    /// Whether the pod asks for its claim with `readOnly`.
+    /// Returns whether the pod asks for its claim with `readOnly`.
     #[must_use]
     pub fn has_read_only_claim(&self) -> bool {
         self.persistent_volume_claim.as_ref().is_some_and(|claim| claim.read_only)
@@ -586,12 +586,12 @@ impl PodSpec {
         }
     }
 
-    /// Init, ordinary and ephemeral containers.
+    /// Returns the init, ordinary and ephemeral containers.
     pub fn all_containers(&self) -> impl Iterator<Item = &Container> {
         self.init_containers.iter().chain(&self.containers).chain(&self.ephemeral_containers)
     }
 
-    /// Whether a container has the volume as a mount or as a device.
+    /// Returns whether a container has the volume as a mount or as a device.
     #[must_use]
     pub fn uses_volume(&self, volume: &Volume) -> bool {
         self.all_containers().any(|container| {
@@ -602,13 +602,15 @@ impl PodSpec {
 }
 
 impl Pod {
-    /// A kubelet skips a volume that no container mounts, so its objects need not exist.
+    /// Marks the ConfigMaps and Secrets of unused volumes as optional. A kubelet skips a volume
+    /// that no container mounts, so its objects need not exist.
     pub(crate) fn with_unused_files_optional(mut self) -> Self {
         let mounts = self.spec.all_containers().flat_map(|container| &container.volume_mounts);
         let used: std::collections::BTreeSet<_> = mounts.map(|mount| mount.name.clone()).collect();
         for volume in self.spec.volumes.iter_mut().filter(|volume| !used.contains(&volume.name)) {
             let projected = volume.projected.iter_mut().flat_map(|all| &mut all.sources);
-            let projected = projected.flat_map(|one| [&mut one.config_map, &mut one.secret]);
+            let projected = projected
+                .flat_map(|projection| [&mut projection.config_map, &mut projection.secret]);
             for source in projected.chain([&mut volume.config_map, &mut volume.secret]).flatten() {
                 source.optional = true;
             }
@@ -628,24 +630,23 @@ impl Pod {
         if pod.metadata.uid.is_empty() || pod.metadata.name.is_empty() {
             return Err("the pod has no name or no uid".into());
         }
-        let safe = |text: &str| {
-            !text.is_empty()
-                && !text.starts_with('.')
-                && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b))
-        };
-        if !safe(&pod.metadata.uid) || !safe(&pod.metadata.name) || !safe(&pod.metadata.namespace) {
+        // These names become parts of paths on the node, so none may lead out of its directory.
+        if !is_file_name(&pod.metadata.uid)
+            || !is_file_name(&pod.metadata.name)
+            || !is_file_name(&pod.metadata.namespace)
+        {
             return Err("the pod's name, namespace or uid cannot be a file name".into());
         }
         let mut names = std::collections::BTreeSet::new();
         for container in pod.spec.all_containers() {
-            if !safe(&container.name) {
+            if !is_file_name(&container.name) {
                 return Err(format!("invalid container name {:?}", container.name));
             }
             if !names.insert(&container.name) {
                 return Err(format!("two containers are named {}", container.name));
             }
         }
-        if let Some(volume) = pod.spec.volumes.iter().find(|volume| !safe(&volume.name)) {
+        if let Some(volume) = pod.spec.volumes.iter().find(|volume| !is_file_name(&volume.name)) {
             return Err(format!("invalid volume name {:?}", volume.name));
         }
         if pod.spec.containers.is_empty() {
@@ -659,13 +660,13 @@ impl Pod {
         self.spec.all_containers().find(|container| container.name == name)
     }
 
-    /// The stored status.
+    /// Returns the stored status.
     #[must_use]
     pub fn status(&self) -> PodStatus<'_> {
         PodStatus::new(&self.status)
     }
 
-    /// The container's own profile, that of its deprecated annotation, or the pod's.
+    /// Returns the container's own profile, that of its deprecated annotation, or the pod's.
     #[must_use]
     pub fn app_armor_profile(&self, container: &Container) -> Option<SecurityProfile> {
         let name = format!("container.apparmor.security.beta.kubernetes.io/{}", container.name);
@@ -681,13 +682,13 @@ impl Pod {
         container.security_context.app_armor_profile.clone().or(annotated).or_else(of_pod)
     }
 
-    /// Whether the system needs the pod, so that it is never evicted and stops last.
+    /// Returns whether the system needs the pod, so that it is never evicted and stops last.
     #[must_use]
     pub fn is_critical(&self) -> bool {
         self.spec.priority >= crate::limits::CRITICAL_PRIORITY
     }
 
-    /// The termination grace period.
+    /// Returns the termination grace period.
     #[must_use]
     pub fn grace_period(&self) -> Duration {
         self.metadata
@@ -698,18 +699,24 @@ impl Pod {
 }
 
 impl Container {
-    /// The action of the first restart rule that matches the exit code.
+    /// Returns the action of the first restart rule that matches the exit code.
     #[must_use]
     pub fn restart_action(&self, code: i32) -> Option<RestartAction> {
         let mut rules = self.restart_policy_rules.iter();
         rules.find(|rule| rule.exit_codes.matches(code)).map(|rule| rule.action)
     }
 
-    /// Whether this init container keeps running alongside the main containers.
+    /// Returns whether this init container keeps running alongside the main containers.
     #[must_use]
     pub fn is_sidecar(&self) -> bool {
         self.restart_policy == Some(RestartPolicy::Always)
     }
+}
+
+/// Returns whether `text` is a plain file name, without a slash or a leading dot.
+fn is_file_name(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    !text.is_empty() && !text.starts_with('.') && text.bytes().all(is_allowed)
 }
 
 /// Removes null fields, which JSON clients write for absent ones.
@@ -717,9 +724,15 @@ fn strip_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.retain(|_, field| !field.is_null());
-            fields.values_mut().for_each(strip_nulls);
+            for field in fields.values_mut() {
+                strip_nulls(field);
+            }
         }
-        Value::Array(items) => items.iter_mut().for_each(strip_nulls),
+        Value::Array(items) => {
+            for item in items {
+                strip_nulls(item);
+            }
+        }
         _ => {}
     }
 }

@@ -1,5 +1,12 @@
 //! Generates a pod's `PodStatus` from its spec, its observed state, its previous status and the
 //! time (kubelet: `generateAPIPodStatus`). Pure.
+//!
+//! # What must stay true
+//!
+//! - The phase becomes terminal only when no container runs, and a stored terminal phase never
+//!   changes. The scheduler and the controllers rely on that to reuse the pod's resources and name.
+//! - An unchanged pod gets an equal status, with the same timestamps. The agent reports each
+//!   difference, so an idle cluster would otherwise keep writing.
 use super::action_key::ActionKey;
 use super::admission::Rejection;
 use super::backoff;
@@ -33,8 +40,8 @@ pub struct HostInfo {
     pub recursive_read_only: bool,
 }
 
-/// The pod's status at `now`. Unchanged conditions keep their timestamps from `before`, or else
-/// from `pod.status`.
+/// Returns the pod's whole status at `now`. Unchanged conditions keep their timestamps from
+/// `before`, or else from `pod.status`, so that an unchanged pod needs no report.
 #[must_use]
 pub fn generate(
     pod: &Pod,
@@ -48,6 +55,8 @@ pub fn generate(
     let phase = phase(pod, observed, stage);
     let round = Round::of(pod, observed);
     let progress = Progress { stage, round };
+
+    // The statuses of the containers come first, because the pod's conditions summarize them.
     let statuses = |containers: &[Container], init: bool| -> Vec<Value> {
         containers
             .iter()
@@ -61,9 +70,14 @@ pub fn generate(
     let has_sandbox = observed.sandbox.as_ref().is_some_and(|sandbox| sandbox.ready);
     let not_initialized = why_not_initialized(pod, observed, &inits);
     let unready = why_unready(pod, phase, &inits, &mains);
+
+    // `Ready` asks for more than `ContainersReady`: the readiness gates must be true, and the node
+    // must not be ending the pod. So Services drop an evicted pod while its containers still run.
     let eviction = observed.evicted.as_ref();
     let ending = eviction.map(|eviction| (eviction.reason(), eviction.message.clone()));
     let pod_unready = unready.clone().or_else(|| why_gated(pod)).or(ending);
+
+    // The decisions above need the monotonic time. The timestamps below need the wall clock.
     let now = observed.timestamps.offset.wall(now);
     let mut conditions = vec![
         condition(POD_READY_TO_START_CONTAINERS, has_sandbox, None, before, now),
@@ -74,13 +88,16 @@ pub fn generate(
     ];
     conditions.extend(resizing(pod, observed, before, now));
     if round::can_restart_all(pod) {
+        // `trigger` is the exit that restarts all containers, until the first new one exists.
         let restarting = stage == Stage::Run && round.trigger.is_some();
         let cause = restarting.then(|| {
             ("RestartAllContainersStarted", "container exited with restart policy rule".to_owned())
         });
         conditions.push(condition(ALL_CONTAINERS_RESTARTING, restarting, cause, before, now));
     }
-    if let Some(eviction) = eviction.filter(|one| one.cause.is_disruption()) {
+
+    // A Job's failure policy can use this condition to ignore an end that is not the pod's fault.
+    if let Some(eviction) = eviction.filter(|eviction| eviction.cause.is_disruption()) {
         let cause = Some(("TerminationByKubelet", eviction.message.clone()));
         conditions.push(condition(DISRUPTION_TARGET, true, cause, before, now));
     }
@@ -113,7 +130,7 @@ pub fn generate(
     status
 }
 
-/// The statuses of the init containers, then those of the main containers.
+/// Returns the statuses of the init containers, then those of the main containers.
 pub fn container_statuses(status: PodStatus<'_>) -> impl Iterator<Item = ContainerStatus<'_>> {
     status.init_container_statuses().into_iter().chain(status.container_statuses())
 }
@@ -121,6 +138,7 @@ pub fn container_statuses(status: PodStatus<'_>) -> impl Iterator<Item = Contain
 /// The reason and message of a condition.
 type Cause = (&'static str, String);
 
+/// Returns why `Initialized` is false, if it is. It stays true once a main container has run.
 fn why_not_initialized(pod: &Pod, observed: &Observed, inits: &[Value]) -> Option<Cause> {
     let has_run = |container: &Container| observed.newest(&container.name).is_some();
     if inits.iter().all(is_ready) || pod.spec.containers.iter().any(has_run) {
@@ -130,6 +148,7 @@ fn why_not_initialized(pod: &Pod, observed: &Observed, inits: &[Value]) -> Optio
     Some(("ContainersNotInitialized", message))
 }
 
+/// Returns why `ContainersReady` is false, if it is. Sidecars count like main containers.
 fn why_unready(pod: &Pod, phase: PodPhase, inits: &[Value], mains: &[Value]) -> Option<Cause> {
     let mut inits = pod.spec.init_containers.iter().zip(inits);
     let sidecars_ready = inits.all(|(init, status)| !init.is_sidecar() || is_ready(status));
@@ -144,6 +163,7 @@ fn why_unready(pod: &Pod, phase: PodPhase, inits: &[Value], mains: &[Value]) -> 
     }
 }
 
+/// Returns the cause for `Ready` if the condition of a readiness gate is not true.
 fn why_gated(pod: &Pod) -> Option<Cause> {
     let is_true = |kind: &str| {
         let mut conditions = pod.status().conditions().iter();
@@ -164,20 +184,21 @@ fn unready_names(containers: &[Value]) -> String {
     unready.map(|container| ContainerStatus::new(container).name()).collect::<Vec<_>>().join(" ")
 }
 
-/// The previous start time, or else `now`.
+/// Returns the previous start time, or else `now`.
 fn start_time(before: Option<PodStatus<'_>>, now: Millis) -> String {
     let previous = before.and_then(|before| before.start_time().as_str());
     previous.map_or_else(|| now.rfc3339(), str::to_owned)
 }
 
-/// Whether the pod has terminated and the runtime has nothing left of it. It then reports the
-/// [`frozen`] status.
+/// Returns whether the pod has terminated and the runtime has nothing left of it. It then reports
+/// the [`frozen`] status.
 #[must_use]
 pub fn is_frozen(pod: &Pod, observed: &Observed) -> bool {
     terminal_phase(pod).is_some() && observed.sandbox.is_none() && observed.containers.is_empty()
 }
 
-/// The stored status without the pod's own addresses, which the node may give to another pod.
+/// Returns the stored status without the pod's own addresses, which the node may give to another
+/// pod.
 #[must_use]
 pub fn frozen(pod: &Pod) -> Value {
     let mut status = pod.status.clone();
@@ -188,14 +209,15 @@ pub fn frozen(pod: &Pod) -> Value {
     status
 }
 
-/// The reason and message if this node terminated the pod.
+/// Returns the reason and message if this node terminated the pod.
 fn termination_reason(
     observed: &Observed,
     before: PodStatus<'_>,
     stage: Stage,
     phase: PodPhase,
 ) -> Option<Cause> {
-    let eviction = observed.evicted.as_ref().filter(|_| !matches!(stage, Stage::Done { .. }));
+    let eviction =
+        if matches!(stage, Stage::Done { .. }) { None } else { observed.evicted.as_ref() };
     let evicted = eviction.map(|eviction| (eviction.reason(), eviction.message.clone()));
     let reported = [EVICTED, TERMINATED].into_iter().find(|reason| before.reason() == *reason);
     let evicted = evicted.or_else(|| Some((reported?, before.message().to_owned())));
@@ -206,7 +228,7 @@ fn termination_reason(
     evicted.or_else(|| late.map(|cause| ("DeadlineExceeded", cause)))
 }
 
-/// The `Failed` status of a pod that cannot be parsed.
+/// Returns the `Failed` status of a pod that cannot be parsed.
 #[must_use]
 pub fn unreadable(cause: &str, host: &HostInfo, now: Millis) -> Value {
     json!({
@@ -215,7 +237,7 @@ pub fn unreadable(cause: &str, host: &HostInfo, now: Millis) -> Value {
     })
 }
 
-/// The status of a pod that node admission rejected.
+/// Returns the status of a pod that node admission rejected.
 #[must_use]
 pub fn rejected(pod: &Pod, cause: &Rejection, before: Option<PodStatus<'_>>, now: Millis) -> Value {
     let mut status = json!({
@@ -229,8 +251,8 @@ pub fn rejected(pod: &Pod, cause: &Rejection, before: Option<PodStatus<'_>>, now
     status
 }
 
-/// The phase is terminal only when no container runs, sidecars included. Then the pod's resources
-/// are free and it may be replaced.
+/// Returns the pod's phase. It is terminal only when no container runs, sidecars included. Then the
+/// pod's resources are free and it may be replaced.
 fn phase(pod: &Pod, observed: &Observed, stage: Stage) -> PodPhase {
     if let Some(failed) = terminal_phase(pod) {
         return if failed { PodPhase::Failed } else { PodPhase::Succeeded };
@@ -249,7 +271,7 @@ fn phase(pod: &Pod, observed: &Observed, stage: Stage) -> PodPhase {
                 .spec
                 .containers
                 .iter()
-                .map(|c| observed.newest(&c.name).and_then(ContainerRun::exit))
+                .map(|container| observed.newest(&container.name).and_then(ContainerRun::exit))
                 .collect();
             if exits.iter().all(Option::is_some) {
                 return if exits.iter().flatten().any(|exit| exit.code != 0) {
@@ -305,7 +327,7 @@ fn condition(
     condition
 }
 
-/// The conditions of a pending or running resize.
+/// Returns the conditions of a pending or running resize.
 fn resizing(pod: &Pod, observed: &Observed, before: PodStatus<'_>, now: Millis) -> Vec<Value> {
     let progress = observed.running().find_map(|(name, attempt)| {
         let container = pod
@@ -313,7 +335,7 @@ fn resizing(pod: &Pod, observed: &Observed, before: PodStatus<'_>, now: Millis) 
             .containers
             .iter()
             .chain(&pod.spec.init_containers)
-            .find(|one| one.name == *name)?;
+            .find(|container| container.name == *name)?;
         let differs =
             attempt.limits.is_some_and(|current| current != container_limits(pod, container));
         let key = ActionKey::Resize(attempt.id.clone());
@@ -341,6 +363,8 @@ struct Progress<'a> {
     round: Round<'a>,
 }
 
+/// Returns the `ContainerStatus` of one container. Its newest run gives the state, and the run
+/// before it gives `lastState`. `init` says whether it is among the pod's init containers.
 fn container_status(
     pod: &Pod,
     observed: &Observed,
@@ -361,16 +385,21 @@ fn container_status(
         all => all,
     };
     let newest = attempts.last();
+
+    // The probe results of an earlier run say nothing about this one.
     let probes = newest.and_then(|newest| {
         observed.probes.get(&container.name).filter(|probes| probes.id == newest.id)
     });
     let runs = newest.is_some_and(ContainerRun::is_running);
     let started = runs && probe::started(container, probes);
+
+    // While a rule restarts all containers, a run of the old round is neither done nor ready.
     let replaced =
         stage == Stage::Run && newest.is_some_and(|run| round.replaces(pod, container, run));
     let done = !replaced && newest.and_then(ContainerRun::exit).is_some_and(|exit| exit.code == 0);
-    // The kubelet never reports ephemeral containers as ready.
-    let serves = !pod.spec.ephemeral_containers.iter().any(|one| one.name == container.name);
+    // An init container is ready when it has succeeded, and any other while it can serve. As with a
+    // kubelet, an ephemeral container is never ready.
+    let serves = !pod.spec.ephemeral_containers.iter().any(|other| other.name == container.name);
     let ready = if init && !container.is_sidecar() {
         done
     } else {
@@ -397,6 +426,8 @@ fn container_status(
             ContainerState::Exited(exit) => (terminated(exit, attempt, host), previous),
         },
     };
+
+    // After a change of the spec, a running container still shows the image that it runs.
     let running = newest.filter(|run| run.is_running() && !run.image.is_empty());
     let image = running.map_or(&container.image, |run| &run.image);
     let image_id = match (newest, observed.images.get(&container.name)) {
@@ -477,6 +508,9 @@ fn terminated(exit: &Exit, attempt: &ContainerRun, host: &HostInfo) -> Value {
     json!({"terminated": terminated})
 }
 
+/// Returns the `waiting` state of a container that does not run. A status has only one reason, so
+/// this names what blocks the container now: a failure of the whole pod, of its own start or of its
+/// image, or else the wait before its restart.
 fn waiting(
     pod: &Pod,
     observed: &Observed,
@@ -484,13 +518,6 @@ fn waiting(
     round: Round<'_>,
     now: Millis,
 ) -> Value {
-    let waiting_with = |reason: &str, message: &str| {
-        let mut waiting = json!({"reason": reason});
-        if !message.is_empty() {
-            ContainerStateWaiting::FIELD.message().set(&mut waiting, message);
-        }
-        json!({"waiting": waiting})
-    };
     // In a pod with init containers, all containers that have not started wait with
     // `PodInitializing`.
     let creating =
@@ -500,6 +527,9 @@ fn waiting(
             return waiting_with(creating, &failure.message);
         }
     }
+
+    // A container that could not start may also count as exited. During the back-off of that exit
+    // it shows `CrashLoopBackOff`, and not the error of the start.
     let times = &observed.timestamps;
     let back_off = observed
         .newest(&container.name)
@@ -509,11 +539,14 @@ fn waiting(
     {
         return waiting_with(&failure.reason, &failure.message);
     }
+
+    // A failed pull shows `ErrImagePull` for a moment and during each retry, and `ImagePullBackOff`
+    // in between. Other errors, such as an invalid name, are shown all the time.
     if let Some(ImageState::Failed(failure)) = observed.images.get(&container.name) {
-        let shown = failure.reason != "ErrImagePull"
+        let shows_error = failure.reason != "ErrImagePull"
             || now < failure.at + ERROR_SHOWN
             || observed.is_busy(&ActionKey::Image(container.name.clone()));
-        return match shown {
+        return match shows_error {
             true => waiting_with(&failure.reason, &failure.message),
             false => waiting_with(
                 "ImagePullBackOff",
@@ -521,11 +554,17 @@ fn waiting(
             ),
         };
     }
+
+    // No action has failed, so the container waits for its first start or for a restart.
     let Some(newest) = observed.newest(&container.name) else { return waiting_with(creating, "") };
+    // If a rule restarts all containers, the one whose exit has caused that shows its back-off, and
+    // the others show the restart.
     let is_trigger = round.trigger.is_some_and(|(run, _)| run.id == newest.id);
     if round.replaces(pod, container, newest) && !is_trigger {
         return waiting_with("RestartingAllContainers", "");
     }
+
+    // The message has the whole back-off and not its rest, so the status stays equal meanwhile.
     let due = newest.exit().map(|exit| {
         backoff::restart_due(newest, exit, times).since(times.monotonic(exit.finished))
     });
@@ -543,6 +582,15 @@ fn waiting(
         ),
         None => waiting_with(creating, ""),
     }
+}
+
+/// Returns a `waiting` state with this reason. An empty message is left out.
+fn waiting_with(reason: &str, message: &str) -> Value {
+    let mut waiting = json!({"reason": reason});
+    if !message.is_empty() {
+        ContainerStateWaiting::FIELD.message().set(&mut waiting, message);
+    }
+    json!({"waiting": waiting})
 }
 
 #[cfg(test)]

@@ -56,13 +56,13 @@ impl DiskUsage {
     }
 }
 
-/// Whether the pod has a storage limit.
+/// Returns whether the pod has a storage limit.
 #[must_use]
 pub fn has_limit(pod: &Pod) -> bool {
     sizes(pod).next().is_some() || containers(pod).any(|container| limit(container).is_some())
 }
 
-/// The eviction message if the pod exceeds a limit.
+/// Returns the eviction message if the pod exceeds a limit.
 #[must_use]
 pub fn exceeded_limit(pod: &Pod, used: &DiskUsage) -> Option<String> {
     for (name, amount, limit) in sizes(pod) {
@@ -94,7 +94,7 @@ pub fn exceeded_limit(pod: &Pod, used: &DiskUsage) -> Option<String> {
     })
 }
 
-/// Main containers and sidecars. Other init containers have exited and do not count.
+/// Returns the main containers and sidecars. Other init containers have exited and do not count.
 fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {
     pod.spec
         .containers
@@ -102,7 +102,7 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {
         .chain(pod.spec.init_containers.iter().filter(|container| container.is_sidecar()))
 }
 
-/// Disk-backed volumes with a limit. A tmpfs enforces its own limit.
+/// Returns the disk-backed volumes with a limit. A tmpfs enforces its own limit.
 fn sizes(pod: &Pod) -> impl Iterator<Item = (&str, &Quantity, u64)> {
     pod.spec.volumes.iter().filter_map(|volume| {
         let empty = volume.empty_dir.as_ref().filter(|empty| empty.medium.is_empty())?;

@@ -40,7 +40,7 @@ impl fmt::Display for SysctlPattern {
     }
 }
 
-/// Whether a pod may set the sysctl with this dotted name. The API refuses the sysctls of a
+/// Returns whether a pod may set the sysctl with this dotted name. The API refuses the sysctls of a
 /// namespace that the pod shares with the host.
 #[must_use]
 pub fn is_allowed(name: &str, allowed: &[SysctlPattern]) -> bool {
@@ -51,8 +51,8 @@ pub fn is_allowed(name: &str, allowed: &[SysctlPattern]) -> bool {
     is_safe_sysctl(name) || allowed.iter().any(matches)
 }
 
-/// The name with dots as separators, which runtimes expect. A slash in the result stands for a dot
-/// in a file name (sysctl.d(5)).
+/// Returns the name with dots as separators, which runtimes expect. A slash in the result stands
+/// for a dot in a file name (sysctl.d(5)).
 #[must_use]
 pub fn dotted(name: &str) -> String {
     match name.chars().find(|letter| matches!(letter, '.' | '/')) {

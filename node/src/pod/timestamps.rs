@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct WallOffset(pub i64);
 
 impl WallOffset {
-    /// The timestamp for a monotonic time.
+    /// Returns the timestamp for a monotonic time.
     #[must_use]
     pub fn wall(self, time: Millis) -> Millis {
         Millis(time.0.saturating_add_signed(self.0))
@@ -30,7 +30,7 @@ pub struct Timestamps {
 }
 
 impl Timestamps {
-    /// The monotonic time of a timestamp.
+    /// Returns the monotonic time of a timestamp.
     #[must_use]
     pub fn monotonic(&self, timestamp: Millis) -> Millis {
         let by_offset = || Millis(timestamp.0.saturating_add_signed(-self.offset.0));

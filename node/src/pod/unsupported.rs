@@ -18,7 +18,9 @@ pub struct NodeFeatures {
     pub bandwidth: bool,
 }
 
-/// The status message for a container that cannot run on this node.
+/// Returns the status message for the first feature that the container requests and this node
+/// lacks, or `None` if the container can run. Running without the feature could give the container
+/// less isolation than its author relies on.
 #[must_use]
 pub fn find_unsupported(
     pod: &Pod,
@@ -27,21 +29,22 @@ pub fn find_unsupported(
 ) -> Option<String> {
     let own = &container.security_context;
     let all = &pod.spec.security_context;
-    let recursive = |mount: &&super::spec::VolumeMount| mount.recursive_read_only == "Enabled";
-    let recursive =
-        container.volume_mounts.iter().find(recursive).filter(|_| !features.recursive_read_only);
     if pod.spec.host_users == Some(false) && !features.user_namespaces {
         return Some("hostUsers false: this node has no user namespaces for pods".into());
     }
     if !features.app_armor && needs_app_armor(pod, container) {
         return Some(NO_APP_ARMOR.into());
     }
+
+    // On a machine without SELinux the options have no effect, so they are refused only with it.
     if features.se_linux && (own.se_linux_options.is_some() || all.se_linux_options.is_some()) {
         return Some(
             "seLinuxOptions: this node cannot label containers, and its machine enforces labels"
                 .into(),
         );
     }
+
+    // A pod on the host network has no link of its own that could be limited.
     if let Some(annotation) = bandwidth_annotation(pod)
         && (pod.spec.host_network || !features.bandwidth)
     {
@@ -58,6 +61,13 @@ pub fn find_unsupported(
             device.name
         ));
     }
+
+    // `IfPossible` accepts a runtime without the feature, so only `Enabled` is refused.
+    if features.recursive_read_only {
+        return None;
+    }
+    let recursive =
+        container.volume_mounts.iter().find(|mount| mount.recursive_read_only == "Enabled");
     recursive.map(|mount| {
         format!(
             "recursiveReadOnly of volumeMount {:?} is not supported by this node's runtime",

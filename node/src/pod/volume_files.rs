@@ -16,7 +16,7 @@ use std::sync::Arc;
 const INODE_BYTES: usize = 2048;
 const PAGE_BYTES: usize = 4096;
 
-/// Relative path to content.
+/// The files of a volume, by their relative paths.
 pub type Files = BTreeMap<String, File>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ struct Tree {
     budget: Budget,
 }
 
-/// The files of `volume`, or `None` if its type has no generated files.
+/// Returns the files of `volume`, or `None` if its type has no generated files.
 ///
 /// # Errors
 /// If a required source is missing, an item's path leaves the volume, or the files are too large.
@@ -74,9 +74,11 @@ pub fn render(pod: &Pod, volume: &Volume, sources: &Sources) -> Result<Option<Fi
     Ok(Some(files.files))
 }
 
-/// The kernel charges these files to the agent, so they may not take more than the pod itself.
+/// Returns the limit for the files of all the pod's volumes. The kernel charges these files to the
+/// agent, so they may not take more than the pod itself.
 fn bytes_of_pod(pod: &Pod) -> usize {
-    let mut limits = pod.spec.containers.iter().map(|one| memory_bytes(&one.resources.limits));
+    let mut limits =
+        pod.spec.containers.iter().map(|container| memory_bytes(&container.resources.limits));
     let sum = || limits.try_fold(0_u64, |sum, limit| sum.checked_add(limit?));
     let limit = memory_bytes(&pod.spec.resources.limits).or_else(sum);
     let limit = limit.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX);
@@ -122,11 +124,13 @@ fn add_projection(
     Ok(())
 }
 
-/// The `runAsUser` of the pod's containers, if all have the same (kubelet: `FsUserFrom`).
+/// Returns the `runAsUser` of the pod's containers, if all have the same (kubelet: `FsUserFrom`).
 fn common_user(pod: &Pod) -> Option<u32> {
     let of_pod = pod.spec.security_context.run_as_user;
-    let mut users =
-        pod.spec.all_containers().map(|one| one.security_context.run_as_user.or(of_pod));
+    let mut users = pod
+        .spec
+        .all_containers()
+        .map(|container| container.security_context.run_as_user.or(of_pod));
     let first = users.next()?;
     if users.all(|user| user == first) { first } else { None }
 }
@@ -141,7 +145,7 @@ fn key(source: &TokenSource) -> TokenKey {
     }
 }
 
-/// The service account tokens that the pod's volumes need.
+/// Returns the service account tokens that the pod's volumes need.
 #[must_use]
 pub fn tokens(pod: &Pod) -> BTreeSet<TokenKey> {
     let sources = pod
@@ -153,6 +157,7 @@ pub fn tokens(pod: &Pod) -> BTreeSet<TokenKey> {
     sources.filter_map(|source| source.service_account_token.as_ref()).map(key).collect()
 }
 
+/// Adds the files of a ConfigMap or Secret: the listed items, or else one for each key.
 fn add_object(
     source: &FileSource,
     name: &str,
@@ -205,6 +210,7 @@ fn add_downward_api(
     Ok(())
 }
 
+/// Adds a file whose path stays inside the volume, and charges the memory that it takes in a tmpfs.
 fn add_file(path: &str, file: File, files: &mut Tree) -> Result<(), String> {
     let fine = !path.is_empty()
         && !path.starts_with('/')
@@ -218,7 +224,7 @@ fn add_file(path: &str, file: File, files: &mut Tree) -> Result<(), String> {
     Ok(())
 }
 
-/// `data` and `binaryData` of a config map, `data` of a secret.
+/// Returns the `data` and `binaryData` of a ConfigMap, or the `data` of a Secret.
 fn bytes(object: &Value) -> BTreeMap<String, Vec<u8>> {
     let binary = ConfigMap::new(object).binary_data().iter();
     // The API server accepts only valid base64.

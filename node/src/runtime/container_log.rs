@@ -4,7 +4,7 @@ use super::RuntimeError;
 use crate::system_error::SystemError;
 use std::path::{Path, PathBuf};
 
-/// The older file of a log that was rotated.
+/// Returns the older file of a log that was rotated.
 #[must_use]
 pub fn rotated(log: &Path) -> PathBuf {
     log.with_extension("log.1")

@@ -32,7 +32,8 @@ struct SliceAddresses {
     hinted: [Option<Vec<Ipv4Addr>>; 2],
 }
 
-/// Terminating endpoints that still serve get connections only if none is ready (KEP-1669).
+/// The usable addresses of some endpoints. Terminating endpoints that still serve get connections
+/// only if none is ready (KEP-1669).
 #[derive(Default)]
 struct Addresses {
     ready: Vec<Ipv4Addr>,
@@ -40,7 +41,8 @@ struct Addresses {
 }
 
 impl<'a> ServiceEndpoints<'a> {
-    /// `is_local` gets the name of a node. `rotation` decides which endpoints a limit leaves out.
+    /// Reads the slices of a Service. `is_local` gets the name of a node. `rotation` decides which
+    /// endpoints a limit leaves out.
     pub(super) fn new(
         slices: &'a [ProxiedSlice<'a>],
         node_and_zone: [&str; 2],
@@ -62,12 +64,13 @@ impl<'a> ServiceEndpoints<'a> {
         endpoints
     }
 
-    /// The number of usable endpoints.
+    /// Returns the number of usable endpoints.
     pub(super) fn count(&self) -> usize {
         self.slices.iter().map(|slice| slice.all.ready.len() + slice.all.draining.len()).sum()
     }
 
-    /// At most `limit` endpoints of a port on all nodes, and as many on this node, in order.
+    /// Returns at most `limit` endpoints of a port on all nodes, and as many on this node, in
+    /// order.
     pub(super) fn of_port(&self, name: &'a str, protocol: Protocol, limit: usize) -> PortEndpoints {
         let slices = self.ports.get(&(name, protocol)).map_or(&[][..], Vec::as_slice);
         let mut is_partial = false;
@@ -80,6 +83,8 @@ impl<'a> ServiceEndpoints<'a> {
             chosen.into_iter().collect()
         };
 
+        // The first group that has endpoints wins: those with a hint for this node, those with a
+        // hint for its zone, all ready ones, and the terminating ones that still serve.
         let mut all = Vec::new();
         for level in 0..2 {
             if all.is_empty()
@@ -104,6 +109,9 @@ impl<'a> ServiceEndpoints<'a> {
 }
 
 impl SliceAddresses {
+    /// Sorts the endpoints of a slice into the groups among which a port chooses: all, those on
+    /// this node, and those whose hints name this node or its zone. That happens once for the
+    /// slice, so that a Service with many ports does not read it for each port.
     fn new(
         slice: &ProxiedSlice<'_>,
         node_and_zone: [&str; 2],
@@ -117,9 +125,12 @@ impl SliceAddresses {
             // All addresses of an endpoint lead to the same pod.
             let first = endpoint.addresses.iter().flatten().next();
             let Some(ip) = first.and_then(|ip| ip.parse().ok()) else { continue };
+            // A member that listens on loopback is listed with an address that stands for it.
             let ip = if of_members { on_machine(ip) } else { ip };
             let conditions = endpoint.conditions.unwrap_or_default();
             addresses.all.add(ip, conditions);
+            // Hints count only if every ready endpoint has them. Otherwise an endpoint without
+            // hints would get no connections from any node.
             if conditions.ready != Some(false) {
                 let lists = endpoint
                     .hints

@@ -49,13 +49,13 @@ pub trait ServiceProxy: Send + Sync {
     /// Sets the pod CIDRs of all agents on this host. Takes effect with the next `apply`.
     fn set_pod_ranges(&self, ranges: &[Cidr]);
 
-    /// Whether the agent of another node runs on this machine. Its Node object cannot tell: it may
-    /// be stale or forged.
+    /// Returns whether the agent of another node runs on this machine. Its Node object cannot tell:
+    /// it may be stale or forged.
     fn shares_machine_with(&self, _node: &str) -> bool {
         false
     }
-    /// Whether endpoints see the node as the client, so that NetworkPolicies cannot tell clients
-    /// apart.
+    /// Returns whether endpoints see the node as the client, so that NetworkPolicies cannot tell
+    /// clients apart.
     fn hides_clients(&self) -> bool {
         false
     }

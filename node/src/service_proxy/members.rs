@@ -42,13 +42,13 @@ impl Members {
         members
     }
 
-    /// Whether a member has this address.
+    /// Returns whether a member has this address.
     pub(super) fn has(&self, ip: Ipv4Addr) -> bool {
         self.api.iter().chain(&self.link).any(|address| *address.ip() == ip)
     }
 }
 
-/// The address at which the node's machine reaches a member that is listed with `ip`.
+/// Returns the address at which the node's machine reaches a member that is listed with `ip`.
 pub(crate) fn on_machine(ip: Ipv4Addr) -> Ipv4Addr {
     if ip == MEMBER_LOOPBACK { Ipv4Addr::LOCALHOST } else { ip }
 }

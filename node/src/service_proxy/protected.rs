@@ -62,7 +62,8 @@ impl Protected<'_> {
     }
 }
 
-/// The time does not grow with the number of ranges.
+/// Returns whether one of the ranges contains `ip`. It looks up the 33 ranges that could, instead
+/// of reading all of them.
 fn is_within(ranges: &BTreeSet<Cidr>, ip: Ipv4Addr) -> bool {
     (0..=32).any(|length| ranges.contains(&Cidr::around(ip, length)))
 }

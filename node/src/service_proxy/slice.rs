@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 /// kube-proxy ignores both Services and EndpointSlices with this label.
 pub(super) const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 
-/// Borrowed fields have a validated syntax without escapes.
+/// The fields of an EndpointSlice that the proxy reads. A field can be borrowed from the text if
+/// its validated syntax has no escapes.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ProxiedSlice<'a> {
@@ -56,14 +57,14 @@ pub(super) struct ProxiedConditions {
 }
 
 impl<'a> ProxiedSlice<'a> {
-    /// `None` if the slice is invalid, headless or not of IPv4 addresses.
+    /// Decodes a slice. Returns `None` if it is invalid, headless or not of IPv4 addresses.
     pub(super) fn decode(text: &'a str) -> Option<Self> {
         let slice: Self = serde_json::from_str(text).ok()?;
         let is_ipv4 = matches!(slice.address_type, None | Some("" | "IPv4"));
         (is_ipv4 && slice.label(HEADLESS_LABEL).is_none()).then_some(slice)
     }
 
-    /// Whether the leader has written the slice. It deletes any other with the same label.
+    /// Returns whether the leader has written the slice. It deletes any other with the same label.
     pub(super) fn is_of_members(&self) -> bool {
         let (label, manager) = MEMBERS_MANAGER;
         self.metadata.namespace == Some("default") && self.label(label) == Some(manager)

@@ -1,5 +1,15 @@
 //! Builds the table of Service ports from Services and EndpointSlices. Pure; invalid input is
 //! skipped.
+//!
+//! Every node builds rules for every Service, so one tenant's Service must not harm the nodes:
+//!
+//! - A Service needs a rule for each pair of a port and an endpoint or address, and that product is
+//!   limited. Up to `SERVICE_PORTS_COMPLETE` ports get all their pairs. A Service with more ports
+//!   is *wide*, and the wide Services of a namespace share `SERVICE_PAIRS_SHARED` further pairs.
+//! - No Service gets an address that the cluster itself needs (`protected.rs`).
+//!
+//! What these rules leave out is returned as an `UnservedPort`, and becomes an Event of the
+//! Service.
 pub use super::port::{Endpoint, Protocol};
 
 use super::endpoints::ServiceEndpoints;
@@ -39,7 +49,7 @@ pub type PortTable = BTreeMap<String, Vec<ServicePort>>;
 /// One port of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServicePort {
-    /// Namespace and name.
+    /// The Service, as `<namespace>/<name>`.
     pub service: String,
     pub port_name: String,
     pub protocol: Protocol,
@@ -65,7 +75,7 @@ pub struct ServicePort {
 }
 
 impl ServicePort {
-    /// Whether `loadBalancerSourceRanges` admits the client.
+    /// Returns whether `loadBalancerSourceRanges` admits the client.
     #[must_use]
     pub fn admits(&self, client: Ipv4Addr) -> bool {
         self.sources.as_ref().is_none_or(|ranges| {
@@ -73,7 +83,7 @@ impl ServicePort {
         })
     }
 
-    /// The endpoints that a traffic policy allows.
+    /// Returns the endpoints that a traffic policy allows.
     #[must_use]
     pub fn endpoints_for(&self, policy: TrafficPolicy) -> &[Endpoint] {
         if policy == TrafficPolicy::Local { &self.local_endpoints } else { &self.endpoints }
@@ -110,8 +120,8 @@ impl<'a> From<&'a str> for Host<'a> {
 }
 
 impl Host<'_> {
-    /// Of the nodes that share a machine, only the first by name opens ports on the machine's
-    /// addresses.
+    /// Returns whether this node opens ports on the machine's addresses. Of the nodes that share a
+    /// machine, only the first by name does.
     fn opens_ports(&self) -> bool {
         self.neighbours.iter().all(|other| self.node < *other)
     }
@@ -120,13 +130,14 @@ impl Host<'_> {
 /// What a node serves, and what it leaves out.
 #[derive(Debug, Default)]
 pub struct ServiceTable {
-    /// Ordered by namespace and name.
+    /// The served ports, ordered by the namespace and name of their Service.
     pub ports: Vec<ServicePort>,
-    /// At most one for each Service.
+    /// What is left out, with at most one entry for each Service.
     pub unserved: Vec<UnservedPort>,
 }
 
-/// The ports of [`service_table`] for a cluster of which only the members' addresses are known.
+/// Returns the ports of [`service_table`] for a cluster of which only the members' addresses are
+/// known.
 #[must_use]
 pub fn service_ports<'a>(
     services: &[Value],
@@ -174,7 +185,8 @@ pub(crate) struct TableInputs {
 }
 
 impl TableInputs {
-    /// Returns an entry for each of the Services, also if it has no ports, and what is left out.
+    /// Builds the ports of the Services, and also returns what is left out. Each Service gets an
+    /// entry, because an entry without ports tells the proxy to remove the Service's rules.
     pub(crate) fn build(
         self,
         host: Host<'_>,
@@ -184,13 +196,17 @@ impl TableInputs {
         let mut table = PortTable::new();
         let mut unserved = Vec::new();
         for (key, objects) in self.services {
+            // Pods must reach a member on loopback even if the Service `kubernetes` is missing.
             let mut ports =
                 if key == API_SERVICE { loopback_ports(&protected.members) } else { Vec::new() };
+            // Only one Service is decoded at a time, because decoded objects take much memory.
             let service = objects.decode_service();
             let service = Service::new(&service);
             if is_proxied(service) {
                 let slices: Vec<_> =
                     objects.slices.iter().filter_map(|text| ProxiedSlice::decode(text)).collect();
+                // The Services of a namespace that have many ports share one limit on their rules,
+                // so that one tenant cannot overload every node.
                 let wide_count = self.wide_counts.get(split_service_key(&key).0);
                 let share = SERVICE_PAIRS_SHARED / wide_count.copied().unwrap_or(1);
                 let mut builder = PortBuilder::new(service, &slices, host, &protected, share);
@@ -218,7 +234,7 @@ impl TableInputs {
     }
 }
 
-/// Whether the Service takes a share of `SERVICE_PAIRS_SHARED`.
+/// Returns whether the Service takes a share of `SERVICE_PAIRS_SHARED`.
 pub(crate) fn is_wide(service: Service<'_>) -> bool {
     service.spec().ports().len() > SERVICE_PORTS_COMPLETE && is_proxied(service)
 }
@@ -266,7 +282,7 @@ fn is_proxied(service: Service<'_>) -> bool {
 /// Holds what the ports of one Service have in common, so that it is read only once.
 struct PortBuilder<'a> {
     service: Service<'a>,
-    /// Namespace and name.
+    /// The Service, as `<namespace>/<name>`.
     name: String,
     host: Host<'a>,
     protected: &'a Protected<'a>,
@@ -283,6 +299,9 @@ struct PortBuilder<'a> {
 }
 
 impl<'a> PortBuilder<'a> {
+    /// Reads the endpoints and the addresses of a Service, so that [`Self::build`] need not read
+    /// them again for each port. `share` is this Service's part of the further pairs that its
+    /// namespace may have.
     fn new(
         service: Service<'a>,
         slices: &'a [ProxiedSlice<'a>],
@@ -292,10 +311,14 @@ impl<'a> PortBuilder<'a> {
     ) -> Self {
         let metadata = service.metadata();
         let spec = service.spec();
-        // External clients cannot tell the nodes of one machine apart.
+        // External clients cannot tell the nodes of one machine apart, so the endpoints of those
+        // nodes count as local too. That does not hold if pods ask for their own node.
         let shares_endpoints = policy(spec.internal_traffic_policy()) == TrafficPolicy::Cluster;
         let is_local =
             |node: &str| node == host.node || (shares_endpoints && host.neighbours.contains(&node));
+
+        // If a limit leaves endpoints out, each node begins at another place in the list. So the
+        // nodes together still spread the connections.
         let rotation = crc32c::crc32c(host.node.as_bytes()) as usize;
         let endpoints = ServiceEndpoints::new(
             slices,
@@ -304,6 +327,8 @@ impl<'a> PortBuilder<'a> {
             rotation,
         );
 
+        // A cluster IP takes all ports of its address, so it must not be the address of a pod, a
+        // member or this node.
         let mut problem = None;
         let mut cluster_addresses = cluster_addresses(service);
         cluster_addresses.retain(|ip| {
@@ -325,18 +350,25 @@ impl<'a> PortBuilder<'a> {
             cluster_addresses,
             external_addresses: addresses(spec.external_ips()),
             balancer: if balanced { Balancer::new(service, host) } else { Balancer::default() },
+            // These are the ranges of clients that may use the load balancer. `None` allows all.
             sources: if balanced { sources(service).map(Arc::new) } else { None },
             problem,
         }
     }
 
+    /// Builds one port of the Service, with its endpoints and the addresses on which it is served.
+    /// Returns `None` if its protocol or number is invalid. What a limit or a protected address
+    /// leaves out is recorded in `problem`, and the rest of the port is still served.
     fn build(&mut self, spec_port: core_v1::ServicePort<'a>) -> Option<ServicePort> {
         let spec = self.service.spec();
         let protocol = Protocol::parse(spec_port.protocol())?;
         let port = port_number(spec_port.port())?;
+
+        // Choose the endpoints. Session affinity makes each one cost more, so fewer fit the share.
         let mut affinity = affinity(self.service);
         let share =
             if affinity.is_some() { self.share / SERVICE_AFFINITY_PAIRS } else { self.share };
+        // This is the number of endpoints that each port may have. Even with 0, it gets one.
         let limit = self.limit(self.endpoint_count, share);
         if limit == 0 {
             // The single endpoint of a Service beyond its limit needs no record of its clients.
@@ -347,23 +379,30 @@ impl<'a> PortBuilder<'a> {
             self.problem.get_or_insert_with(|| too_many_ports(limit.max(1), "endpoints"));
         }
 
+        // Choose the addresses. `problem` is taken out meanwhile, because `allowed` borrows `self`.
         let mut problem = self.problem.take();
         let mut external_addresses =
             self.allowed(&self.external_addresses, protocol, port, &mut problem);
+
+        // While the node's own DNS server is off, running pods still send queries to its address.
         if port == config::PORT && is_cluster_dns(self.service) {
             external_addresses.extend(self.host.dns_address);
         }
         let mut balancer_addresses =
             self.allowed(&self.balancer.virtual_ips, protocol, port, &mut problem);
+        // A port that the load balancer's status lists as claimed is served on the node's address.
         if self.balancer.claimed.contains(&(protocol, port)) {
             let own = self.host.address.into_iter().collect();
             balancer_addresses.extend(self.allowed(&own, protocol, port, &mut problem));
         }
         self.problem = problem;
 
+        // Several nodes can share a machine, and only one of them can have the machine's ports.
         let opens_ports = self.host.opens_ports();
         let has_node_ports =
             matches!(spec.r#type(), ServiceType::LoadBalancer | ServiceType::NodePort);
+        let node_port = if has_node_ports && opens_ports { spec_port.node_port() } else { None };
+        let health_check_port = if opens_ports { spec.health_check_node_port() } else { None };
         Some(ServicePort {
             service: self.name.clone(),
             port_name: spec_port.name().to_owned(),
@@ -372,25 +411,25 @@ impl<'a> PortBuilder<'a> {
             cluster_addresses: self.cluster_addresses.clone(),
             external_addresses,
             balancer_addresses,
-            node_port: port_number(spec_port.node_port()).filter(|_| has_node_ports && opens_ports),
+            node_port: port_number(node_port),
             sources: self.sources.clone(),
             affinity,
             internal_policy: policy(spec.internal_traffic_policy()),
             external_policy: policy(spec.external_traffic_policy()),
             endpoints: endpoints.all,
             local_endpoints: endpoints.local,
-            health_check: port_number(spec.health_check_node_port())
-                .filter(|_| opens_ports)
+            health_check: port_number(health_check_port)
                 .map(|port| HealthCheck { port, ready: endpoints.local_ready }),
         })
     }
 
-    /// How many of `count` endpoints or addresses each port may have.
+    /// Returns how many of `count` endpoints or addresses each port may have.
     fn limit(&self, count: usize, share: usize) -> usize {
         (count * SERVICE_PORTS_COMPLETE + share) / self.service.spec().ports().len().max(1)
     }
 
-    /// The addresses on which the port may be served. Records the first one that is left out.
+    /// Returns the addresses on which the port may be served. Records the first one that is left
+    /// out.
     fn allowed(
         &self,
         addresses: &BTreeSet<Ipv4Addr>,
@@ -435,23 +474,25 @@ struct Balancer {
 
 impl Balancer {
     fn new(service: Service<'_>, host: Host<'_>) -> Self {
-        let claim = |status: PortStatus<'_>| {
-            if !PortStatus::FIELD.error().json(status.json()).is_null() {
-                return None;
-            }
-            Some((Protocol::parse(status.protocol())?, port_number(status.port())?))
-        };
         let mut balancer = Self::default();
         for entry in service.status().load_balancer().ingress() {
             let Ok(ip) = entry.ip().parse() else { continue };
             if entry.ip_mode() != "Proxy" {
                 balancer.virtual_ips.insert(ip);
             } else if Some(ip) == host.address && host.opens_ports() {
-                balancer.claimed.extend(entry.ports().iter().filter_map(claim));
+                balancer.claimed.extend(entry.ports().iter().filter_map(claimed_port));
             }
         }
         balancer
     }
+}
+
+/// Returns the port in a load balancer's status, unless the status reports an error for it.
+fn claimed_port(status: PortStatus<'_>) -> Option<(Protocol, u16)> {
+    if !PortStatus::FIELD.error().json(status.json()).is_null() {
+        return None;
+    }
+    Some((Protocol::parse(status.protocol())?, port_number(status.port())?))
 }
 
 fn cluster_addresses(service: Service<'_>) -> BTreeSet<Ipv4Addr> {
@@ -460,6 +501,7 @@ fn cluster_addresses(service: Service<'_>) -> BTreeSet<Ipv4Addr> {
     all
 }
 
+/// Returns the ranges that may use the load balancer, or `None` if all sources may.
 fn sources(service: Service<'_>) -> Option<BTreeSet<SourceRange>> {
     let ranges = api::kinds::core::service::guards::source_ranges(service);
     let parsed: BTreeSet<SourceRange> = ranges.iter().copied().filter_map(source).collect();

@@ -1,5 +1,5 @@
 //! Reads a container's log files as one byte stream, oldest first, across rotations.
-use crate::limits::LOG_OPEN_FILES_MAX;
+use crate::limits::{LOG_FILE_MAX, LOG_OPEN_FILES_MAX};
 use crate::runtime::container_log;
 use std::collections::VecDeque;
 use std::fs::File;
@@ -23,7 +23,7 @@ impl LogFiles {
         Ok(rotated)
     }
 
-    /// Returns 0 at the current end of the log.
+    /// Reads the next bytes of the open files. Returns 0 at the current end of the log.
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while let Some(file) = self.files.front_mut() {
             match file.read(buffer) {
@@ -37,7 +37,7 @@ impl LogFiles {
         Ok(0)
     }
 
-    /// Like `read`, and continues with the files that rotations create.
+    /// Reads like `read`, and continues with the files that rotations create.
     ///
     /// # Errors
     /// Also if the reader is so slow that a file may have been deleted before it was opened.
@@ -45,7 +45,19 @@ impl LogFiles {
         if self.files.len() < LOG_OPEN_FILES_MAX {
             self.advance()?;
         }
-        self.read(buffer)
+        let count = self.read(buffer)?;
+        if count == 0 && self.may_lack_later_files()? {
+            return Err(io::Error::other("the log was deleted before its client had read it"));
+        }
+        Ok(count)
+    }
+
+    /// Returns whether the newest open file is deleted, and is large enough to have been rotated
+    /// before.
+    fn may_lack_later_files(&self) -> io::Result<bool> {
+        let Some(newest) = self.files.back() else { return Ok(false) };
+        let metadata = newest.metadata()?;
+        Ok(metadata.nlink() == 0 && metadata.len() >= LOG_FILE_MAX)
     }
 
     /// Opens the new file after a rotation. The old file is finished first, because it may have
@@ -117,6 +129,22 @@ mod tests {
                 0 => return String::from_utf8(text).expect("text"),
                 count => text.extend_from_slice(&buffer[..count]),
             }
+        }
+    }
+
+    #[test]
+    fn a_deleted_log_ends_in_order_only_if_it_cannot_have_been_rotated() {
+        for (length, is_complete) in [(100, true), (LOG_FILE_MAX, false)] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let path = dir.path().join("0.log");
+            File::create(&path).and_then(|file| file.set_len(length)).expect("writes");
+            let mut reader = LogFiles::open(&path).expect("opens");
+            container_log::remove(&path).expect("removes");
+
+            let mut buffer = vec![0; 1 << 20];
+            let mut reads = std::iter::repeat_with(|| reader.follow(&mut buffer));
+            let end = reads.find(|count| !matches!(count, Ok(1..))).expect("the file ends");
+            assert_eq!(end.is_ok(), is_complete);
         }
     }
 

@@ -23,7 +23,8 @@ pub(super) struct LogStream {
 }
 
 impl LogStream {
-    /// `uid` is the pod's UID.
+    /// Opens the log of a container of the pod `uid`. For `tail`, it first counts all lines, to
+    /// know how many to skip.
     pub(super) async fn open(
         uid: String,
         view: &ContainerView,
@@ -47,7 +48,7 @@ impl LogStream {
         })?;
         options.skip = tail.map_or(0, |tail| lines.saturating_sub(tail));
         // The container may write more lines after they were counted.
-        options.lines = tail.filter(|_| !follow);
+        options.lines = if follow { None } else { tail };
         Ok(Self { uid, container: view.id.clone(), files, text: LogDecoder::new(options), follow })
     }
 }
@@ -78,6 +79,8 @@ pub(super) async fn send(
     select(std::pin::pin!(sending), std::pin::pin!(disconnected)).await;
 }
 
+/// Reads, decodes and sends the log. A followed log is read once more after its container has
+/// exited, so that the last lines are not lost.
 async fn run(log: LogStream, sender: &mut Sender, runtime: &Arc<dyn Runtime>) -> io::Result<()> {
     let LogStream { uid, container, mut files, mut text, follow } = log;
     let mut buffer = vec![0; STREAM_FRAME_MAX];
@@ -127,8 +130,8 @@ async fn write(sender: &mut Sender, bytes: &[u8]) -> io::Result<()> {
     rt::timeout(STREAM_IDLE_MAX, writing).await.ok_or_else(late)?
 }
 
-/// Whether the container has exited or was removed. False on a runtime error, so that the check is
-/// repeated.
+/// Returns whether the container has exited or was removed. False on a runtime error, so that the
+/// check is repeated.
 async fn ended(runtime: &Arc<dyn Runtime>, uid: &str, container: &str) -> bool {
     let runtime = runtime.clone();
     let uid = uid.to_owned();

@@ -47,7 +47,7 @@ impl LogDecoder {
         Self { options, ..Self::default() }
     }
 
-    /// Whether the limit of bytes or lines is reached.
+    /// Returns whether the limit of bytes or lines is reached.
     pub(super) fn full(&self) -> bool {
         self.options.limit == Some(0) || self.options.lines == Some(0)
     }
@@ -82,10 +82,14 @@ impl LogDecoder {
         }
     }
 
+    /// Decodes one record. A partial record waits for the rest of its line, up to `LOG_JOIN_MAX`.
     fn record(&mut self, line: &[u8], out: &mut Vec<u8>) {
         // Skip the rest of an oversized record.
         let skipping = std::mem::take(&mut self.skipping);
-        let Some(record) = parse_record(line).filter(|_| !skipping && !self.full()) else { return };
+        if skipping || self.full() {
+            return;
+        }
+        let Some(record) = parse_record(line) else { return };
         if self.options.skip > 0 {
             self.options.skip -= u64::from(record.full);
             return;

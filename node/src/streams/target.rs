@@ -15,7 +15,7 @@ pub(super) fn refuse(code: u16, message: &str) -> StreamReply {
 }
 
 impl Target {
-    /// The pod's sandboxes on this node, newest last.
+    /// Returns the pod's sandboxes on this node, newest last.
     pub(super) async fn sandboxes(
         &self,
         runtime: &dyn Runtime,
@@ -47,7 +47,7 @@ impl Target {
     }
 }
 
-/// Attempts of the container over all sandboxes, oldest first.
+/// Returns the attempts of the container over all sandboxes, oldest first.
 fn attempts(sandboxes: &[SandboxView], container: &str) -> Vec<ContainerView> {
     let all = sandboxes.iter().flat_map(|sandbox| &sandbox.containers);
     let mut attempts: Vec<ContainerView> =
@@ -57,8 +57,8 @@ fn attempts(sandboxes: &[SandboxView], container: &str) -> Vec<ContainerView> {
     attempts
 }
 
-/// The attempt whose log is requested. A failed attempt also counts as `previous` until the next
-/// one starts.
+/// Returns the attempt whose log is requested. A failed attempt also counts as `previous` until the
+/// next one starts.
 pub(super) fn log_source(
     sandboxes: &[SandboxView],
     target: &Target,
@@ -96,7 +96,7 @@ pub(super) fn log_source(
     newest.ok_or_else(refusal)
 }
 
-/// The running attempt.
+/// Returns the running attempt.
 pub(super) fn running(
     sandboxes: &[SandboxView],
     target: &Target,
@@ -115,7 +115,7 @@ pub(super) fn running(
     Ok(newest)
 }
 
-/// The newest sandbox, if it is running.
+/// Returns the newest sandbox, if it is running.
 pub(super) fn ready<'a>(
     sandboxes: &'a [SandboxView],
     target: &Target,

@@ -23,7 +23,7 @@ pub type DriverFuture<'a, T> = BoxFuture<'a, Result<T, DriverError>>;
 /// tasks of their own, so they may block or hang. The agent repeats a failed call with growing
 /// pauses.
 pub trait VolumeDriver: Send + Sync {
-    /// Whether this driver serves the volume's source. It must not block.
+    /// Returns whether this driver serves the volume's source. It must not block.
     fn supports(&self, volume: &Value) -> bool;
     /// Prepares the volume for `pod`, applies the pod's `fsGroup` unless `read_only`, and returns
     /// the path that the containers mount (CSI: `NodeStageVolume`, `NodePublishVolume`).
@@ -40,8 +40,8 @@ pub trait VolumeDriver: Send + Sync {
     fn pods(&self) -> Vec<String>;
     /// Fails if a published volume is full or gone (CSI: the condition of `NodeGetVolumeStats`).
     fn check<'a>(&'a self, volume: &'a Value) -> DriverFuture<'a, ()>;
-    /// By name: the space that each provisioned volume takes on the agent's own disk, also if no
-    /// pod uses it.
+    /// Returns, by name, the space that each provisioned volume takes on the agent's own disk, also
+    /// if no pod uses it.
     fn usage(&self) -> BTreeMap<String, FileUsage> {
         BTreeMap::new()
     }
@@ -49,8 +49,8 @@ pub trait VolumeDriver: Send + Sync {
     /// volume is published. The agent never calls it for a volume that an external provisioner
     /// deletes.
     fn reclaim<'a>(&'a self, volume: &'a Value) -> DriverFuture<'a, ()>;
-    /// Whether `reclaim` keeps a deleted volume's data for a while, so that `publish` finds it
-    /// again if the volume is restored. It must not block.
+    /// Returns whether `reclaim` keeps a deleted volume's data for a while, so that `publish` finds
+    /// it again if the volume is restored. It must not block.
     fn keeps_deleted_data(&self) -> bool {
         false
     }

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 /// Every call must be idempotent, and may block. A call that fails may still have taken effect. The
 /// caller makes one call at a time for a volume, and repeats a failed one with growing pauses.
 pub trait VolumePlugin: Send + Sync {
-    /// The name of the source in a volume's spec.
+    /// Returns the name of the source in a volume's spec.
     fn source(&self) -> &'static str;
     /// Chooses the volume's paths, and mounts nothing. It fails if the driver is not installed, so
     /// that nothing has to be undone for such a volume.
@@ -40,7 +40,8 @@ pub trait VolumePlugin: Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
-    /// The CSI drivers that have registered. The first change means that the list is complete.
+    /// Returns the CSI drivers that have registered. The first change means that the list is
+    /// complete.
     fn csi_drivers(&self) -> Option<watch::Receiver<Vec<CsiNodeDriver>>> {
         None
     }
@@ -96,7 +97,7 @@ pub struct Location {
     pub driver: String,
     /// The driver's name for the volume.
     pub handle: String,
-    /// The same for all pods of the node.
+    /// The path at which the volume is staged. It is the same for all pods of the node.
     pub staging: Option<PathBuf>,
     /// The directory or the device that the pod's containers get.
     pub target: PathBuf,

@@ -15,16 +15,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::{OwnedMutexGuard, watch};
 
-/// The default has no plug-ins.
+/// The plug-ins of a node, and the records of what they have mounted. The default has no plug-ins.
 #[derive(Default)]
 pub struct PluginVolumes {
     plugins: Vec<Arc<dyn VolumePlugin>>,
-    /// Locked during a change of the records.
+    /// The file of the records. It is locked during a change of the records.
     file: tokio::sync::Mutex<Option<Arc<dyn StateFile>>>,
     /// The machine's boot id. A reboot ends all mounts.
     boot: String,
     records: Mutex<Vec<MountRecord>>,
-    /// By driver and handle.
+    /// A lock for each volume, by driver and handle, so that a volume has one call at a time.
     locks: Mutex<BTreeMap<(String, String), Arc<tokio::sync::Mutex<()>>>>,
 }
 
@@ -64,13 +64,13 @@ impl PluginVolumes {
         })
     }
 
-    /// Whether a plug-in serves the volume source with this name.
+    /// Returns whether a plug-in serves the volume source with this name.
     #[must_use]
     pub fn supports(&self, source: &str) -> bool {
         self.plugin(source, "").is_ok()
     }
 
-    /// The uids of the pods that may have a volume mounted.
+    /// Returns the uids of the pods that may have a volume mounted.
     #[must_use]
     pub fn pods(&self) -> BTreeSet<String> {
         self.records.lock().iter().map(|record| record.pod.clone()).collect()
@@ -81,7 +81,7 @@ impl PluginVolumes {
         self.records.lock().iter().any(|record| record.pod == uid)
     }
 
-    /// The unique names of the attached volumes that may be mounted.
+    /// Returns the unique names of the attached volumes that may be mounted.
     #[must_use]
     pub fn in_use(&self) -> BTreeSet<String> {
         self.records.lock().iter().filter_map(|record| record.in_use.clone()).collect()
@@ -183,6 +183,8 @@ impl PluginVolumes {
         plugin.expand(&at, request).await.map(|()| true)
     }
 
+    /// Unmounts one volume of a pod. The record is first saved as uncertain, so that a restarted
+    /// agent does not take a half-released volume for a published one.
     async fn release(&self, record: MountRecord) -> Result<(), DriverError> {
         let plugin = self.plugin(&record.source, &record.name)?;
         let at = &record.location;
@@ -210,7 +212,7 @@ impl PluginVolumes {
         records.iter().find(|record| record.is_of(request) && self.is_published(record)).cloned()
     }
 
-    /// The records of the other pods that have the same volume.
+    /// Returns the records of the other pods that have the same volume.
     fn others(&self, record: &MountRecord) -> Vec<MountRecord> {
         let at = &record.location;
         let same_volume = |other: &Location| {
@@ -226,7 +228,8 @@ impl PluginVolumes {
         locks.entry((at.driver.clone(), at.handle.clone())).or_default().clone().lock_owned()
     }
 
-    /// `None` if the volume is not published, or was released while the caller waited for the lock.
+    /// Locks a published volume. Returns `None` if the volume is not published, or was released
+    /// while the caller waited for the lock.
     async fn lock_published(
         &self,
         request: &VolumeRequest,

@@ -3,6 +3,13 @@
 //! The nodes of a group pass or fail the same filters, and differ only in their resource scores. So
 //! the plug-ins need to see only the best node of each group, and selecting a node takes O(groups +
 //! log nodes).
+//!
+//! Suppose that 5,000 equal nodes lie in three zones, and that the pods are spread only by zone.
+//! There are then three groups, and one more for the nodes that are full. A bind changes the rank
+//! of one node.
+//!
+//! `GroupKey` must contain everything by which a filter or a score other than that of resources can
+//! distinguish two nodes. Otherwise the result would differ from that of the plain search.
 use crate::cluster::node::NodeRef;
 use crate::cluster::{JournalEntry, Row};
 use crate::id::Id;
@@ -28,15 +35,18 @@ struct GroupKey {
     features: Vec<Feature>,
 }
 
+/// One property of a node that a plug-in reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Feature {
-    /// For a counter with large domains. Its changes move no nodes.
+    /// The node's domain, for a counter with large domains such as zones. A change of the count
+    /// then moves no node to another group.
     Domain(Option<Id>),
-    /// For a counter with small domains, such as hosts. Its changes move the few nodes of one
-    /// domain.
+    /// The count in the node's domain, for a counter with small domains such as hosts. A change of
+    /// the count moves the few nodes of that domain.
     Pods(Option<i64>),
     /// The position of a counter, and what the node's nominated pods add to it.
     Nominated(usize, i64),
+    /// The anti-affinity of a nominated pod of higher priority matches the class.
     RepelledByHigher,
     /// The position of an image, and its bytes.
     Image(usize, i64),
@@ -48,10 +58,11 @@ type Member = (Reverse<i64>, Id, Row);
 #[derive(Clone, Debug, Default)]
 struct Group {
     size: usize,
-    /// Empty for refused nodes, of which only the number matters.
+    /// The nodes, best first. The set is empty for refused nodes, of which only the number matters.
     members: BTreeSet<Member>,
 }
 
+/// A node's place in the index: the number of its group, and its resource score.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Rank {
     group: u32,
@@ -64,14 +75,16 @@ pub(super) struct ClassIndex {
     pub(super) position: usize,
     /// For each counter, whether its feature is `Feature::Pods`.
     small_domains: Vec<bool>,
+    /// The position of each group in `groups`.
     numbers: BTreeMap<GroupKey, u32>,
     groups: Vec<Group>,
     free_numbers: Vec<u32>,
-    /// By row.
+    /// The rank of the node in each row of the cluster's table.
     ranks: Vec<Option<Rank>>,
 }
 
 impl ClassIndex {
+    /// Sorts all nodes into groups for the class of `cycle`.
     pub(super) fn build(cycle: Cycle<'_>, visits: &mut usize) -> Self {
         let mut index = Self {
             position: cycle.cluster.position(),
@@ -134,18 +147,25 @@ impl ClassIndex {
         index
     }
 
-    /// Looks again at the nodes that changed since the index was last used.
+    /// Brings the index up to date, by ranking again only the nodes that the cluster's journal
+    /// shows to be affected. After a bind that is usually one node. Each of them counts in
+    /// `visits`.
     pub(super) fn update(&mut self, cycle: Cycle<'_>, visits: &mut usize) {
+        // Start again if the journal no longer reaches back to this index. Do so too if a counter
+        // has changed between small and large domains, because the keys of all groups then differ.
         let same_layout = cycle
             .counts()
             .all(|count| has_small_domains(cycle, count) == self.small_domains[count.position]);
-        let Some(changes) = cycle.cluster.changes_since(self.position).filter(|_| same_layout)
+        let (true, Some(changes)) = (same_layout, cycle.cluster.changes_since(self.position))
         else {
             *self = Self::build(cycle, visits);
             return;
         };
         self.position = cycle.cluster.position();
         self.ranks.resize(cycle.cluster.row_count(), None);
+
+        // Move each node from its old rank to its new one. An added node has no old rank, and a
+        // deleted one has no new rank. `rank` leaves the key of the new group in `key`.
         let mut key = GroupKey::default();
         for (row, old_id) in self.affected_rows(cycle, changes) {
             *visits += 1;
@@ -163,13 +183,14 @@ impl ClassIndex {
             if let Some((rank, id)) = new {
                 let group = &mut self.groups[rank.group as usize];
                 group.size += 1;
-                group.members.extend(key.refusal.is_none().then_some((
-                    Reverse(rank.score),
-                    id,
-                    row,
-                )));
+                // A refused node is never selected, so it is only counted.
+                if key.refusal.is_none() {
+                    group.members.insert((Reverse(rank.score), id, row));
+                }
             }
         }
+
+        // Remove the empty groups, because `select` looks at every group.
         let emptied =
             self.numbers.extract_if(.., |_, number| self.groups[*number as usize].size == 0);
         self.free_numbers.extend(emptied.map(|(_, number)| number));
@@ -187,6 +208,7 @@ impl ClassIndex {
         for change in changes {
             rows.push((change.row, change.node.id));
             let Some((pod, presence)) = &change.pod else { continue };
+            // A counted pod also changes `Feature::Pods` of the other nodes in its small domain.
             for Count { query, .. } in
                 cycle.counts().filter(|count| self.small_domains[count.position])
             {
@@ -216,6 +238,7 @@ impl ClassIndex {
         Rank { group: self.number(key), score: key.score(cycle, node) }
     }
 
+    /// Returns the number of the group with this key, and creates the group if there is none.
     fn number(&mut self, key: &GroupKey) -> u32 {
         self.numbers.get(key).copied().unwrap_or_else(|| {
             let number = self.free_numbers.pop().unwrap_or_else(|| {
@@ -231,7 +254,8 @@ impl ClassIndex {
         self.numbers.iter().map(|(key, number)| (key, &self.groups[*number as usize]))
     }
 
-    /// Gives the result of `schedule_one::select`.
+    /// Selects the same node as `schedule_one::select`, but looks only at the best node of each
+    /// group.
     pub(super) fn select<'a>(
         &self,
         cycle: Cycle<'a>,
@@ -239,6 +263,9 @@ impl ClassIndex {
         visits: &mut usize,
     ) -> Result<NodeRef<'a>, Diagnosis> {
         *visits += self.numbers.len();
+
+        // The members of a group have passed the filters without counters. The others run now,
+        // because their counts change with each pod.
         let mut candidates = Vec::with_capacity(self.numbers.len());
         let mut totals = Vec::with_capacity(self.numbers.len());
         for (key, group) in self.groups() {
@@ -253,6 +280,8 @@ impl ClassIndex {
         plugins::score_candidates(cycle, &candidates, |position, _, score| {
             totals[position].0 += score
         });
+
+        // Of the nodes with the highest total, take the first from `seed` on, wrapping around.
         let highest = totals.iter().map(|(total, _)| *total).max();
         let tied = totals
             .iter()
@@ -262,6 +291,8 @@ impl ClassIndex {
         first.and_then(|(.., row)| cycle.cluster.at(*row)).ok_or_else(|| self.diagnose(cycle))
     }
 
+    /// Counts the refused nodes by reason. If the groups show that preemption helps on no node, the
+    /// result says why, which saves the search for victims.
     fn diagnose(&self, cycle: Cycle<'_>) -> Diagnosis {
         let mut refusals = Refusals::default();
         let mut preemption = Refusals::default();
@@ -317,14 +348,22 @@ impl GroupKey {
         score
     }
 
+    /// Overwrites this key with all that the plug-ins can see of `node`, apart from its resource
+    /// score. Nodes with equal keys form one group. The key is reused, so that its list need not be
+    /// allocated for each node.
     fn describe(&mut self, cycle: Cycle<'_>, node: NodeRef<'_>, small_domains: &[bool]) {
         let class = cycle.class;
+        // Pods that wait for this node count as if they ran there. Most nodes have none, and share
+        // one empty overlay.
         let with_nominated;
         let mut nominated = &*UNCHANGED;
         if !node.state.nominated.is_empty() {
             with_nominated = plugins::add_nominated(cycle, node, nominated);
             nominated = &with_nominated;
         }
+
+        // A refused node gets no score, so its key needs only the reason, and whether it would
+        // still be refused without its pods of lower priority. So refused nodes form few groups.
         self.refusal = plugins::filter_by_node(cycle, node, nominated).err();
         self.features.clear();
         if let Some(reason) = self.refusal {
@@ -336,9 +375,16 @@ impl GroupKey {
             self.raw = NodeScores::default();
             return;
         }
+
+        // Spreading or pod affinity may still refuse the node when a pod is placed. Without pods of
+        // lower priority, preemption cannot help then.
         let no_victims = class.filters_by_topology()
             && node.state.requests_below(class.template.priority).next().is_none();
         self.preemption = no_victims.then_some(Reason::NoVictims);
+
+        // Record the inputs of the remaining filters and scores. For small domains the key has the
+        // count, so that all hosts with two pods share a group. For large ones it has the domain,
+        // so that a new pod does not move a whole zone.
         self.raw = node_affinity::raw_scores(class, node.info);
         for (count, small) in cycle.counts().zip(small_domains) {
             self.features.push(if *small {

@@ -24,6 +24,7 @@ const FIXED_BYTES: usize = 1_024;
 #[derive(Clone, Debug, Default)]
 pub(super) struct RefusalRecords(BTreeMap<Id, Record>);
 
+/// The result of the filters without counters for one row of the cluster's table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     NoNode,
@@ -32,6 +33,7 @@ enum Verdict {
     Refused(Reason, Option<Reason>),
 }
 
+/// The verdicts of all nodes for one class with one set of claims.
 #[derive(Clone, Debug)]
 struct Record {
     /// The position in the cluster's journal up to which the record is current.
@@ -40,6 +42,7 @@ struct Record {
     verdicts: Vec<(Verdict, usize)>,
     /// The position in `verdicts` for each row.
     rows: Vec<u8>,
+    /// The fingerprint of the claims and volumes for which the verdicts hold.
     volumes: Option<Id>,
     /// The objects from which volume limits were computed.
     storage: Option<ResourceSubset>,
@@ -63,8 +66,8 @@ impl RefusalRecords {
         diagnosis
     }
 
-    /// Does nothing at the memory limit. Decisions use the records in a cycle, so replacing one
-    /// would gain nothing.
+    /// Records why each node refuses the class. It does nothing at the memory limit: decisions use
+    /// the records in a cycle, so replacing one would gain nothing.
     pub(super) fn add(&mut self, cycle: Cycle<'_>, visits: &mut usize) {
         if self.0.len() * (FIXED_BYTES + cycle.cluster.row_count()) >= REFUSAL_RECORD_BYTES_MAX {
             return;
@@ -108,7 +111,8 @@ impl Record {
                 .is_none_or(|(storage, volumes)| storage.is_current(volumes.view))
     }
 
-    /// Returns `None` if the record cannot be brought up to date.
+    /// Checks the nodes again whose verdicts may have changed. Returns `None` if the record cannot
+    /// be brought up to date.
     fn update(&mut self, cycle: Cycle<'_>, visits: &mut usize) -> Option<()> {
         let since = std::mem::replace(&mut self.position, cycle.cluster.position());
         if cycle.cluster.nodes_changed_at <= since
@@ -129,7 +133,8 @@ impl Record {
         self.check(cycle, rows.into_iter(), visits)
     }
 
-    /// Returns `None` if there are too many distinct verdicts.
+    /// Filters the nodes in `rows`, and stores their verdicts. Returns `None` if there are too many
+    /// distinct verdicts.
     fn check(
         &mut self,
         cycle: Cycle<'_>,
@@ -162,6 +167,7 @@ impl Record {
             .filter(|(verdict, nodes)| *nodes > 0 && *verdict != Verdict::NoNode)
     }
 
+    /// Sums up the verdicts. Returns `None` if any node passes.
     fn diagnose(&self) -> Option<Diagnosis> {
         let mut diagnosis =
             Diagnosis { refusals: Refusals::default(), preemption: Some(Refusals::default()) };
@@ -189,6 +195,8 @@ impl Verdict {
         }
     }
 
+    /// Whether a change of the node's pods may change the verdict. A taint, for example, refuses
+    /// the class whichever pods run there.
     fn depends_on_pods(self) -> bool {
         !matches!(
             self,

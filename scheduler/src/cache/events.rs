@@ -11,6 +11,8 @@ use api::typed::core_v1::{ConfigMap, Namespace, Node, Pod, ReplicationController
 use model::object::{Object, raw};
 use model::watch_event::{EventType, WatchEvent};
 
+/// Whether the event may change the result for a pending pod. A few other events count too, so that
+/// the cache does not fall far behind.
 pub(crate) fn needs_decision(event: &WatchEvent) -> bool {
     let key = &event.object.key;
     let object = &*event.object;
@@ -43,7 +45,10 @@ pub(crate) fn needs_decision(event: &WatchEvent) -> bool {
 
 /// Returns the mutable fields by which a pod on a node can keep other pods out.
 fn footprint(pod: &Object) -> Option<impl PartialEq> {
-    let node = node_name(pod).filter(|_| !is_finished(pod))?;
+    let node = node_name(pod)?;
+    if is_finished(pod) {
+        return None;
+    }
     Some((
         node,
         &pod.facet.labels,
@@ -54,6 +59,7 @@ fn footprint(pod: &Object) -> Option<impl PartialEq> {
     ))
 }
 
+/// Whether the pod waits for a node, and no gate holds it back.
 fn is_queued(pod: &Object) -> bool {
     node_name(pod).is_none()
         && pod.facet.deleting.is_none()

@@ -39,6 +39,7 @@ pub(crate) struct Queue {
     lanes: BTreeMap<Id, BTreeSet<Queued>>,
     /// The first pod of each lane, by scheduler name.
     heads: BTreeMap<Arc<str>, BTreeSet<Queued>>,
+    /// The pending pods of each PodGroup.
     groups: BTreeMap<Key, BTreeSet<Queued>>,
     pub(crate) pod_count: u64,
 }
@@ -99,7 +100,9 @@ fn push<'a>(merge: &mut Merge<'a>, mut pods: btree_set::Iter<'a, Queued>) {
 /// Merges the lanes in the order of the queue.
 pub(crate) struct Cursor<'a> {
     queue: &'a Queue,
+    /// The first pods of the lanes that the pass has not begun.
     heads: Merge<'a>,
+    /// The remaining pods of the lanes that it has begun.
     started: Merge<'a>,
     /// The pods behind the pod that was returned last.
     current: Option<btree_set::Iter<'a, Queued>>,
@@ -124,6 +127,7 @@ impl<'a> Iterator for Cursor<'a> {
         if let Some(rest) = self.current.take() {
             push(&mut self.started, rest);
         }
+        // A lane is begun only when its first pod is the next in the queue.
         if let Some(head) = self.heads.first_entry()
             && self.started.keys().next().is_none_or(|next| head.key() < next)
         {

@@ -18,12 +18,13 @@ const TAINTS: Field<List<'static, core_v1::Taint<'static>>> = core_v1::Node::FIE
 pub(crate) struct NodeInfo {
     /// The hash of the node's name.
     pub(crate) id: Id,
-    /// Its name and labels are current. Other fields may be older than the view.
+    /// The Node object. Its name and labels are current, but other fields may be older than the
+    /// view.
     pub(crate) object: Arc<Object>,
     pub(crate) allocatable: Resources,
     pub(crate) taints: Vec<Taint>,
     pub(crate) unschedulable: bool,
-    /// Keys and values.
+    /// The hashes of each label's key and value.
     pub(crate) labels: Vec<(Id, Id)>,
     /// Sizes in bytes by image name.
     pub(crate) images: BTreeMap<Id, i64>,
@@ -110,9 +111,10 @@ pub(crate) enum Presence {
 /// Pods by priority and id.
 pub(crate) type PodsByPriority = BTreeMap<(i64, Id), Arc<PodInfo>>;
 
+/// One row of the cluster's table: a node's pods, and the sums of their requests.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Node {
-    /// `None` if the Node object is missing.
+    /// The fields of the Node object, or `None` if pods name a node that does not exist.
     pub(crate) info: Option<Arc<NodeInfo>>,
     pub(crate) requested: Resources,
     pub(crate) scored_requests: Resources,
@@ -142,6 +144,9 @@ impl Node {
             // An emptied map keeps its memory until it is cleared.
             pods.clear();
         }
+
+        // A nominated pod counts only for some priorities, so the filters add its requests
+        // themselves.
         if presence != Presence::Nominated {
             self.requested.add(&pod.template.requests, sign);
             self.scored_requests.add(&pod.template.scored_requests, sign);
@@ -151,6 +156,8 @@ impl Node {
                 pod.object.key
             );
         }
+
+        // Only bound pods can be preempted. These sums show what a preemption could free.
         if presence == Presence::Bound {
             match self.by_priority.binary_search_by_key(&pod.priority(), |(priority, _)| *priority)
             {

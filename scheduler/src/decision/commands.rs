@@ -21,6 +21,7 @@ use store::context::Context;
 pub(super) enum Progress {
     /// Nothing was written.
     Idle,
+    /// The decision has a new command for the pod.
     Wrote,
     /// The pod waits for the next decision.
     Postponed,
@@ -43,6 +44,7 @@ impl Placement {
     }
 }
 
+/// The decision under construction, with the counts that its limits need.
 pub(super) struct Commands<'a> {
     pub(super) context: Context<'a>,
     pub(super) decision: Decision,
@@ -50,7 +52,9 @@ pub(super) struct Commands<'a> {
     /// The objects that nominating commands write. A later write in this decision would be refused.
     pub(super) written: BTreeSet<Key>,
     refusals: usize,
+    /// The milliseconds before a message is written again if only its numbers have changed.
     message_pause: u64,
+    /// The number of binds in this decision that get an Event.
     events_max: usize,
 }
 
@@ -101,6 +105,9 @@ impl<'a> Commands<'a> {
 
     /// Marks the pod as unschedulable. If only the numbers in its message have changed, the write
     /// is delayed.
+    ///
+    /// For example, each new node turns "0/50 nodes are available" into "0/51 nodes are available".
+    /// Without the delay, that would rewrite every pending pod.
     pub(super) fn refuse(
         &mut self,
         pod: &PodInfo,
@@ -123,11 +130,12 @@ impl<'a> Commands<'a> {
                 return Progress::Idle;
             }
         }
+
         if self.refusals == REFUSALS_MAX {
             self.continue_later();
             return Progress::Idle;
         }
-        let nominated = nominated_node_name(&pod.object).filter(|_| keeps_nomination);
+        let nominated = if keeps_nomination { nominated_node_name(&pod.object) } else { None };
         let writes = writes::unschedulable(self.context, pod, message, nominated);
         if writes.is_empty() {
             return self.refuse_too_large(pod);
@@ -137,6 +145,8 @@ impl<'a> Commands<'a> {
         Progress::Wrote
     }
 
+    /// Reports a pod that has no space left for a condition with an Event, and clears its
+    /// nomination.
     fn refuse_too_large(&mut self, pod: &PodInfo) -> Progress {
         let cleared = pod.pending.nominated.and_then(|_| writes::clear_nomination(pod));
         let writes = cleared.into_iter().chain(writes::too_large_event(self.context, pod));
@@ -153,7 +163,11 @@ impl<'a> Commands<'a> {
 
     /// Returns the writes that nominate the pods, delete their victims, charge the victims' budgets
     /// and clear the nominations of lower priority on these nodes. Returns `None` if one command
-    /// cannot hold them.
+    /// cannot hold them, or if the write for a pod or a victim cannot be built. `message` is the
+    /// text for the pods' condition.
+    ///
+    /// The writes share one command, so no victim is deleted unless its space is reserved for the
+    /// pod and its budget is charged.
     pub(super) fn nominations(
         &self,
         placements: &[Placement],
@@ -163,6 +177,9 @@ impl<'a> Commands<'a> {
     ) -> Option<Vec<Write>> {
         let mut all = Vec::new();
         let mut cleared = Vec::new();
+
+        // A second write of the same pod would make this command fail. So no nomination is cleared
+        // for a pod that this decision writes anyway.
         let earlier = self
             .decision
             .commands
@@ -173,12 +190,18 @@ impl<'a> Commands<'a> {
             placements.iter().map(|placement| &placement.pod.object.key).chain(earlier).collect();
         // Two gangs with mixed priorities must not clear each other's nominations in turn.
         let priority = placements.iter().map(|placement| placement.pod.priority()).min()?;
+
         for Placement { pod, node, victims } in placements {
             let nomination = writes::unschedulable(self.context, pod, message, Some(node.name()));
-            all.extend(Some(nomination).filter(|writes| !writes.is_empty())?);
+            if nomination.is_empty() {
+                // The pod has no space left for its condition.
+                return None;
+            }
+            all.extend(nomination);
             for victim in victims.iter().filter(|victim| !victim.is_terminating()) {
                 all.extend(writes::preempt(self.context, &victim.object, pod, node)?);
             }
+            // Pods of lower priority that wait for this node may no longer fit there.
             let lower = cluster
                 .node(node.id)?
                 .state
@@ -191,6 +214,8 @@ impl<'a> Commands<'a> {
                     .filter_map(|other| writes::clear_nomination(other)),
             );
         }
+
+        // Charge the budgets, so that an eviction cannot use the same allowance.
         let view = self.context.view;
         all.extend(
             budgets
@@ -198,6 +223,8 @@ impl<'a> Commands<'a> {
                 .iter()
                 .filter_map(|(key, used)| writes::charge_budget(view.get_key(key)?, *used)),
         );
+
+        // Only the cleared nominations may be left out if the command is too large.
         let required = all.len();
         all.append(&mut cleared);
         if !writes::fit_one_command(&all) {
@@ -212,9 +239,8 @@ impl<'a> Commands<'a> {
 /// not matter.
 fn letters(message: &str) -> [usize; 26] {
     let mut counts = [0; 26];
-    message
-        .bytes()
-        .filter(u8::is_ascii_lowercase)
-        .for_each(|letter| counts[usize::from(letter - b'a')] += 1);
+    for letter in message.bytes().filter(u8::is_ascii_lowercase) {
+        counts[usize::from(letter - b'a')] += 1;
+    }
     counts
 }

@@ -1,5 +1,8 @@
 //! Tries to place pods one after another. Each result is assumed in the cluster for the following
 //! pods, and is undone at the end of the decision.
+//!
+//! Each assumption must go through `change`, which records it. `roll_back` can then return to any
+//! savepoint, for example when a gang turns out not to fit.
 use crate::batch::Batch;
 use crate::class::Class;
 use crate::cluster::Cluster;
@@ -26,39 +29,41 @@ use store::context::Context;
 /// kube-scheduler's plug-in `DynamicResources` adds this text for every pod without ResourceClaims.
 const NO_RESOURCE_CLAIMS: &str = "no new claims to deallocate";
 
+/// The result of the search for one pod's node.
 #[derive(Clone, Debug)]
 pub(super) enum Attempt {
-    Fits {
-        node: Arc<NodeInfo>,
-        volumes: Binding,
-    },
+    /// The pod fits on this node, with these writes for its claims.
+    Fits { node: Arc<NodeInfo>, volumes: Binding },
+    /// The pod fits once the plan's victims have left. The message says why it does not fit now.
     Preempts {
         plan: Plan,
         message: String,
-        /// Only for a gang's pod with claims.
+        /// The reserved volumes, if the pod has claims and belongs to a gang.
         volumes: Option<Binding>,
     },
-    Refused {
-        message: Arc<str>,
-        keeps_nomination: bool,
-    },
+    /// The pod stays pending, with this message in its condition.
+    Refused { message: Arc<str>, keeps_nomination: bool },
     /// The result depends on whether an earlier command of this decision succeeds.
     Later,
 }
 
+/// Finds nodes for the pods of one decision. It builds no commands.
 pub(super) struct Planner<'a> {
     context: Context<'a>,
     configuration: &'a Configuration,
     pub(super) cluster: &'a mut Cluster,
-    /// `None` selects the plain search, which reuses nothing between pods.
+    /// The state of the fast search. `None` selects the plain search, which reuses nothing between
+    /// pods.
     batch: Option<&'a mut Batch>,
-    /// By equivalence id and `Cluster::terms_version`.
+    /// The classes of the pods so far, by equivalence id and `Cluster::terms_version`.
     classes: BTreeMap<(Id, u64), Arc<Class>>,
     /// Refusals and postponed preemptions by class id, journal position and gang.
     refused: BTreeMap<(Id, usize, Option<Key>), Attempt>,
     /// A decision preempts once, because the next preemption must see the new victims and budgets.
     pub(super) has_preempted: bool,
+    /// The assumptions so far, each as the arguments of `Cluster::change_pod`.
     changes: Vec<(Id, Arc<PodInfo>, Presence, i64)>,
+    /// The volumes and claims that earlier pods of this decision have reserved.
     pub(super) taken: Taken,
     pub(super) budgets: Budgets<'a>,
     /// The pod whose attempt is recorded in `explanation`.
@@ -94,6 +99,8 @@ impl<'a> Planner<'a> {
         self.configuration.profiles.contains_key(&pod.template.scheduler_name)
     }
 
+    /// Returns the pod's class. Equal pods share it until the set of affinity terms in the cluster
+    /// changes.
     pub(super) fn class(&mut self, pod: &PodInfo) -> Arc<Class> {
         let profiles = &self.configuration.profiles;
         let build = || {
@@ -113,6 +120,7 @@ impl<'a> Planner<'a> {
             .clone()
     }
 
+    /// Counts the pod on `node` for the rest of the decision, in place of its earlier nomination.
     pub(super) fn assume(&mut self, pod: &Arc<PodInfo>, node: Id, presence: Presence) {
         self.remove_nomination(pod);
         self.change(node, pod, presence, 1);
@@ -152,6 +160,7 @@ impl<'a> Planner<'a> {
         self.changes.len()
     }
 
+    /// Undoes the assumptions since `savepoint`, newest first. The savepoint 0 undoes all.
     pub(super) fn roll_back(&mut self, savepoint: usize) {
         for (node, pod, presence, sign) in self.changes.drain(savepoint..).rev() {
             self.cluster.change_pod(node, &pod, presence, -sign);
@@ -173,19 +182,25 @@ impl<'a> Planner<'a> {
         if !in_gang && !pod.claims.is_empty() {
             self.taken.begin_command();
         }
+
+        // Pods of one class get the same refusal while the cluster is unchanged. That does not hold
+        // for a pod with claims or a nomination, and an explanation needs a real search.
         let shared = self.batch.is_some()
             && pod.claims.is_empty()
             && pod.pending.nominated.is_none()
             && !explained;
-        let key =
-            (class.id, self.cluster.position(), pod.group.as_ref().filter(|_| in_gang).cloned());
+        let gang = if in_gang { pod.group.clone() } else { None };
+        let key = (class.id, self.cluster.position(), gang);
         if shared && let Some(refused) = self.refused.get(&key) {
             return refused.clone();
         }
+
+        // The space that is reserved for this pod must not count against it.
         let savepoint = self.savepoint();
         self.remove_nomination(pod);
         let attempt = self.pre_filter_and_search(pod, &class, in_gang);
         self.roll_back(savepoint);
+
         let postponed = self.has_preempted && matches!(attempt, Attempt::Preempts { .. });
         if shared && (postponed || matches!(attempt, Attempt::Refused { .. })) {
             self.refused.insert(key, attempt.clone());
@@ -196,6 +211,8 @@ impl<'a> Planner<'a> {
         attempt
     }
 
+    /// Refuses a pod for reasons that hold on all nodes, such as a missing claim, and otherwise
+    /// searches the nodes (upstream: `PreFilter`).
     fn pre_filter_and_search(
         &mut self,
         pod: &PodInfo,
@@ -228,6 +245,7 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Returns kube-scheduler's message for a pod that `plugin` refuses before any node is tried.
     fn refuse_everywhere(
         &mut self,
         pod: &PodInfo,
@@ -249,6 +267,11 @@ impl<'a> Planner<'a> {
         Attempt::Refused { message: message.into(), keeps_nomination: false }
     }
 
+    /// Selects the best node for the pod, and reserves its volumes in `taken`. If no node fits, it
+    /// looks for pods to preempt.
+    ///
+    /// `class` stands for all pods that no filter and no score can tell from this one. `in_gang`
+    /// says that the pod is placed on trial together with its group.
     fn search(
         &mut self,
         pod: &PodInfo,
@@ -256,6 +279,9 @@ impl<'a> Planner<'a> {
         volumes: Option<&Volumes<'_>>,
         in_gang: bool,
     ) -> Attempt {
+        // Count the pods that matter for spreading and affinity. The fast search, which has a
+        // `batch`, updates its kept counters. The plain search, against which tests check it,
+        // counts all pods again.
         let cluster = &*self.cluster;
         let plain: Vec<Counter>;
         let (counters, indexes) = match &mut self.batch {
@@ -270,9 +296,13 @@ impl<'a> Planner<'a> {
             }
         };
         let cycle = Cycle { cluster, class, counters: &counters, volumes };
+        // A user has asked for an explanation of this pod.
         if self.explained == Some(pod.id) {
             self.explanation = Some(Explanation::of_nodes(cycle));
         }
+
+        // A nominated node that fits wins without scores, because victims have left it or volumes
+        // were created there for this pod.
         let nominated = pod.pending.nominated.and_then(|id| cluster.node(id));
         let selected = match (nominated, indexes) {
             (Some(node), _) if plugins::filter(cycle, node, &Overlay::default()).is_ok() => {
@@ -281,6 +311,7 @@ impl<'a> Planner<'a> {
             (_, Some(indexes)) => indexes.select(class, cycle, pod.seed()),
             (_, None) => schedule_one::select(cycle, pod.seed()),
         };
+
         match selected {
             Ok(NodeRef { info, .. }) => {
                 let volumes = volumes.map(|volumes| {
@@ -291,10 +322,15 @@ impl<'a> Planner<'a> {
                     volumes: volumes.unwrap_or(Binding { writes: Vec::new(), ready: true }),
                 }
             }
+            // The pod requires a pod whose bind is in this decision, and may still fail. The next
+            // decision knows the result.
             Err(_) if matches_assumed_pods(cycle) => Attempt::Later,
             Err(diagnosis) => {
+                // A decision preempts only once. After that it is enough to know that a plan
+                // exists.
                 let any_plan = self.has_preempted && self.explained != Some(pod.id);
-                let scope = Scope { gang: pod.group.as_ref().filter(|_| in_gang), any_plan };
+                let gang = if in_gang { pod.group.as_ref() } else { None };
+                let scope = Scope { gang, any_plan };
                 let mut attempt = post_filter(cycle, pod, diagnosis, &mut self.budgets, scope);
                 if in_gang && let Attempt::Preempts { plan, volumes: binding, .. } = &mut attempt {
                     // The gang's other pods must not count on the same volumes.
@@ -308,6 +344,8 @@ impl<'a> Planner<'a> {
     }
 }
 
+/// Decides whether a pod that fits nowhere preempts other pods (upstream: `PostFilter`). A pod
+/// whose earlier victims are still terminating waits for them, instead of choosing more.
 fn post_filter(
     cycle: Cycle<'_>,
     pod: &PodInfo,
@@ -329,6 +367,7 @@ fn post_filter(
     if !pod.template.may_preempt {
         return refused(preemption::NEVER, true);
     }
+
     let nominated = pod.pending.nominated.and_then(|id| cycle.cluster.node(id));
     // A gang needs a plan for each of its pods, to know whether it will still fit.
     if scope.gang.is_none()
@@ -348,6 +387,7 @@ pub(super) fn provisioning_message(node: &NodeInfo) -> String {
     format!("waiting for a volume to be provisioned on node {}", node.name())
 }
 
+/// Adds the result of an attempt to the pod's explanation.
 fn describe(explanation: &mut Explanation, pod: &PodInfo, attempt: &Attempt) {
     match attempt {
         Attempt::Fits { node, volumes } if volumes.ready => explanation.choose(node.name()),
@@ -368,9 +408,9 @@ fn describe(explanation: &mut Explanation, pod: &PodInfo, attempt: &Attempt) {
         }
         Attempt::Refused { message, keeps_nomination } => {
             explanation.message = message.to_string();
-            explanation.nominate(
-                crate::pod::nominated_node_name(&pod.object).filter(|_| *keeps_nomination),
-            );
+            if *keeps_nomination {
+                explanation.nominate(crate::pod::nominated_node_name(&pod.object));
+            }
             if explanation.nodes.is_empty() {
                 explanation.remedies.push("add a node".into());
             }

@@ -1,5 +1,9 @@
 //! Gang scheduling (KEP-4671): one command binds enough pods of a PodGroup to reach its `minCount`,
 //! or none is bound. The group's other pods are then scheduled one by one.
+//!
+//! A gang is first placed on trial, and only a complete trial becomes a command. So a gang that
+//! does not fit reserves nothing and preempts no pod. Otherwise two gangs could each hold a part of
+//! the space, and wait for each other.
 use super::commands::{Commands, Placement, Progress};
 use super::planner::{Attempt, Planner};
 use super::writes;
@@ -19,6 +23,7 @@ pub(super) struct Gang<'a> {
     key: &'a Key,
     object: Option<&'a Arc<Object>>,
     pending: Vec<&'a Arc<PodInfo>>,
+    /// The number of pods that must still be bound to reach `minCount`.
     needed: usize,
     /// Two different scheduler names of the pending pods.
     mixed_schedulers: Option<(&'a str, &'a str)>,
@@ -42,10 +47,12 @@ enum Obstacle {
     TooLarge,
 }
 
+/// Why a decision neither binds nor nominates a gang.
 enum GangFailure {
     Unschedulable(Obstacle),
     /// The pods are nominated, and wait for what the text names.
     Waits(&'static str),
+    /// The result depends on whether an earlier command of this decision succeeds.
     Later,
     /// The gang needs victims, but this decision has already preempted or has changed one of its
     /// pods.
@@ -53,7 +60,8 @@ enum GangFailure {
 }
 
 impl<'a> Gang<'a> {
-    /// Returns `None` if the group's pods can be scheduled one by one.
+    /// Returns the gang of the PodGroup `key`. Returns `None` if the group's pods can be scheduled
+    /// one by one.
     pub(super) fn of(
         key: &'a Key,
         object: Option<&'a Arc<Object>>,
@@ -63,14 +71,15 @@ impl<'a> Gang<'a> {
         let mut names = queue.members(key).map(|pod| &*pod.template.scheduler_name);
         let mixed_schedulers =
             names.next().and_then(|first| Some((first, names.find(|name| *name != first)?)));
-        let needed = match object.filter(|_| mixed_schedulers.is_none()) {
-            Some(object) => {
+        let needed = match object {
+            Some(object) if mixed_schedulers.is_none() => {
                 let bound = planner.cluster.summary.group_members.get(key).copied().unwrap_or(0);
                 usize::try_from(i64::from(min_count(&object.value())?) - bound)
                     .ok()
                     .filter(|needed| *needed > 0)?
             }
-            None => usize::MAX,
+            // No number of pods can start this group, and `place` reports why.
+            _ => usize::MAX,
         };
         Some(Self {
             key,
@@ -81,6 +90,8 @@ impl<'a> Gang<'a> {
         })
     }
 
+    /// Places the gang on trial, and then binds it, nominates it, or reports why it must wait. A
+    /// failure leaves nothing reserved for the gang.
     pub(super) fn schedule(
         &self,
         planner: &mut Planner<'_>,
@@ -89,37 +100,39 @@ impl<'a> Gang<'a> {
         let savepoint = planner.savepoint();
         let taken = planner.taken.clone();
         let binds = commands.binds;
+
+        // If an earlier command has cleared the nomination of one of these pods, a second write of
+        // that pod would be refused.
         let displaced = self.pending.iter().any(|pod| commands.written.contains(&pod.object.key));
         let trial = if displaced { Err(GangFailure::AfterPreemption) } else { self.place(planner) };
+        // The trial has counted the pods as bound, and removed their victims. Later pods must not
+        // rely on that, so `bind` and `nominate` assume only what their command does.
         planner.roll_back(savepoint);
+
         let result = trial.and_then(|mut trial| {
             if trial.waits_for_volumes {
                 // Only the new volumes show on which nodes the pods can run, so no pod is preempted
                 // yet.
-                trial.placements.iter_mut().for_each(|placement| placement.victims.clear());
+                for placement in &mut trial.placements {
+                    placement.victims.clear();
+                }
                 planner.budgets.used.clear();
-                self.nominate(
-                    trial,
-                    GangFailure::Waits("waits for volumes to be provisioned"),
-                    planner,
-                    commands,
-                )
-            } else if trial.placements.iter().any(|placement| !placement.victims.is_empty()) {
-                let waits = GangFailure::Waits("waits for preempted pods to terminate");
-                self.nominate(
-                    Trial { volume_writes: Vec::new(), ..trial },
-                    waits,
-                    planner,
-                    commands,
-                )?;
-                planner.taken = taken.clone();
-                planner.has_preempted = true;
-                Ok(Progress::Uncounted)
-            } else {
-                self.bind(trial, planner, commands)
+                let waits = GangFailure::Waits("waits for volumes to be provisioned");
+                return self.nominate(trial, waits, planner, commands);
             }
+            if trial.placements.iter().all(|placement| placement.victims.is_empty()) {
+                return self.bind(trial, planner, commands);
+            }
+            // The gang fits only after a preemption. Its claims are bound later, with its pods, so
+            // the volumes stay free for now.
+            let waits = GangFailure::Waits("waits for preempted pods to terminate");
+            self.nominate(Trial { volume_writes: Vec::new(), ..trial }, waits, planner, commands)?;
+            planner.taken = taken.clone();
+            planner.has_preempted = true;
+            Ok(Progress::Uncounted)
         });
         planner.budgets.used.clear();
+
         result.unwrap_or_else(|failure| {
             planner.taken = taken;
             commands.binds = binds;
@@ -127,25 +140,39 @@ impl<'a> Gang<'a> {
         })
     }
 
+    /// Finds nodes, and victims where necessary, for just enough pods to reach `minCount`.
+    ///
+    /// It takes the pods in the order of the queue, and tries no other arrangement. Each one is
+    /// assumed on its node, so that the next sees the remaining space. The caller undoes these
+    /// assumptions, also after an error.
     fn place(&self, planner: &mut Planner<'_>) -> Result<Trial, GangFailure> {
         let needed = self.needed;
         let pending = self.pending.len();
-        self.object.ok_or(GangFailure::Unschedulable(Obstacle::NoGroup))?;
+        // The pods name a PodGroup that does not exist.
+        if self.object.is_none() {
+            return Err(GangFailure::Unschedulable(Obstacle::NoGroup));
+        }
         if let Some((first, second)) = self.mixed_schedulers {
             return Err(GangFailure::Unschedulable(Obstacle::MixedSchedulers(
                 first.into(),
                 second.into(),
             )));
         }
+        // If the gang needs 8 of 10 pending pods, then 2 may find no node.
         let mut spare =
             pending.checked_sub(needed).ok_or(GangFailure::Unschedulable(Obstacle::TooFewPods))?;
+
         let mut trial = Trial::default();
         planner.taken.begin_command();
         // Otherwise the gang's own nominations could refuse the nodes that led to them.
-        self.pending.iter().for_each(|pod| planner.remove_nomination(pod));
+        for pod in &self.pending {
+            planner.remove_nomination(pod);
+        }
         for pod in self.pending.iter().copied() {
+            // `true` says that the pod is placed as a part of its gang.
             let found = match planner.attempt(pod, true) {
                 Attempt::Fits { node, volumes } => Ok((node, Vec::new(), Some(volumes))),
+                // A decision has only one command that preempts, and an earlier pod has used it.
                 Attempt::Preempts { .. } if planner.has_preempted => {
                     return Err(GangFailure::AfterPreemption);
                 }
@@ -179,9 +206,16 @@ impl<'a> Gang<'a> {
                 break;
             }
         }
+        assert_eq!(
+            trial.placements.len(),
+            needed,
+            "a trial places exactly the pods that are needed"
+        );
         Ok(trial)
     }
 
+    /// Binds the pods and claims of a trial in one command. The group's other pods wait for the
+    /// next decision, because this command can still fail.
     fn bind(
         &self,
         trial: Trial,
@@ -197,13 +231,15 @@ impl<'a> Gang<'a> {
         if !complete || !writes::fit_one_command(&writes) {
             return Err(GangFailure::Unschedulable(Obstacle::TooLarge));
         }
-        trial.placements.iter().for_each(|Placement { pod, node, .. }| {
-            planner.assume(pod, node.id, Presence::Assumed)
-        });
+        for Placement { pod, node, .. } in &trial.placements {
+            planner.assume(pod, node.id, Presence::Assumed);
+        }
         commands.decision.push(writes, writes::note("group", Some(&self.key.name)));
         Ok(if self.pending.len() > self.needed { commands.postpone() } else { Progress::Wrote })
     }
 
+    /// Reserves the nodes of a trial, and deletes its victims or requests its volumes, in one
+    /// command. Fails with `waits` if an earlier decision has done all that.
     fn nominate(
         &self,
         trial: Trial,
@@ -228,13 +264,15 @@ impl<'a> Gang<'a> {
             .filter(|writes| writes::fit_one_command(writes));
         let writes = writes.ok_or(GangFailure::Unschedulable(Obstacle::TooLarge))?;
         commands.push_nominations(writes, writes::note("group", Some(&self.key.name)));
-        placements.iter().for_each(|Placement { pod, node, .. }| {
-            planner.assume(pod, node.id, Presence::Nominated)
-        });
+        for Placement { pod, node, .. } in &placements {
+            planner.assume(pod, node.id, Presence::Nominated);
+        }
         self.explain(&waits, planner);
         Ok(Progress::Wrote)
     }
 
+    /// Writes the reason for `failure` to the gang's pods and to its PodGroup. A failure that lasts
+    /// only until the next decision is not written.
     fn refuse(
         &self,
         failure: &GangFailure,

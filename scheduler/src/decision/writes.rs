@@ -25,11 +25,13 @@ pub(super) fn note(field: &str, value: Option<&str>) -> String {
     format!(r#"{{"{field}":{},"rules":{}}}"#, Value::from(value), crate::RULES_VERSION)
 }
 
-/// Returns `None` if the pod would become too large.
+/// Returns the write that binds the pod to the node. Returns `None` if the pod would become too
+/// large.
 pub(super) fn bind(context: Context<'_>, pod: &PodInfo, node: &NodeInfo) -> Option<Write> {
     binding::bind(&pod.object, &node.object, context.now).map(blind_if_injected)
 }
 
+/// Drops the write's condition on the revision, if a test has injected that bug.
 fn blind_if_injected(write: Write) -> Write {
     if injected(Bug::PodBoundTwice) {
         Write { condition: Condition::Exists, ..write }
@@ -176,6 +178,8 @@ pub(super) fn configuration_warning(
     record(context, &about, event).filter(|write| write.condition == Condition::Absent)
 }
 
+/// Returns `None` if the object would become too large or invalid. The callers then leave it as it
+/// is, so that one such object does not stop the scheduling of all other pods.
 fn replace(old: &Object, value: &Value) -> Option<Write> {
     api::writes::update(old, value).ok()
 }
@@ -192,6 +196,7 @@ fn record(
     event.write(about, view.get_key(&key).map(AsRef::as_ref), now)
 }
 
+/// Whether the number and the size of the writes are within the limits of one command.
 pub(super) fn fit_one_command(writes: &[Write]) -> bool {
     let bytes = writes.iter().map(write_size);
     writes.len() <= model::limits::COMMAND_WRITES_MAX

@@ -10,13 +10,14 @@ use crate::topology::{Counter, Query};
 use model::object::key::Key;
 use std::collections::BTreeMap;
 
+/// All that the plug-ins may read while they judge the nodes for one pod.
 #[derive(Clone, Copy)]
 pub(crate) struct Cycle<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) class: &'a Class,
-    /// One for each query of the class.
+    /// The counter for each query of the class, in the same order.
     pub(crate) counters: &'a [&'a Counter],
-    /// `None` for a pod without claims.
+    /// The pod's claims, or `None` if it has none.
     pub(crate) volumes: Option<&'a Volumes<'a>>,
 }
 
@@ -76,8 +77,10 @@ impl Overlay {
         self.requested.add(&pod.template.requests, sign);
         self.port_conflicts += sign * i64::from(cycle.class.template.shares_port(&pod.template));
         self.disk_conflicts += sign * i64::from(cycle.class.template.shares_disk(&pod.template));
-        for claim in pod.claims.iter().filter(|_| cycle.volumes.is_some()) {
-            add_count(&mut self.claim_users, claim.clone(), sign);
+        if cycle.volumes.is_some() {
+            for claim in &pod.claims {
+                add_count(&mut self.claim_users, claim.clone(), sign);
+            }
         }
         for count in cycle.counts().filter(|count| count.purpose.is_filter()) {
             let weight =

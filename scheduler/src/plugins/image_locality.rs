@@ -2,13 +2,13 @@
 use super::cycle::{Candidate, Cycle};
 use crate::limits::SCORE_MAX;
 
-/// Fewer bytes score 0.
+/// A node with fewer bytes of the pod's images scores 0. The value is that of kube-scheduler.
 const BYTES_MIN: i64 = 23 << 20;
 /// This many bytes for each container give the best score.
 const CONTAINER_BYTES_MAX: i64 = 1_000 << 20;
 
-/// An image counts in proportion to the nodes that have it, so that the first such node does not
-/// attract all pods.
+/// Scores each node by the bytes of the pod's images that it has. An image counts in proportion to
+/// the nodes that have it, so that the first such node does not attract all pods.
 pub(super) fn score(
     Cycle { cluster, class, .. }: Cycle<'_>,
     candidates: &[Candidate<'_>],

@@ -18,7 +18,9 @@ pub(super) fn filter(cycle: Cycle<'_>, node: &NodeInfo, overlay: &Overlay) -> Re
             && count.at(node).is_some()
     };
     let violates = |purpose| cycle.counts().filter(|count| count.purpose == purpose).any(occupied);
-    if !affinity().all(occupied) && (!affinity().all(is_first) || matches_assumed_pods(cycle)) {
+    // If this decision already binds such a pod, this one is not the first, and must join it.
+    let may_start = || affinity().all(is_first) && !matches_assumed_pods(cycle);
+    if !affinity().all(occupied) && !may_start() {
         Err(Reason::PodAffinity)
     } else if violates(Purpose::AntiAffinity) {
         Err(Reason::PodAntiAffinity)
@@ -57,6 +59,8 @@ pub(super) fn score(cycle: Cycle<'_>, candidates: &[Candidate<'_>], scores: &mut
             *score += weight * count.at(candidate.node.info).unwrap_or(0);
         }
     }
+
+    // Scale the sums, which may be negative, to the range from 0 to 100.
     let (Some(&lowest), Some(&highest)) = (scores.iter().min(), scores.iter().max()) else {
         return;
     };

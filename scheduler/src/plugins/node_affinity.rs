@@ -40,6 +40,8 @@ fn tolerates_cordon(class: &Class) -> bool {
     injected(Bug::CordonIgnored) || tolerated(&class.template.tolerations, &cordon)
 }
 
+/// Counts the node's untolerated `PreferNoSchedule` taints, and sums the weights of the preferred
+/// terms that it matches.
 pub(crate) fn raw_scores(class: &Class, node: &NodeInfo) -> NodeScores {
     let repels = |taint: &&Taint| {
         taint.effect == "PreferNoSchedule" && !tolerated(&class.template.tolerations, taint)

@@ -10,6 +10,8 @@ use crate::pod::resources::Resource;
 use crate::pod::template::Template;
 use crate::profile::{Plugin, ScoringStrategy};
 
+/// Checks host ports, requests and inline disks. That is Kubernetes' order, which decides the
+/// reason in the pod's message.
 pub(super) fn filter(class: &Class, node: NodeRef<'_>, overlay: &Overlay) -> Result<(), Reason> {
     let Class { profile, template, .. } = class;
     let conflicts = |shares: fn(&Template, &Template) -> bool| {
@@ -27,6 +29,8 @@ pub(super) fn filter(class: &Class, node: NodeRef<'_>, overlay: &Overlay) -> Res
     Ok(())
 }
 
+/// Checks that the node has enough of each requested resource. The error names all that it lacks,
+/// and says whether even the empty node would be too small.
 pub(super) fn filter_requests(
     class: &Class,
     node: NodeRef<'_>,
@@ -104,6 +108,8 @@ pub(super) fn score_fit(class: &Class, node: NodeRef<'_>) -> i64 {
     (sum + if shaped { weights / 2 } else { 0 }) / weights.max(1)
 }
 
+/// Returns the score on the line between the two nearest points of `shape`. Beyond the first or the
+/// last point, that point's score applies.
 fn interpolate(shape: &[(i64, i64)], utilization: i64) -> i64 {
     match shape.split_at(shape.partition_point(|(x, _)| *x < utilization)) {
         ([.., (x0, y0)], [(x1, y1), ..]) => y0 + (y1 - y0) * (utilization - x0) / (x1 - x0),

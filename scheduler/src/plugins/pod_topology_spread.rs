@@ -7,6 +7,9 @@ use crate::limits::SCORE_MAX;
 use std::collections::BTreeSet;
 
 /// Enforces `DoNotSchedule`: no domain may exceed the emptiest one by more than `maxSkew`.
+///
+/// Suppose that three zones have 2, 1 and 1 matching pods, and that `maxSkew` is 1. The first zone
+/// is refused, because it would then exceed the others by 2.
 pub(super) fn filter(cycle: Cycle<'_>, node: &NodeInfo, overlay: &Overlay) -> Result<(), Reason> {
     for count in cycle.counts() {
         let Purpose::RequiredSpread { max_skew, min_domains, matches_self } = count.purpose else {
@@ -25,21 +28,29 @@ pub(super) fn filter(cycle: Cycle<'_>, node: &NodeInfo, overlay: &Overlay) -> Re
 
 /// Prefers domains with fewer pods that match the `ScheduleAnyway` constraints. A pod weighs more
 /// in a topology with more domains.
+///
+/// It gives each candidate a cost, summed over the constraints, and then turns low costs into high
+/// scores. The formula and its rounding must give the scores of kube-scheduler.
 pub(super) fn score(cycle: Cycle<'_>, candidates: &[Candidate<'_>], scores: &mut Vec<i64>) {
     let preferred = || cycle.counts().filter(|count| count.query.is_preferred_spread());
     if preferred().next().is_none() {
         return;
     }
+
+    // A node that lacks a topology key has no cost, and scores 0. Kubernetes' default constraints
+    // are exempt, so that nodes without a zone are still spread by host.
     let takes_part = |node: &NodeInfo| {
         !cycle.class.spread_needs_all_keys
             || preferred().all(|count| count.query.domain(node).is_some())
     };
     let mut costs: Vec<Option<f64>> =
         candidates.iter().map(|candidate| takes_part(candidate.node.info).then_some(0.0)).collect();
+
     for count in cycle.counts() {
         let Purpose::PreferredSpread { max_skew } = count.purpose else { continue };
         let scored =
             candidates.iter().zip(&costs).filter_map(|(candidate, cost)| cost.map(|_| candidate));
+        // Each host is a domain, and one candidate may stand for a whole group of nodes.
         let domains = if count.query.key.is_hostname {
             scored.map(|candidate| candidate.represents).sum()
         } else {
@@ -48,6 +59,8 @@ pub(super) fn score(cycle: Cycle<'_>, candidates: &[Candidate<'_>], scores: &mut
                 .collect::<BTreeSet<_>>()
                 .len()
         };
+        // The 2 keeps the weight above 1 even for one domain. `maxSkew` adds the same cost to each
+        // node, so a larger one makes their differences count less.
         let pod_weight = natural_log(domains + 2);
         for (cost, candidate) in costs.iter_mut().zip(candidates) {
             if let (Some(cost), Some(pods)) = (cost, count.at(candidate.node.info)) {
@@ -55,6 +68,8 @@ pub(super) fn score(cycle: Cycle<'_>, candidates: &[Candidate<'_>], scores: &mut
             }
         }
     }
+
+    // The lowest cost gets the best score. For example, the costs 2, 4 and 8 score 100, 75 and 25.
     let rounded = || costs.iter().map(|cost| cost.map(|cost| (cost + 0.5) as i64));
     let lowest = rounded().flatten().min().unwrap_or(0);
     let highest = rounded().flatten().fold(1, i64::max);

@@ -4,6 +4,8 @@ use crate::pod::resources::Resource;
 use crate::profile::Plugin;
 use std::collections::BTreeMap;
 
+/// Why a node is refused, in the order of the filters. The last three say why preemption does not
+/// help there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reason {
     NotNamed,
@@ -70,8 +72,15 @@ impl Reason {
         }
     }
 
+    /// Returns the texts for this reason in a pending pod's condition. The caller puts the number
+    /// of nodes before each, as in "2 node(s) were unschedulable".
+    ///
+    /// The texts must equal those of kube-scheduler byte for byte. Only `VictimsTooLarge` is
+    /// Rutter's own.
     pub(crate) fn messages(self, class: &Class) -> Vec<String> {
         let message = match self {
+            // Each missing resource has its own text, so that the nodes are counted for each. The
+            // reason has only bits, and the class has the names.
             Self::Insufficient { requests, .. } => {
                 let message = |(resource, _): &(Resource, i128)| match resource {
                     Resource::Pods => "Too many pods".into(),
@@ -92,6 +101,7 @@ impl Reason {
                 already in-use by another pod"
             }
             Self::VolumeLimit => "node(s) exceed max volume count",
+            // The pod's bound claims and its unbound claims can each refuse the node.
             Self::VolumeBinding(first, second) => {
                 return [first].into_iter().chain(second).map(Into::into).collect();
             }
@@ -143,12 +153,14 @@ impl Refusals {
         self
     }
 
+    /// Whether spreading or pod affinity has refused any node.
     pub(crate) fn any_by_topology(&self) -> bool {
         self.0.keys().any(|reason| {
             matches!(reason.plugin(), Plugin::PodTopologySpread | Plugin::InterPodAffinity)
         })
     }
 
+    /// Counts the nodes on which removing pods might help.
     pub(crate) fn resolvable(&self) -> usize {
         self.0.iter().filter(|(reason, _)| reason.is_resolvable()).map(|(_, nodes)| nodes).sum()
     }
@@ -157,10 +169,9 @@ impl Refusals {
     pub(crate) fn message(&self, class: &Class) -> String {
         let mut counts: BTreeMap<String, usize> = BTreeMap::new();
         for (reason, nodes) in &self.0 {
-            reason
-                .messages(class)
-                .into_iter()
-                .for_each(|message| *counts.entry(message).or_default() += nodes);
+            for message in reason.messages(class) {
+                *counts.entry(message).or_default() += nodes;
+            }
         }
         let mut parts: Vec<String> =
             counts.iter().map(|(message, nodes)| format!("{nodes} {message}")).collect();

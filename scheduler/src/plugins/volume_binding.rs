@@ -23,10 +23,13 @@ pub(crate) struct Volumes<'a> {
     pub(crate) binding: PodVolumes,
     /// The `ReadWriteOncePod` claims, with the number of pods that use them.
     exclusive: Vec<(&'a Key, i64)>,
+    /// The CSI driver of each claim that may count against a node's limit of volumes.
     drivers: BTreeMap<&'a Key, String>,
 }
 
 impl<'a> Volumes<'a> {
+    /// Reads the pod's claims once, for the filters of all nodes. Fails if no node can be tried,
+    /// for example because a claim is missing.
     pub(crate) fn prepare(
         view: &'a View,
         cluster: &Cluster,
@@ -74,7 +77,8 @@ impl<'a> Volumes<'a> {
         !self.drivers.is_empty()
     }
 
-    /// `more_users` is the supposed change in the number of pods on this node that use each claim.
+    /// Checks that the pod can use all its claims on this node. `more_users` is the supposed change
+    /// in the number of pods on this node that use each claim.
     pub(super) fn filter(
         &self,
         profile: &Profile,
@@ -104,6 +108,8 @@ impl<'a> Volumes<'a> {
         }
     }
 
+    /// Whether the pod would give the node more volumes of one CSI driver than its CSINode allows.
+    /// A claim that another pod already uses there adds none.
     fn exceeds_limit(&self, node: NodeRef<'_>, more_users: &BTreeMap<Key, i64>) -> bool {
         let Some(csi_node) = self.view.get(CSI_NODES, "", node.info.name()) else { return false };
         let mut attached = more_users.clone();

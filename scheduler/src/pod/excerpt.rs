@@ -7,11 +7,13 @@ use api::typed::core_v1::PodSchedulingGroup;
 use model::object::{Object, raw};
 use serde_json::Value;
 
+/// The parts of a pod's JSON that the scheduler reads.
 #[derive(Default)]
 pub(crate) struct Excerpt<'a> {
     /// The JSON of a pod that has only the fields of a template.
     pub(crate) template: Vec<u8>,
-    /// Not part of the template, because each pod of a DaemonSet has its own.
+    /// The JSON of the node affinity. It is not part of the template, because each pod of a
+    /// DaemonSet has its own.
     pub(crate) node_affinity: &'a [u8],
     pub(crate) group: &'a [u8],
     pub(crate) has_claims: bool,
@@ -46,6 +48,8 @@ impl<'a> Excerpt<'a> {
         excerpt
     }
 
+    /// Copies one field of the spec into the template, keeps it beside the template, or ignores it
+    /// if scheduling does not depend on it.
     fn spec_field(&mut self, name: &[u8], value: &'a [u8]) {
         match name {
             b"nodeSelector"
@@ -70,7 +74,9 @@ impl<'a> Excerpt<'a> {
             }
             b"containers" | b"initContainers" | b"volumes" => {
                 self.open(name, b"[");
-                raw::items(value).for_each(|item| self.container_or_volume(item));
+                for item in raw::items(value) {
+                    self.container_or_volume(item);
+                }
                 self.close(b']');
             }
             b"schedulingGates" => self.gated = raw::items(value).next().is_some(),
@@ -82,6 +88,8 @@ impl<'a> Excerpt<'a> {
         }
     }
 
+    /// Copies the scheduling fields of a container or a volume. Claims are only noted, because each
+    /// pod of a StatefulSet has its own.
     fn container_or_volume(&mut self, item: &[u8]) {
         self.open(b"", b"{");
         for (name, value) in raw::fields(item) {

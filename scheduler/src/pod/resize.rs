@@ -21,7 +21,8 @@ pub(crate) struct Allocation<'a> {
 }
 
 impl<'a> Allocation<'a> {
-    /// Returns `None`, without reading the JSON, for a pod whose spec has never changed.
+    /// Reads the allocation from the pod's status. Returns `None`, without reading the JSON, for a
+    /// pod whose spec has never changed.
     pub(crate) fn of(pod: &'a Object) -> Option<Self> {
         // A deletion raises the generation too.
         if pod.facet.generation <= 1 + u64::from(pod.facet.deleting.is_some()) {
@@ -32,13 +33,8 @@ impl<'a> Allocation<'a> {
             [PodStatus::FIELD.container_statuses(), PodStatus::FIELD.init_container_statuses()]
                 .into_iter()
                 .filter_map(|list| raw::get(status, &list));
-        let read = |container| {
-            let resources = raw::get(container, &ContainerStatus::FIELD.resources())?;
-            let applied = raw::get(resources, &ResourceRequirements::FIELD.requests());
-            let allocated = raw::get(container, &ContainerStatus::FIELD.allocated_resources());
-            Some((raw::get(container, &ContainerStatus::FIELD.name())?, [allocated, applied]))
-        };
-        let containers: BTreeMap<_, _> = lists.flat_map(raw::items).filter_map(read).collect();
+        let containers: BTreeMap<_, _> =
+            lists.flat_map(raw::items).filter_map(reported_requests).collect();
         let conditions = Pod::FIELD.status().conditions().decode(pod);
         let infeasible = List::<PodCondition<'_>>::from_json(&conditions).iter().any(|condition| {
             condition.r#type() == POD_RESIZE_PENDING && condition.reason() == "Infeasible"
@@ -67,6 +63,15 @@ impl<'a> Allocation<'a> {
         }
         serde_json::to_vec(&template).ok()
     }
+}
+
+/// Returns the JSON of the name in a container's status, and that of its allocated and its applied
+/// requests. Returns `None` if the status has no resources.
+fn reported_requests(container: &[u8]) -> Option<(&[u8], [Option<&[u8]>; 2])> {
+    let resources = raw::get(container, &ContainerStatus::FIELD.resources())?;
+    let applied = raw::get(resources, &ResourceRequirements::FIELD.requests());
+    let allocated = raw::get(container, &ContainerStatus::FIELD.allocated_resources());
+    Some((raw::get(container, &ContainerStatus::FIELD.name())?, [allocated, applied]))
 }
 
 /// Returns a ResourceList with the largest amount of each resource.

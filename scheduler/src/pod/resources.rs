@@ -1,7 +1,8 @@
 //! Resource names and sums of amounts. All amounts are in thousandths.
 use std::collections::BTreeMap;
 
-/// The frequent resources have variants, so filters and scores compare no names for them.
+/// The name of a resource. The frequent resources have variants, so filters and scores compare no
+/// names for them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Resource {
     Pods,
@@ -33,7 +34,8 @@ pub(crate) struct Resources {
     pods: i128,
     cpu: i128,
     memory: i128,
-    /// Has no zeros.
+    /// The amounts of all other resources. Zeros are left out, so that equal amounts compare as
+    /// equal.
     other: BTreeMap<Box<str>, i128>,
 }
 

@@ -8,7 +8,7 @@ use api::kinds::core::pod::resources;
 use api::quantity::{Amounts, Quantity};
 use api::scheduling::{HostPort, host_ports};
 use api::selector::LabelSelector;
-use api::typed::core_v1::{Container, Pod, PodSpec, TopologySpreadConstraint, Volume};
+use api::typed::core_v1::{Container, Pod, PodSpec, Volume};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use std::sync::Arc;
 /// The profile of a pod without `spec.schedulerName`.
 pub(crate) const DEFAULT_SCHEDULER: &str = "default-scheduler";
 
+/// The decoded scheduling fields of a pod's spec.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Template {
     pub(crate) id: Id,
@@ -23,14 +24,14 @@ pub(crate) struct Template {
     pub(crate) priority: i64,
     pub(crate) may_preempt: bool,
     pub(crate) has_resource_claims: bool,
-    /// Includes the overhead and one unit of `pods`.
+    /// What the pod takes from its node, including its overhead and one unit of `pods`.
     pub(crate) requests: Resources,
     /// Like `requests`, with defaults for containers that request no CPU or no memory.
     pub(crate) scored_requests: Resources,
     /// Like `scored_requests`, for the pod that is being scheduled. Kubernetes 1.36 ignores its
     /// pod-level requests there.
     pub(crate) incoming_requests: Resources,
-    /// Sorted, like `disks`.
+    /// The host ports. They are sorted, like `disks`, so that a conflict is found by binary search.
     pub(crate) ports: Vec<HostPort>,
     pub(crate) disks: Vec<InlineDisk>,
     pub(crate) images: Vec<Id>,
@@ -58,6 +59,7 @@ impl Template {
         few.ports.iter().any(|port| port.clashes_with_any(&many.ports))
     }
 
+    /// Whether both pods name the same disk, and at least one of them writes to it.
     pub(crate) fn shares_disk(&self, other: &Self) -> bool {
         let (few, many) =
             if self.disks.len() < other.disks.len() { (self, other) } else { (other, self) };
@@ -69,19 +71,18 @@ impl Template {
         })
     }
 
+    /// Decodes a template from `pod`, which has only the fields of an `Excerpt`. Sums, hashes and
+    /// sorted lists are prepared here once, because the plug-ins read them for every node.
     fn read(id: Id, pod: Pod<'_>) -> Self {
         let spec = pod.spec();
         let containers = || spec.init_containers().iter().chain(spec.containers());
         let images = containers().map(Container::image);
         let images = images.chain(spec.volumes().iter().map(|volume| volume.image().reference()));
-        let spread = |constraint: TopologySpreadConstraint<'_>| {
-            (
-                SpreadConstraint::read(constraint),
-                PodSelector::of_constraint(constraint, pod.metadata()),
-            )
-        };
         let node_selector = spec.node_selector().json();
 
+        // The filter uses the real requests. The score gives defaults to containers without
+        // requests, so that such pods do not look free. Kubernetes ignores pod-level requests in
+        // the score of the incoming pod, so its sum is taken before they are added.
         let mut scored = resources::aggregate_containers(spec.json(), scored_container_requests);
         let incoming_requests = with_overhead(scored.clone(), spec);
         if !resources::amounts(spec.resources().requests().json()).is_empty() {
@@ -106,18 +107,25 @@ impl Template {
             disks: sorted(spec.volumes().iter().flat_map(inline_disks).collect()),
             images: images.filter(|image| !image.is_empty()).map(image_id).collect(),
             containers: containers().count(),
+            // An excerpt has labels only if `matchLabelKeys` or `mismatchLabelKeys` may name them.
             reads_labels: !pod.metadata().labels().json().is_null(),
             node_selector: node_selector.is_object().then(|| LabelSelector::of_map(node_selector)),
             tolerations: spec.tolerations().as_slice().to_vec(),
             terms: affinity_terms(pod),
-            spread: spec
-                .topology_spread_constraints()
-                .iter()
-                .take(RULES_READ_MAX)
-                .map(spread)
-                .collect(),
+            spread: spread_constraints(pod),
         }
     }
+}
+
+/// Reads the pod's spread constraints, each with the selector of the pods that it counts.
+fn spread_constraints(pod: Pod<'_>) -> Vec<(SpreadConstraint, Arc<PodSelector>)> {
+    let constraints = pod.spec().topology_spread_constraints().iter().take(RULES_READ_MAX);
+    constraints
+        .map(|constraint| {
+            let selector = PodSelector::of_constraint(constraint, pod.metadata());
+            (SpreadConstraint::read(constraint), selector)
+        })
+        .collect()
 }
 
 fn sorted<T: Ord>(mut items: Vec<T>) -> Vec<T> {
@@ -125,6 +133,7 @@ fn sorted<T: Ord>(mut items: Vec<T>) -> Vec<T> {
     items
 }
 
+/// Returns a container's requests, with defaults for CPU and memory if it has none.
 fn scored_container_requests(container: &Value) -> Amounts {
     let mut requests = resources::container_requests(container);
     for (name, default) in SCORED_REQUESTS {
@@ -135,6 +144,7 @@ fn scored_container_requests(container: &Value) -> Amounts {
     requests
 }
 
+/// Adds the pod's overhead, and the one unit of `pods` that each pod takes.
 fn with_overhead(mut requests: Amounts, spec: PodSpec<'_>) -> Resources {
     resources::add(&mut requests, &resources::amounts(spec.overhead().json()));
     Resources::of(
@@ -145,6 +155,7 @@ fn with_overhead(mut requests: Amounts, spec: PodSpec<'_>) -> Resources {
     )
 }
 
+/// Hashes an image's name. A name without a tag means the tag `latest`.
 fn image_id(image: &str) -> Id {
     let tagged = image.rsplit('/').next().is_some_and(|last| last.contains(':'));
     if tagged { Id::of_text(image) } else { Id::of_text(format!("{image}:latest")) }
@@ -179,10 +190,13 @@ pub(crate) struct Templates {
 }
 
 impl Templates {
+    /// Returns the template with this JSON, and decodes it if it is new.
     pub(crate) fn get(&mut self, json: &[u8]) -> Arc<Template> {
         if let Some(known) = self.by_json.get(json) {
             return known.clone();
         }
+        // Unused templates are removed only when the map has doubled, which keeps the mean cost
+        // constant.
         if self.by_json.len() > 2 * self.used {
             self.by_json.retain(|_, template| Arc::strong_count(template) > 1);
             self.used = self.by_json.len();

@@ -27,7 +27,7 @@ pub(crate) type Namespaces = BTreeMap<Arc<str>, Arc<Object>>;
 pub(crate) struct PodSelector {
     pub(crate) id: Id,
     pub(crate) labels: LabelSelector,
-    /// Sorted.
+    /// The namespaces that the selector names, sorted for a binary search.
     namespaces: Vec<String>,
     pub(crate) namespace_labels: Option<LabelSelector>,
 }
@@ -127,7 +127,7 @@ impl TopologyKey {
 pub(crate) enum TermKind {
     RequiredAffinity,
     RequiredAntiAffinity,
-    /// The weight is negative for anti-affinity.
+    /// A preferred term with its weight, which is negative for anti-affinity.
     Preferred(i64),
 }
 
@@ -165,13 +165,16 @@ pub(crate) fn affinity_terms(pod: Pod<'_>) -> Vec<AffinityTerm> {
         required.iter().map(move |term| (kind, term)).chain(preferred)
     });
 
-    let read = |(kind, term): (TermKind, PodAffinityTerm<'_>)| {
-        let key = TopologyKey::named(term.topology_key());
-        let selector = PodSelector::of_term(term, pod.metadata());
-        let id = Id::of_text(format!("{:?}", (kind, key.id, selector.id)));
-        AffinityTerm { id, kind, key, selector }
-    };
-    terms.take(RULES_READ_MAX).map(read).collect()
+    terms.take(RULES_READ_MAX).map(|(kind, term)| read_term(kind, term, pod.metadata())).collect()
+}
+
+/// Reads one term of the pod with this `metadata`. Equal terms of different pods get the same id,
+/// and so share a counter.
+fn read_term(kind: TermKind, term: PodAffinityTerm<'_>, metadata: ObjectMeta<'_>) -> AffinityTerm {
+    let key = TopologyKey::named(term.topology_key());
+    let selector = PodSelector::of_term(term, metadata);
+    let id = Id::of_text(format!("{:?}", (kind, key.id, selector.id)));
+    AffinityTerm { id, kind, key, selector }
 }
 
 fn clamp_weight(weight: Option<i64>) -> i64 {
@@ -182,7 +185,7 @@ fn clamp_weight(weight: Option<i64>) -> i64 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SpreadConstraint {
     pub(crate) key: TopologyKey,
-    /// `DoNotSchedule`; otherwise the constraint only changes the score.
+    /// Whether the constraint has `DoNotSchedule`. Otherwise it only changes the score.
     pub(crate) required: bool,
     pub(crate) max_skew: i64,
     pub(crate) min_domains: u64,

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// Resource, namespace and name.
+/// The resource, namespace and name of the object that holds the configuration.
 pub(crate) const CONFIG_MAP: (&str, &str, &str) =
     (ConfigMap::RESOURCE, "kube-system", "kube-scheduler");
 const FILE: &str = "config.yaml";
@@ -21,11 +21,13 @@ const API_VERSION: &str = "kubescheduler.config.k8s.io/v1";
 const KIND: &str = "KubeSchedulerConfiguration";
 const INT32_MAX: i64 = i32::MAX as i64;
 
-/// Only `profiles` has an effect. The other settings tune a separate process.
+/// The fields that a configuration may have. Only `profiles` has an effect. The other settings tune
+/// a separate process.
 const FIELDS: &str = "apiVersion kind profiles extenders parallelism percentageOfNodesToScore \
     leaderElection clientConnection podInitialBackoffSeconds podMaxBackoffSeconds enableProfiling \
     enableContentionProfiling delayCacheUntilActive";
-/// `multiPoint` comes first, because the other points override it.
+/// The extension points, in the order in which they are read. `multiPoint` comes first, because the
+/// other points override it.
 const EXTENSION_POINTS: &str = "multiPoint filter postFilter score preEnqueue queueSort preFilter \
     preScore reserve permit preBind bind postBind";
 /// Plug-ins of Kubernetes that a profile may name, but cannot change.
@@ -58,7 +60,8 @@ impl Default for Configuration {
 }
 
 impl Configuration {
-    /// A missing or invalid ConfigMap gives the default profile.
+    /// Reads the profiles from the ConfigMap. A missing or invalid ConfigMap gives the default
+    /// profile.
     pub(crate) fn read(source: Option<&Arc<Object>>) -> Self {
         let mut configuration = Self { source: source.cloned(), ..Self::default() };
         match source.map(|source| profiles(ConfigMap::new(&source.value()))) {
@@ -70,6 +73,7 @@ impl Configuration {
     }
 }
 
+/// Parses the configuration. One error makes all of it invalid, and becomes the text of an Event.
 fn profiles(config_map: ConfigMap<'_>) -> Result<Profiles, String> {
     let file = config_map.data().get(FILE).ok_or(format!("the key {FILE} is missing"))?;
     let file =
@@ -92,16 +96,23 @@ fn profiles(config_map: ConfigMap<'_>) -> Result<Profiles, String> {
     Ok(profiles)
 }
 
+/// Builds the profile that one item of `profiles` describes, as changes to the default profile.
+/// Unknown fields and plug-ins are errors, so that a misspelled setting is not silently ignored.
 fn profile(entry: &Value) -> Result<Profile, String> {
     only_fields(entry, "schedulerName plugins pluginConfig percentageOfNodesToScore")?;
     only_fields(&entry["plugins"], EXTENSION_POINTS)?;
     let mut profile = Profile::default();
+
+    // Later settings override earlier ones. So `multiPoint` is read before the single points, and
+    // `disabled` before `enabled`: a profile can disable `*` and then enable a few plug-ins.
     for point in EXTENSION_POINTS.split(' ') {
         let set = &entry["plugins"][point];
         only_fields(set, "enabled disabled")?;
         for disabled in items(set, "disabled")? {
             if disabled["name"] == "*" {
-                PLUGINS.iter().for_each(|(plugin, _)| set_weight(&mut profile, point, *plugin, 0));
+                for (plugin, _) in PLUGINS {
+                    set_weight(&mut profile, point, plugin, 0);
+                }
             } else if let Some(plugin) = plugin(disabled)? {
                 set_weight(&mut profile, point, plugin, 0);
             }
@@ -115,15 +126,15 @@ fn profile(entry: &Value) -> Result<Profile, String> {
                         plugin.name()
                     ));
                 }
-                set_weight(
-                    &mut profile,
-                    point,
-                    plugin,
-                    number(enabled, "weight", 0..=INT32_MAX, 1)?.max(1),
-                );
+                // The weight 0 would disable the plug-in, so it counts as 1.
+                let weight = number(enabled, "weight", 0..=INT32_MAX, 1)?.max(1);
+                set_weight(&mut profile, point, plugin, weight);
             }
         }
     }
+
+    // Read the plug-ins' arguments. Here and above, `plugin` returns `None` for a plug-in of
+    // Kubernetes that a profile may name but cannot change.
     for config in items(entry, "pluginConfig")? {
         only_fields(config, "name args")?;
         if let Some(plugin) = plugin(config)? {
@@ -134,7 +145,7 @@ fn profile(entry: &Value) -> Result<Profile, String> {
     Ok(profile)
 }
 
-/// Returns `None` for one of `FIXED_PLUGINS`.
+/// Returns the plug-in that `entry` names. Returns `None` for one of `FIXED_PLUGINS`.
 fn plugin(entry: &Value) -> Result<Option<Plugin>, String> {
     let name = text(entry, "/name");
     let known = PLUGINS.iter().map(|(plugin, _)| *plugin).find(|plugin| plugin.name() == name);
@@ -160,7 +171,8 @@ fn extends(plugin: Plugin, point: &str) -> bool {
     }
 }
 
-/// The weight 0 disables the plug-in at this extension point.
+/// Enables a plug-in's filter, its score or both, depending on `point`. The weight 0 disables the
+/// plug-in at this extension point.
 fn set_weight(profile: &mut Profile, point: &str, plugin: Plugin, weight: i64) {
     let filter_point = if plugin == Plugin::DefaultPreemption { "postFilter" } else { "filter" };
     if point == "multiPoint" || point == filter_point {
@@ -171,7 +183,11 @@ fn set_weight(profile: &mut Profile, point: &str, plugin: Plugin, weight: i64) {
     }
 }
 
+/// Copies the `args` of one plug-in's `pluginConfig` into the profile. Missing values get the
+/// defaults of kube-scheduler. Fails for an invalid value or an unknown field.
 fn set_arguments(profile: &mut Profile, plugin: Plugin, args: &Value) -> Result<(), String> {
+    // Each arm reads its arguments and yields their names, so that one check at the end refuses all
+    // other fields. The last two arguments of `number` are the allowed range and the default.
     let fields = match plugin {
         Plugin::NodeResourcesFit => {
             profile.strategy = strategy(&args["scoringStrategy"])?;
@@ -210,12 +226,15 @@ fn set_arguments(profile: &mut Profile, plugin: Plugin, args: &Value) -> Result<
                 number(args, "minCandidateNodesAbsolute", 0..=INT32_MAX, 100)? as usize;
             "minCandidateNodesPercentage minCandidateNodesAbsolute"
         }
+        // This timeout has no effect here. It is accepted so that a file for kube-scheduler is
+        // valid.
         Plugin::VolumeBinding => "bindTimeoutSeconds",
         _ => "",
     };
     only_fields(args, &format!("apiVersion kind {fields}"))
 }
 
+/// Reads a `scoringStrategy`. A shape's scores from 0 to 10 are scaled to the range from 0 to 100.
 fn strategy(strategy: &Value) -> Result<ScoringStrategy, String> {
     only_fields(strategy, "type resources requestedToCapacityRatio")?;
     match text(strategy, "/type") {
@@ -251,6 +270,7 @@ fn set_resources(resources: &mut Vec<(Resource, i64)>, parent: &Value) -> Result
     Ok(())
 }
 
+/// Replaces Kubernetes' default spread constraints, if `defaultingType` is `List`.
 fn set_default_constraints(profile: &mut Profile, args: &Value) -> Result<(), String> {
     let constraints = items(args, "defaultConstraints")?;
     match text(args, "/defaultingType") {
@@ -300,6 +320,8 @@ fn items<'a>(parent: &'a Value, field: &str) -> Result<&'a [Value], String> {
     }
 }
 
+/// Reads a whole number within `range`. A missing field counts as `default`, so a default outside
+/// the range makes the field required.
 fn number(
     parent: &Value,
     field: &str,

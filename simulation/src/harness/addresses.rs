@@ -19,17 +19,17 @@ pub(crate) const WATCH_SELECTORS: [Option<(&str, &str)>; 2] = [None, Some(("app"
 /// The member that bootstraps the cluster.
 pub(crate) const FOUNDER: Node = Node(1);
 
-/// The first address at which members and agents reach a member.
+/// Returns the first address at which members and agents reach a member.
 pub(crate) fn link(node: Node) -> String {
     format!("10.0.0.{}:7443", node.0)
 }
 
-/// The first address of a member's API.
+/// Returns the first address of a member's API.
 pub(crate) fn api(node: Node) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, u8::try_from(node.0).unwrap_or(255)], 6443))
 }
 
-/// A member's first entry in the Raft membership.
+/// Returns a member's first entry in the Raft membership.
 pub(crate) fn info(node: Node) -> MemberInfo {
     MemberInfo {
         id: u64::from(node.0),
@@ -39,7 +39,7 @@ pub(crate) fn info(node: Node) -> MemberInfo {
     }
 }
 
-/// The name of a process or machine, such as `m1` or `n2`.
+/// Returns the name of a process or machine, such as `m1` or `n2`.
 pub(crate) fn name(node: Node) -> String {
     if node.0 == 0 {
         return FAULT_PHASE.into();

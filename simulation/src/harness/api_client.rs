@@ -51,7 +51,7 @@ pub(crate) struct ApiRequest {
 }
 
 impl ApiRequest {
-    /// A request with JSON, or with a merge patch.
+    /// Returns a request with JSON, or with a merge patch.
     pub(crate) fn json(method: &str, path: &str, body: Value) -> Self {
         let content_type =
             if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
@@ -102,6 +102,7 @@ pub(crate) async fn serve(endpoint: Endpoint, api: ApiServer, staleness: Arc<Sta
     }
 }
 
+/// Answers one request, and records it if the member serves the present from too old a view.
 async fn respond(
     api: &ApiServer,
     staleness: &Staleness,
@@ -208,7 +209,7 @@ impl ApiClient {
         self.members.len()
     }
 
-    /// One new client for each member, on the machine of this one.
+    /// Returns one new client for each member, on the machine of this one.
     pub(crate) fn for_each_member(&self) -> impl Iterator<Item = Self> {
         (0..self.members.len()).map(|turn| Self {
             endpoint: self.endpoint.clone(),

@@ -77,23 +77,23 @@ impl Backup {
         })))
     }
 
-    /// The number of nodes.
+    /// Returns the number of nodes.
     #[must_use]
     pub fn count(&self) -> u16 {
         u16::try_from(self.0.nodes.len()).unwrap_or(u16::MAX)
     }
 
-    /// The initial files of the first member's disk.
+    /// Returns the initial files of the first member's disk.
     pub(crate) fn files(&self) -> &Files {
         &self.0.files
     }
 
-    /// The state before the log's first entry.
+    /// Returns the state before the log's first entry.
     pub(crate) fn initial_state(&self) -> &State {
         &self.0.begun
     }
 
-    /// The state after the log's last entry.
+    /// Returns the state after the log's last entry.
     pub(crate) fn view(&self) -> &View {
         &self.0.view
     }
@@ -103,12 +103,13 @@ impl Backup {
         self.0.nodes.get(usize::from(number).checked_sub(1)?)
     }
 
-    /// The objects that had not converged in the backup. A run does not wait for them.
+    /// Returns the objects that had not converged in the backup. A run does not wait for them.
     pub(crate) fn unconverged(&self) -> &BTreeSet<Uid> {
         &self.0.unconverged
     }
 
-    /// Milliseconds to add to all wall clocks, so that the run starts after the last entry.
+    /// Returns the milliseconds to add to all wall clocks, so that the run starts after the last
+    /// entry.
     pub(crate) fn later_millis(&self) -> u64 {
         let start = u64::try_from(WALL_START_MILLIS).unwrap_or(0);
         (self.0.view.time().0 + 1_000).saturating_sub(start)

@@ -34,12 +34,12 @@ type OpenedMember = (Option<Arc<Authority>>, Arc<dyn Sessions>);
 impl Harness {
     pub(super) fn newest_authority(&self) -> Arc<Authority> {
         let files = self.certificates.lock();
-        let newest = files.authorities.values().max_by_key(|one| one.lineage().step);
+        let newest = files.authorities.values().max_by_key(|authority| authority.lineage().step);
         newest.unwrap_or(&self.authority).clone()
     }
 
-    /// The CA with which a member starts, and its sessions. After a rotation has begun, a new
-    /// member gets the CA only by joining.
+    /// Returns the CA with which a member starts, and its sessions. After a rotation has begun, a
+    /// new member gets the CA only by joining.
     pub(super) fn open_member(&self, member: Node, peer: &Peer) -> Result<OpenedMember, LinkError> {
         let sessions = self.sessions(member, peer, &self.info(member).link)?;
         let files = self.certificates.lock();
@@ -78,7 +78,7 @@ impl Harness {
         let key = Key::generate_like(authority.key_pem())?;
         // The Node of a real cluster's backup stays with its join, until it is deleted.
         let has_rejoined = self.lock().rejoined_at.contains_key(&agent);
-        let backup = self.scenario.from.as_ref().filter(|_| !has_rejoined);
+        let backup = if has_rejoined { None } else { self.scenario.from.as_ref() };
         let known = backup.and_then(|backup| backup.view().get("nodes", "", &node).cloned());
         let join = known.and_then(|known| AgentCertificate::for_node(&known).join);
         let binding = AgentCertificate { join: join.or(Some(JOIN.into())), ..Default::default() };
@@ -140,6 +140,8 @@ impl Harness {
         }
     }
 
+    /// Returns whether the agent must join again, because its Node is deleted or is not the one
+    /// that its certificate names.
     fn needs_token(&self, agent: Node, view: &View) -> bool {
         let Some(node) = view.get("nodes", "", &self.node_name(agent)) else { return true };
         if self.lock().recovery.begun.is_none() {
@@ -155,7 +157,7 @@ impl Harness {
         certificate.uid.is_some_and(|uid| uid != node.uid.to_string())
     }
 
-    /// Whether a rotation has begun, and has not ended on all members.
+    /// Returns whether a rotation has begun, and has not ended on all members.
     pub(super) fn is_rotating(&self) -> bool {
         let step = self.newest_authority().lineage().step;
         let files = self.certificates.lock();
@@ -163,9 +165,10 @@ impl Harness {
             || files.authorities.values().any(|own| own.lineage().step != step)
     }
 
-    /// Whether the run can go on from a log that ends with `view`, and from `authority`.
+    /// Returns whether the run can go on from a log that ends with `view`, and from `authority`.
     pub(super) fn may_continue_with(&self, authority: &Authority, view: &View) -> bool {
-        let record = view.cluster_object("authority").map(|one| one.value()).unwrap_or_default();
+        let record =
+            view.cluster_object("authority").map(|object| object.value()).unwrap_or_default();
         let pem = authority.certificate_pem();
         let fits = record["certificate"].as_str().unwrap_or(self.authority.certificate_pem())
             == pem
@@ -229,6 +232,8 @@ impl Harness {
         });
     }
 
+    /// Sends the operator's next command of a rotation that began at the step `before`. It forces
+    /// the end only if nothing but a lost member lacks the new CA.
     async fn advance_rotation(&self, client: &mut ApiClient, before: u64) {
         // A lost member whose replacement has not joined.
         let lost = {
@@ -254,7 +259,10 @@ impl Harness {
     pub(crate) fn check_certificates(&self, view: &View) -> Result<(), String> {
         let newest = self.newest_authority();
         let members = self.members();
-        let record = view.cluster_object("authority").map(|one| one.value()).unwrap_or_default();
+
+        // In every run, each member must have recorded its key in the log.
+        let record =
+            view.cluster_object("authority").map(|object| object.value()).unwrap_or_default();
         let lacks_key =
             |member: &&Node| record["members"][self.member_id(**member).to_string()].is_null();
         if let Some(member) = members.iter().find(lacks_key) {
@@ -263,6 +271,9 @@ impl Harness {
 
         let nodes: Vec<String> = self.existing_hosts().map(|(name, _)| name).collect();
         let files = self.certificates.lock();
+
+        // `rotations` counts those that have begun and those that have ended. Without a rotation or
+        // an expiry, the first certificates are still right, and nothing more needs a check.
         if files.rotations.0 > files.rotations.1 {
             return Err(format!("a rotation is at step {}", newest.lineage().step));
         }
@@ -279,7 +290,8 @@ impl Harness {
                 return Err(format!("member {} trusts another authority", name(member)));
             }
         }
-        for identity in files.identities.values().filter(|one| nodes.contains(&one.node)) {
+        for identity in files.identities.values().filter(|identity| nodes.contains(&identity.node))
+        {
             let valid = validity(&identity.certificate);
             if identity.authority != pem || !is_signed_by(&identity.certificate, pem) {
                 return Err(format!("node {} trusts another authority", identity.node));
@@ -288,6 +300,8 @@ impl Harness {
                 return Err(format!("node {} has not renewed its certificate", identity.node));
             }
         }
+
+        // Pods get the CA from a ConfigMap in their namespace, so those must follow a rotation too.
         let mut maps = view.list("configmaps", None).filter(|map| &*map.key.name == ROOT_CA);
         match maps.find(|map| map.value()["data"]["ca.crt"] != pem) {
             Some(map) if files.rotations.0 > 0 => Err(format!("{} has another authority", map.key)),
@@ -296,7 +310,7 @@ impl Harness {
     }
 }
 
-/// The answer if the call succeeds. Otherwise the next call goes to another member.
+/// Returns the answer if the call succeeds. Otherwise the next call goes to another member.
 async fn call(client: &mut ApiClient, method: &str, verb: &str, body: Value) -> Option<Value> {
     let method = method.into();
     let path = format!("/rutter/v1/{verb}");

@@ -19,23 +19,25 @@ impl Harness {
                     harness.kill(Node(AGENTS + number), true);
                     harness.reboot(Node(AGENTS + number));
                 }
-                powered.difference(&before).for_each(|number| harness.start(Node(AGENTS + number)));
+                for number in powered.difference(&before) {
+                    harness.start(Node(AGENTS + number));
+                }
                 before = powered;
             }
         });
     }
 
-    /// Whether a machine exists that Rutter has added.
+    /// Returns whether a machine exists that Rutter has added.
     pub(crate) fn has_added_machines(&self) -> bool {
         self.existing_hosts().count() > usize::from(self.scenario.size.nodes)
     }
 
-    /// Whether the agent's machine is on.
+    /// Returns whether the agent's machine is on.
     pub(super) fn is_powered(&self, agent: Node) -> bool {
         self.cloud.as_ref().is_none_or(|cloud| cloud.powered().contains(&(agent.0 - AGENTS)))
     }
 
-    /// The machines that exist, with the names of their Nodes.
+    /// Returns the machines that exist, with the names of their Nodes.
     pub(super) fn existing_hosts(&self) -> impl Iterator<Item = (String, &NodeHost)> {
         let exists = |agent: Node| match &self.cloud {
             Some(cloud) => cloud.node(agent.0 - AGENTS).is_some_and(|(_, exists)| exists),
@@ -45,7 +47,7 @@ impl Harness {
         hosts.map(|(agent, host)| (self.node_name(*agent), host))
     }
 
-    /// The name of the agent's Node.
+    /// Returns the name of the agent's Node.
     pub(super) fn node_name(&self, agent: Node) -> String {
         let number = agent.0 - AGENTS;
         let named = self.cloud.as_ref().and_then(|cloud| cloud.node(number));

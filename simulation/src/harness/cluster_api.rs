@@ -13,11 +13,12 @@ use std::time::Duration;
 
 pub(crate) type ClientFactory = Arc<dyn Fn(Node) -> ApiClient + Send + Sync>;
 
-/// As in production, each request has its own connection and goes to the next member.
+/// The API of the simulated cluster. As in production, each request has its own connection and goes
+/// to the next member.
 pub(super) struct SimulatedApi {
     pub(super) node: Node,
     pub(super) clients: ClientFactory,
-    /// As `ApiRequest::user`.
+    /// The user of the client certificate, as in `ApiRequest::user`.
     pub(super) user: String,
     /// A silent response ends after this time.
     pub(super) silence_max: Duration,
@@ -32,7 +33,9 @@ impl ClusterApi for SimulatedApi {
     ) -> BoxFuture<'a, Result<ApiReply, ApiError>> {
         Box::pin(async move {
             let mut client = (self.clients)(self.node);
-            (0..self.requests.fetch_add(1, Ordering::Relaxed)).for_each(|_| client.turn());
+            for _ in 0..self.requests.fetch_add(1, Ordering::Relaxed) {
+                client.turn();
+            }
             let request = ApiRequest {
                 method: if body.is_some() { "POST" } else { "GET" }.into(),
                 path: path.into(),

@@ -1,5 +1,9 @@
 //! Checks whether a cluster has converged: every object is in its desired state, and the status of
 //! each pod matches its machine.
+//!
+//! The run repeats `check` after the last fault until it passes. So an error means only "not yet",
+//! and becomes a violation if it is still there at the time limit. The checks read the simulated
+//! machines as well as the objects, because a status can claim what is not true.
 mod addresses;
 mod cloud;
 mod dns;
@@ -30,13 +34,19 @@ use store::view::View;
 
 /// Returns the first reason why the cluster has not converged. Ignores objects that had not
 /// converged in the backup.
+///
+/// Only one reason is reported, so the checks go from causes to effects. For example, a node that
+/// is not ready says more than the pods that therefore do not run.
 pub(crate) fn check(harness: &Harness) -> Result<(), String> {
     let exempt = harness.exempt();
+    // The members must agree, so that the leader's view stands for all. Then the nodes must work.
     let Some(view) = harness.view() else { return Err("no member leads".into()) };
     check_members(harness)?;
     let machines = harness.machines();
     check_nodes(&view, machines.len(), exempt)?;
     harness.cloud.iter().try_for_each(|cloud| cloud::check_cloud(&view, cloud))?;
+
+    // Deletions must have ended.
     let of =
         |resource: &str| view.list(resource, None).filter(|object| !exempt.contains(&object.uid));
     if let Some(ending) = of("namespaces").find(|namespace| namespace.facet.deleting.is_some()) {
@@ -53,6 +63,9 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
     {
         return Err(format!("{} is in a deleted namespace", orphan.key));
     }
+
+    // Each workload must have its pods. In the namespace whose webhook never answers, no pod can be
+    // created, so the failure must be reported instead.
     let is_answered = |object: &&std::sync::Arc<Object>| &*object.key.namespace != UNANSWERED;
     let mut deployments = of("deployments.apps").filter(is_answered);
     deployments.try_for_each(|deployment| {
@@ -65,6 +78,8 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
     check_unanswered(&view)?;
     of("jobs.batch").try_for_each(|job| check_job(&job.value()))?;
     of("statefulsets.apps").try_for_each(|set| check_stateful_set(&view, set))?;
+
+    // The machines must run what the objects say, and must have nothing left over.
     of("pods").try_for_each(|pod| {
         if is_terminated(pod) {
             check_terminated_pod(pod, &machines)
@@ -82,6 +97,9 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
     volumes::check_directories(&view, &harness.volumes(), &lost)?;
     let mounted = harness.existing_hosts().map(|(name, host)| (name, host.plugin.mounted()));
     volumes::check_attachments(&view, &mounted.collect(), exempt)?;
+
+    // What follows from the pods and nodes must be current: Services, ingress, routes, names and
+    // policies.
     services::check_services(&view, &harness.services())?;
     load_balancers::check_load_balancers(&view, &harness.services())?;
     check_network_updates(harness, &view)?;
@@ -102,8 +120,8 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
 fn check_unanswered(view: &View) -> Result<(), String> {
     let is_reported = view.list("replicasets.apps", Some(UNANSWERED)).any(|set| {
         let value = set.value();
-        let failure =
-            conditions::find(&value, "ReplicaFailure").map(|one| one["message"].to_string());
+        let failure = conditions::find(&value, "ReplicaFailure")
+            .map(|condition| condition["message"].to_string());
         failure.is_some_and(|message| message.contains("unanswered.example.com"))
     });
     if !is_reported && view.count("deployments.apps", Some(UNANSWERED)) > 0 {
@@ -179,12 +197,15 @@ pub(crate) fn check_nodes(view: &View, count: usize, exempt: &BTreeSet<Uid>) -> 
     }
 }
 
-/// Checks that a pod runs and that its status matches its machine.
+/// Checks that a pod runs and that its status matches its machine. The status alone would not do,
+/// because an agent that has missed an exit still reports a running container.
 fn check_running_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> Result<(), String> {
     let key = &pod.key;
     let value = pod.value();
     let status = &value["status"];
     let node = pod.facet.field("spec.nodeName").unwrap_or_default();
+
+    // A pod whose program ends by itself has converged only when it has terminated.
     if value["spec"]["containers"].as_array().into_iter().flatten().any(exits) {
         return Err(format!("{key} has not terminated: {status}"));
     }
@@ -195,6 +216,8 @@ fn check_running_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> Resu
         let now = machine.views(Some(&pod.uid.to_string()));
         return Err(format!("{key} does not run on {node}: {status}; the runtime has {now:?}"));
     }
+
+    // The reported address must be that of the sandbox which runs now.
     let views = machine.views(Some(&pod.uid.to_string()));
     let Some(sandbox) = views.iter().find(|view| view.ready) else {
         return Err(format!("{key} is Running but has no ready sandbox on {node}"));
@@ -206,6 +229,8 @@ fn check_running_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> Resu
             status["podIP"], sandbox.ips
         ));
     }
+
+    // Each reported container must be the run that the runtime has, and not an earlier one.
     for reported in status["containerStatuses"].as_array().into_iter().flatten() {
         let running = |container: &&ContainerView| {
             container.end.is_none()
@@ -224,9 +249,12 @@ fn check_running_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> Resu
             return Err(format!("{key} reports {reported}, but the runtime has {container:?}"));
         }
     }
-    let ready =
-        status["conditions"].as_array().into_iter().flatten().find(|one| one["type"] == "Ready");
-    match ready.is_some_and(|one| one["status"] == "True") {
+    let ready = status["conditions"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .find(|condition| condition["type"] == "Ready");
+    match ready.is_some_and(|condition| condition["status"] == "True") {
         true => Ok(()),
         false => Err(format!("{key} is not ready: {status}")),
     }
@@ -250,7 +278,7 @@ fn check_terminated_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> R
     }
 }
 
-/// Whether the container's program exits without being stopped.
+/// Returns whether the container's program exits without being stopped.
 fn exits(container: &Value) -> bool {
     container["command"][0] == "exit" || container["command"][0] == "toss"
 }

@@ -16,12 +16,15 @@ const SEGMENT_BYTES: u64 = 32 << 10;
 const ENTRIES_AT_ONCE: u64 = 4;
 const SECTOR_BYTES: usize = 512;
 
-/// Returns `None` if the member cannot serve a backup, which other faults may cause.
+/// Makes a backup from `member`, damages it `faults` times, and lets the verifier repair it.
+/// Returns what a recovery would then lose, and whether the verifier has reported that. Returns
+/// `None` if the member cannot serve a backup, which other faults may cause.
 pub(super) fn run(
     member: &Member,
     faults: u64,
     random: &mut RandomStream,
 ) -> Option<DamagedBackup> {
+    // Copy the member's log in small pieces, so that the damage can hit many different places.
     let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::default());
     let options = Options { segment_bytes: SEGMENT_BYTES, ..Options::default() };
     let mut log = BackupLog::open(disk.clone(), options).expect("an empty disk opens");
@@ -36,6 +39,8 @@ pub(super) fn run(
         damage(&*disk, random).expect("a disk in memory does not fail");
     }
 
+    // The verifier asks for what it cannot read. The member may no longer have that, and the
+    // invariant must know of such a refusal, because it excuses a failed repair.
     let mut was_refused = false;
     let mut verifier = BackupVerifier::new(disk.clone(), options);
     while verifier.step(&*disk, Some(&mut log)).expect("a disk in memory does not fail") {
@@ -50,8 +55,10 @@ pub(super) fn run(
         }
     }
 
-    // With all its history, a recovery reads every entry.
+    // A real recovery tests the result, independently of the verifier's own verdict. With all its
+    // history, it reads every entry.
     let extent = Extent { all_history: true, ..Extent::default() };
+    // `None` accepts the log of any cluster.
     let loss = match Recovery::of_backup(&disk, None, extent) {
         Ok(recovery) if recovery.view().hash() == log.view().hash() => None,
         Ok(recovery) => Some(format!("it ends at revision {}", recovery.view().revision())),

@@ -57,8 +57,11 @@ impl FaultTarget for Harness {
     fn allow_corruption(&self, member: Node) -> bool {
         let mut inner = self.lock();
         let is_intact = inner.lost.is_none() && inner.recovery.begun.is_none();
-        let may = is_intact && self.scenario.size.members >= MEMBERS_MIN;
-        may && *inner.corruptible.get_or_insert(member) == member
+        if !is_intact || self.scenario.size.members < MEMBERS_MIN {
+            return false;
+        }
+        // The first member that a fault names stays the only one.
+        *inner.corruptible.get_or_insert(member) == member
     }
 
     fn fill_shared_disk(&self, member: Node, agent: Node, within: Duration, lasts: Duration) {
@@ -260,9 +263,12 @@ impl FaultTarget for Harness {
     }
 
     fn destroy_added_machine(&self) {
-        // Their pods could never run again, so the cluster would not converge.
-        if !["volumes", "stateful-sets"].iter().any(|name| self.scenario.has_workload(name)) {
-            self.cloud.iter().for_each(SimulatedCloud::destroy_added);
+        // The pods of these workloads could never run again, so the cluster would not converge.
+        if ["volumes", "stateful-sets"].iter().any(|name| self.scenario.has_workload(name)) {
+            return;
+        }
+        if let Some(cloud) = &self.cloud {
+            cloud.destroy_added();
         }
     }
 
@@ -285,9 +291,9 @@ impl FaultTarget for Harness {
 
     fn change_links(&self, between: &dyn Fn(Node, Node) -> bool, change: fn(&Network, Node, Node)) {
         let all = self.all_processes();
-        for one in &all {
-            for other in all.iter().filter(|other| *other != one && between(*one, **other)) {
-                change(&self.network, *one, *other);
+        for from in &all {
+            for to in all.iter().filter(|to| *to != from && between(*from, **to)) {
+                change(&self.network, *from, *to);
             }
         }
     }

@@ -35,7 +35,7 @@ struct IngressPod {
 }
 
 impl IngressPods {
-    /// The proxies whose containers run.
+    /// Returns the proxies whose containers run.
     pub(crate) fn running(&self) -> Vec<SimulatedIngress> {
         let runs = |pod: &&IngressPod| {
             pod.process.as_ref().is_some_and(|(machine, id, _)| machine.running(id))
@@ -43,6 +43,7 @@ impl IngressPods {
         self.0.lock().values().filter(runs).map(|pod| pod.proxy.clone()).collect()
     }
 
+    /// Starts the task that starts and ends the ingress program with the proxy's containers.
     pub(super) fn supervise(
         &self,
         world: &World,
@@ -55,9 +56,9 @@ impl IngressPods {
             loop {
                 rt::sleep(POLL_INTERVAL).await;
                 pods.end_programs();
-                machines.iter().for_each(|(node, machine)| {
-                    pods.start_programs(&shared, *node, machine, &clients)
-                });
+                for (node, machine) in &machines {
+                    pods.start_programs(&shared, *node, machine, &clients);
+                }
             }
         });
     }
@@ -84,7 +85,7 @@ impl IngressPods {
             machine.views(None).into_iter().filter(|sandbox| sandbox.name.starts_with(PROXY_NAME))
         {
             let Some(container) =
-                sandbox.containers.into_iter().find(|one| machine.running(&one.id))
+                sandbox.containers.into_iter().find(|container| machine.running(&container.id))
             else {
                 continue;
             };

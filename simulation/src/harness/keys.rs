@@ -46,7 +46,8 @@ impl KeyFile for DiskKeyFile {
 }
 
 impl Harness {
-    /// Returns `None` if the member cannot start.
+    /// Opens the member's key file. If that fails, it arranges a restart or a replacement of the
+    /// member, and returns `None`.
     pub(super) fn open_keys(&self, node: Node, life: u32, disk: Arc<dyn Disk>) -> Option<KeyStore> {
         match KeyStore::open(DiskKeyFile(disk, self.devices[&node].clone()), None) {
             Ok(keys) => {

@@ -65,7 +65,7 @@ impl LogClient {
         Self { node, world, endpoints, recorder, random, known: BTreeMap::new() }
     }
 
-    /// The last known state of an object: `Some(None)` if it did not exist.
+    /// Returns the last known state of an object: `Some(None)` if it did not exist.
     pub(crate) fn known_revision(&self, key: &Key) -> Option<Option<Revision>> {
         self.known.get(key).copied()
     }
@@ -76,8 +76,11 @@ impl LogClient {
         matches!(result, LogResult::Outcome(Outcome::Done { .. }))
     }
 
-    /// Makes one call with retries, and records it.
+    /// Makes one call with retries, and records it. The invariants compare the record with the log,
+    /// so it must claim no more than the client can know.
     pub(crate) async fn call(&mut self, operation: LogOperation) -> LogResult {
+        // The call is recorded as unknown before it is sent, because it can take effect even if the
+        // run ends before its answer.
         let begin = self.world.time();
         let number = self.recorder.with(|history| {
             let operation = operation.clone();
@@ -90,6 +93,8 @@ impl LogClient {
             });
             history.calls.len() - 1
         });
+
+        // Each attempt sends the same command id, so a write takes effect at most once.
         let mut uncertain = false;
         let mut result = LogResult::Unknown;
         for attempt in 0..ATTEMPTS_MAX {
@@ -101,9 +106,13 @@ impl LogClient {
                 Attempt::NotDone => {}
                 Attempt::Unknown => uncertain = true,
             }
+            // The pause is around 20 ms at first, and doubles up to six times.
             let pause = self.random.around(20_000 << attempt.min(6));
             rt::sleep(Duration::from_micros(pause)).await;
         }
+
+        // A write has certainly failed only if every attempt has. One attempt without an answer may
+        // still be committed at any later time, so such a call gets no end.
         if matches!(result, LogResult::Unknown)
             && !uncertain
             && matches!(operation, LogOperation::Write(_))
@@ -154,15 +163,17 @@ impl LogClient {
                 }
             }
             // The known revisions may be stale.
-            (LogOperation::Write(command), _) => command.writes.iter().for_each(|write| {
-                self.known.remove(&write.key);
-            }),
+            (LogOperation::Write(command), _) => {
+                for write in &command.writes {
+                    self.known.remove(&write.key);
+                }
+            }
             _ => {}
         }
     }
 }
 
-/// A command of a simulated client.
+/// Returns a command of a simulated client.
 #[must_use]
 pub(crate) fn command(client: Node, id: CommandId, writes: Vec<Write>) -> Command {
     Command {

@@ -44,7 +44,7 @@ impl LogEndpoints {
         Self { world: world.clone(), network: network.clone(), open: Arc::default() }
     }
 
-    /// All members that have ever served, including stopped ones.
+    /// Returns all members that have ever served, including stopped ones.
     pub(crate) fn members(&self) -> Vec<Node> {
         self.lock().keys().copied().collect()
     }

@@ -21,8 +21,8 @@ impl Harness {
         self.lock().migrations.moves.get(&node).copied().unwrap_or(0)
     }
 
-    /// The member with its present addresses. Clients keep using its first API address, as if that
-    /// were a name.
+    /// Returns the member with its present addresses. Clients keep using its first API address, as
+    /// if that were a name.
     pub(crate) fn info(&self, member: Node) -> MemberInfo {
         let network = format!("10.{}.", self.moves(member) % NETWORKS);
         let moved = |address: String| address.replacen("10.0.", &network, 1);
@@ -34,12 +34,12 @@ impl Harness {
         }
     }
 
-    /// The present link addresses of the members.
+    /// Returns the present link addresses of the members.
     pub(super) fn links(&self) -> Vec<String> {
         self.members().into_iter().map(|member| self.info(member).link).collect()
     }
 
-    /// The present address of an agent's machine. A reinstalled machine has a new one too.
+    /// Returns the present address of an agent's machine. A reinstalled machine has a new one too.
     pub(super) fn node_ip(&self, agent: Node) -> String {
         let number = agent.0 - AGENTS;
         let changes = u64::from(self.hosts[&agent].machine.installs()) + self.moves(agent);
@@ -51,13 +51,14 @@ impl Harness {
         if self.hosts.contains_key(&node) {
             self.migrate(node);
             let address = NodeAddress { ip: self.node_ip(node), kubelet_port: 0 };
-            let moves = self.lock().migrations.agents.get(&node).and_then(|one| one.moves.clone());
+            let moves =
+                self.lock().migrations.agents.get(&node).and_then(|agent| agent.moves.clone());
             // An agent that is down finds the address at its start.
             let _ = moves.map(|moves| moves.send(address));
         }
     }
 
-    /// The flags of a member. It gets `--join` only if no member is at its first address.
+    /// Returns the flags of a member. It gets `--join` only if no member is at its first address.
     pub(super) fn address_settings(&self) -> AddressSettings {
         let has_stayed = |node: Node| node.0 <= self.scenario.size.members && self.moves(node) == 0;
         let is_known = self.members().into_iter().any(has_stayed);
@@ -65,14 +66,14 @@ impl Harness {
         AddressSettings { hints, network: self.scenario.network(), ..AddressSettings::default() }
     }
 
-    /// The changes of the machine's address from now on, for an agent that starts.
+    /// Returns the changes of the machine's address from now on, for an agent that starts.
     pub(super) fn follow_moves(&self, agent: Node) -> UnboundedReceiver<NodeAddress> {
         let (sender, moves) = mpsc::unbounded_channel();
         self.lock().migrations.agents.entry(agent).or_default().moves = Some(sender);
         moves
     }
 
-    /// The members that an agent knows at its start. It joins with all that exist then.
+    /// Returns the members that an agent knows at its start. It joins with all that exist then.
     pub(super) async fn known_members(&self, agent: Node) -> KnownMembers {
         let links = self.links();
         let (configured, file) = {

@@ -20,14 +20,15 @@ impl Harness {
         std::mem::take(&mut self.lock().sessions)
     }
 
-    /// Members refer to the harness through their observers, so a run's memory is freed only so.
+    /// Drops the members at the end of a run. They refer to the harness through their observers,
+    /// and that cycle would keep the run's memory.
     pub(crate) fn forget_processes(&self) {
         let running = std::mem::take(&mut self.lock().running);
         let recovery = std::mem::take(&mut self.lock().recovery);
         drop((running, recovery));
     }
 
-    /// The observer for the process on `host`, whose identity is `own`.
+    /// Returns the observer for the process on `host`, whose identity is `own`.
     pub(super) fn session_observer(&self, host: Node, own: &Peer) -> SessionObserver {
         let harness = self.clone();
         let own = own.clone();
@@ -39,7 +40,8 @@ impl Harness {
         })
     }
 
-    /// `newest` is the newest view from which the agent has received objects.
+    /// Returns an observer that records the first bookmark of an agent's session. `newest` is the
+    /// newest view from which the agent has received objects.
     fn bookmarks(self, node: String, newest: Arc<AtomicU64>) -> FrameObserver {
         let mut first = Some(node);
         Box::new(move |frame| {
@@ -54,7 +56,9 @@ impl Harness {
         })
     }
 
-    /// A member that hears a node before and after it applies an entry has a majority.
+    /// Returns an observer that records the revisions during which the member on `host` hears the
+    /// node's pings. A member that hears a node before and after it applies an entry has a
+    /// majority.
     fn pings(self, host: Node, node: String) -> FrameObserver {
         let mut first = 0;
         let mut last = 0;
@@ -80,7 +84,7 @@ impl Harness {
                 }
                 // An entry that waits for a disk may be older than the session.
                 None if now - first >= NOTICE
-                    && members.all(|one| one.status().last <= view.index()) =>
+                    && members.all(|other| other.status().last <= view.index()) =>
                 {
                     from = Some(until);
                 }

@@ -78,31 +78,33 @@ impl Harness {
         self.lock().diverged.clone()
     }
 
-    /// The state and health of each member.
+    /// Returns the state and health of each member.
     pub(crate) fn final_states(&self) -> Vec<FinalState> {
-        let one = |node: Node| {
-            let member = self.member(node);
-            let view = member.as_ref().map(Member::view).unwrap_or_default();
-            let unhealthy_reason = match member.map(|member| member.status().health) {
-                Some(Health::Healthy) => None,
-                Some(other) => Some(format!("{other:?}")),
-                None => Some(
-                    self.lock()
-                        .failed
-                        .get(&node)
-                        .cloned()
-                        .unwrap_or_else(|| "the process is not running".into()),
-                ),
-            };
-            let index = view.index();
-            let revision = view.revision().0;
-            let hash = view.hash();
-            FinalState { member: node, index, revision, hash, unhealthy_reason }
-        };
-        self.members().into_iter().map(one).collect()
+        self.members().into_iter().map(|node| self.final_state(node)).collect()
     }
 
-    /// Whether all members serve the same state.
+    /// Returns the state and health of one member. A member that does not run has an empty view.
+    fn final_state(&self, node: Node) -> FinalState {
+        let member = self.member(node);
+        let view = member.as_ref().map(Member::view).unwrap_or_default();
+        let unhealthy_reason = match member.map(|member| member.status().health) {
+            Some(Health::Healthy) => None,
+            Some(other) => Some(format!("{other:?}")),
+            None => Some(
+                self.lock()
+                    .failed
+                    .get(&node)
+                    .cloned()
+                    .unwrap_or_else(|| "the process is not running".into()),
+            ),
+        };
+        let index = view.index();
+        let revision = view.revision().0;
+        let hash = view.hash();
+        FinalState { member: node, index, revision, hash, unhealthy_reason }
+    }
+
+    /// Returns whether all members serve the same state.
     pub(crate) fn equal(&self) -> bool {
         let states = self.final_states();
         states.windows(2).all(|pair| (pair[0].index, pair[0].hash) == (pair[1].index, pair[1].hash))

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::view::View;
 
-/// The recorder must notice a silent watch by itself.
+/// A timeout that no run reaches, because the recorder must notice a silent watch by itself.
 const SILENCE_MAX: Duration = Duration::from_secs(86_400);
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
-/// A recording leaves out their values or their heartbeats.
+/// The resources whose values or heartbeats a recording leaves out.
 const REDUCED: [&str; 3] = ["secrets", "nodes", "leases.coordination.k8s.io"];
 
 /// The log of the recording, and the task that writes it.

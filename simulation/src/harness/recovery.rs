@@ -38,12 +38,13 @@ struct Recovered {
 }
 
 impl Harness {
-    /// `None` in a run without a recovery.
+    /// Returns what runs on the member's machine, or `None` in a run without a recovery.
     fn role(&self, node: Node) -> Option<Role> {
         self.lock().recovery.roles.get(&node).cloned()
     }
 
-    /// `None` if no member may start on `node` yet.
+    /// Returns whether the member on `node` founds the cluster, or `None` if no member may start
+    /// there yet.
     pub(super) fn is_founder(&self, node: Node) -> Option<bool> {
         match self.role(node) {
             Some(Role::Empty) => None,
@@ -52,7 +53,7 @@ impl Harness {
         }
     }
 
-    /// The id of the member on `node`.
+    /// Returns the id of the member on `node`.
     pub(crate) fn member_id(&self, node: Node) -> u64 {
         match self.role(node) {
             Some(Role::Joined { id, .. } | Role::Former { id, .. }) => id,
@@ -107,7 +108,7 @@ impl Harness {
         self.lock().recovery.begun.is_some()
     }
 
-    /// Whether a member has not yet joined since the last recovery.
+    /// Returns whether a member has not yet joined since the last recovery.
     pub(super) fn is_recovering(&self) -> bool {
         let inner = self.lock();
         let has_joined = |(node, role): (&Node, &Role)| {
@@ -116,6 +117,7 @@ impl Harness {
         !inner.recovery.roles.iter().all(has_joined)
     }
 
+    /// Returns whether the invariants could still judge this run after a recovery.
     fn may_recover(&self) -> bool {
         let scenario = &self.scenario;
         let inner = self.lock();
@@ -126,7 +128,7 @@ impl Harness {
         drop(inner);
         // The invariants of these runs need the evidence from before the recovery.
         let needs_past =
-            [&ROLLING_UPGRADE, &WRONG_CLOCKS].iter().any(|one| scenario.has_fault(one));
+            [&ROLLING_UPGRADE, &WRONG_CLOCKS].iter().any(|fault| scenario.has_fault(fault));
         let needs_past = needs_past || scenario.has_cloud() || scenario.uses_log_endpoints();
         // The recovered member looks for the former ones only at their recorded addresses.
         let has_moves = scenario.has_fault(&MIGRATE_ONE) || scenario.has_fault(&MIGRATE_ALL);
@@ -134,10 +136,16 @@ impl Harness {
         is_later && is_intact && !needs_past && !has_moves && !scenario.has_workload("secrets")
     }
 
-    /// Stops all members, recovers the cluster, and starts those again that are not lost.
+    /// Stops all members, recovers the cluster, and starts those again that are not lost. It does
+    /// nothing if the run does not allow a recovery now.
+    ///
+    /// The former members return with their old disks on purpose. They can form a majority of the
+    /// old cluster, and the run must show that no node goes back to it.
     pub(super) fn recover_from(&self, disaster: Disaster) {
         let are_all_lost = matches!(disaster, Disaster::OldBackup(_));
-        if !self.may_recover() || self.is_rotating() || self.is_recovering() && !are_all_lost {
+        // `may_recover` says whether the invariants could still judge the run afterwards. A
+        // recovery may interrupt another only if it leaves none of that one's members.
+        if !self.may_recover() || self.is_rotating() || (self.is_recovering() && !are_all_lost) {
             return;
         }
         let (survivor, paused) = match disaster {
@@ -145,6 +153,8 @@ impl Harness {
             Disaster::Restore { paused, .. } => (FOUNDER, Some(paused)),
             Disaster::OldBackup(_) => (FOUNDER, None),
         };
+
+        // The recovery works on copies, so the cluster is untouched if it turns out impossible.
         let Recovered { plan, mut state, files, authority } =
             match self.recovered_files(disaster, survivor) {
                 Ok(Some(recovered)) => recovered,
@@ -153,8 +163,10 @@ impl Harness {
                 Err(error) => panic!("the recovery failed: {error}"),
             };
 
+        // Every member becomes a former one, and the survivor's machine gets the recovered files.
         let members = self.members();
         for node in members.iter().copied() {
+            // `false` kills only the process, without a loss of power.
             self.kill(node, false);
             let id = self.member_id(node);
             let founder = self.is_founder(node) == Some(true);
@@ -165,6 +177,9 @@ impl Harness {
         }
         self.certificates.lock().authorities.insert(survivor, authority);
         self.devices[&survivor].replace_files(&files);
+
+        // A recovery may lose writes, so the invariants begin anew from the recovered state.
+        // Compute that state, and drop the observations of the old history.
         let kept = state.view().revision().0;
         // The membership takes one index, and the plan's entries the next ones.
         for (index, entry) in (state.view().index() + 2..).zip(&plan.entries) {
@@ -193,14 +208,23 @@ impl Harness {
         };
         drop(inner);
 
+        // For a while the former members cannot reach the survivor, and so cannot learn of their
+        // removal. A paused node misses the recovery, and wakes up with objects of the old history.
         self.change_member_links(survivor, Network::cut);
-        paused.iter().for_each(|node| self.world.pause(*node));
-        members.iter().for_each(|node| self.start(*node));
+        if let Some(node) = paused {
+            self.world.pause(node);
+        }
+        for node in &members {
+            self.start(*node);
+        }
         let harness = self.clone();
+        // The task belongs to node 0, which no fault touches.
         self.world.spawn_on(Node::default(), "old majority", async move {
             rt::sleep(OLD_MAJORITY_LASTS).await;
             harness.change_member_links(survivor, Network::restore);
-            paused.iter().for_each(|node| harness.world.resume(*node));
+            if let Some(node) = paused {
+                harness.world.resume(node);
+            }
         });
     }
 
@@ -219,6 +243,9 @@ impl Harness {
         self.lock().recovery.lost_volumes.extend(lost);
     }
 
+    /// Runs the production code of `rutter recover` on disks in memory, and returns the files with
+    /// which `survivor` founds the recovered cluster. It changes no member's disk. Returns `None`
+    /// if there is no backup, or if the run could not go on with the recovered CA.
     fn recovered_files(
         &self,
         disaster: Disaster,
@@ -227,6 +254,7 @@ impl Harness {
         let mut target = MemoryDisk::default();
         let mut authority = self.newest_authority();
         let recovery = match disaster {
+            // The source is a copy of the survivor's disk, with bits flipped in its newest segment.
             Disaster::Survivor { flipped_bits, .. } => {
                 let mut files: BTreeMap<_, _> =
                     self.devices[&survivor].files().into_iter().collect();
@@ -244,11 +272,13 @@ impl Harness {
                 let disk = MemoryDisk::from(files);
                 let recovery =
                     Recovery::of_member(&(Arc::new(disk.clone()) as Arc<dyn Disk>), None)?;
+                // An intact log is continued in place. A damaged one is written to an empty disk.
                 if recovery.damage().is_none() {
                     target = disk;
                 }
                 recovery
             }
+            // The source is a backup that was not continued, with the CA of its own time.
             Disaster::OldBackup(number) => {
                 let Some(backup) = self.lock().recovery.backups.remove(&number) else {
                     return Ok(None);
@@ -256,6 +286,8 @@ impl Harness {
                 authority = backup.authority;
                 Recovery::of_backup(&(Arc::new(backup.disk) as _), None, Extent::default())?
             }
+            // The source is a current backup, of which only the part up to an earlier moment is
+            // used.
             Disaster::Restore { backup: number, .. } => {
                 self.continue_backup(number);
                 let backup = self.lock().recovery.backups.remove(&number);
@@ -266,10 +298,14 @@ impl Harness {
             }
         };
 
+        // The CA must be the one that the log records, and must not be in a rotation. An outdated
+        // one also needs a run with QUIC, because only that refuses the nodes of the lost CA.
         if !self.may_continue_with(&authority, &recovery.newest()) {
             return Ok(None);
         }
 
+        // Write the entries that begin the new generation. With `None`, the plan records no
+        // survivor, as for a backup, whatever the disaster was.
         let plan = Plan::new(&recovery, &name(survivor), None, rt::wall());
         let state = recovery.state();
         let log = Log::open(Arc::new(target.clone()), self.log_options())?;
@@ -279,20 +315,23 @@ impl Harness {
             recovery.write(&log, &plan.founder, plan.entries.clone())?;
         }
         let mut files = target.contents();
-        // No run with a recovery changes these keys.
+        // The recovered member needs the keys of the Secrets. No run with a recovery changes them,
+        // so any member's file will do.
         let mut all = self.devices.values().flat_map(|device| device.files());
         files.extend(all.find(|(name, _)| name == control::encryption::key_store::KEY_FILE));
         Ok(Some(Recovered { plan, state, files: files.into_iter().collect(), authority }))
     }
 
-    /// Empties the machines of removed members, lets one of them join, and notes the generations
-    /// that the nodes have saved.
+    /// Takes the operator's next steps after a recovery: empties the machines of removed members,
+    /// and lets one of them join. The run calls it periodically, so it waits for nothing.
     pub(super) fn continue_recovery(&self) {
         let roles = self.lock().recovery.roles.clone();
         if roles.is_empty() {
             return;
         }
         self.readmit_nodes_of_lost_authority();
+
+        // Note each generation that a node saves. The invariant checks that they never go back.
         for (agent, host) in self.hosts.iter() {
             let content = host.generation_file.lock().content.clone().unwrap_or_default();
             let text = String::from_utf8_lossy(&content);
@@ -312,12 +351,15 @@ impl Harness {
             self.record_lost_volumes(&begun);
         }
 
+        // A former member is emptied only when it has learned of its removal by itself, because
+        // that is what the run must show. With any other problem it is just restarted.
         for (node, role) in &roles {
             let Role::Former { process: Some((life, member)), .. } = role else { continue };
             let health = member.status().health;
             if *life != self.world.incarnation(*node) || health == Health::Healthy {
                 continue;
             }
+            // `false` kills only the process, without a loss of power.
             self.kill(*node, false);
             if matches!(health, Health::Superseded { .. }) {
                 self.empty_machine(*node);
@@ -340,7 +382,7 @@ impl Harness {
         }
     }
 
-    /// `None` if the cluster was not recovered.
+    /// Returns the facts for the invariant `recovery`, or `None` if the cluster was not recovered.
     pub(crate) fn recovery_evidence(&self) -> Option<RecoveryEvidence> {
         let inner = self.lock();
         let RecoveryState { begun, roles, evidence, saved_generations, .. } = &inner.recovery;

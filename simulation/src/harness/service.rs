@@ -24,13 +24,15 @@ const NAMESPACE: &str = "/api/v1/namespaces/default";
 /// The time for a call to the log, and for the start of a pod.
 const CALL_MAX: Duration = Duration::from_secs(5);
 const POD_START_MAX: Duration = Duration::from_secs(22);
-/// A pull can take ten times its mean, and must fit into that time.
+/// The highest mean time of a pull. A pull can take ten times its mean, and must fit into
+/// `POD_START_MAX`.
 const PULL_MILLIS_MAX: u64 = 500;
 /// How long rounds of requests begin, and the pause between them.
 const ROUNDS_PERIOD: Duration = Duration::from_secs(15);
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
 
-/// Starts with the fault phase. Returns at once if no fault is permanent.
+/// Waits until only the permanent faults remain, and then checks that the healthy members and nodes
+/// serve. It must start with the fault phase, and returns at once if no fault is permanent.
 pub(crate) async fn observe(harness: &Harness) -> ServiceEvidence {
     let scenario = &harness.scenario;
     let Some(faults) = PermanentFaults::of(&scenario.plan) else {
@@ -87,6 +89,8 @@ impl Probe<'_> {
         self.harness.members().into_iter().filter_map(|node| self.harness.member(node))
     }
 
+    /// Writes and reads repeatedly through each member that is healthy or that pods are led to. The
+    /// leader must not change meanwhile, unless the fault of a member comes and goes.
     async fn check_rounds(&self) -> Result<(), String> {
         let term = || self.running().filter_map(|member| member.leading()).max();
         let first_term = term();
@@ -110,13 +114,13 @@ impl Probe<'_> {
         Ok(())
     }
 
-    /// The members that a pod of this node reaches through the Service `kubernetes`.
+    /// Returns the members that a pod of this node reaches through the Service `kubernetes`.
     fn api_endpoints(&self, agent: Node) -> Result<Vec<Process>, String> {
         let service = self
             .harness
             .newest_view()
             .get("services", "default", "kubernetes")
-            .map(|one| one.value());
+            .map(|service| service.value());
         let ip = service.and_then(|service| service["spec"]["clusterIP"].as_str()?.parse().ok());
         let ip = ip.ok_or("there is no Service kubernetes")?;
         let proxy = &self.harness.hosts[&agent].services;
@@ -134,10 +138,12 @@ impl Probe<'_> {
         }
     }
 
+    /// Checks that no Service of this node leads to a pod on a machine that is switched off.
     fn check_pod_endpoints(&self, agent: Node) -> Result<(), String> {
         let rules = self.harness.hosts[&agent].services.applied();
         let endpoints = rules.iter().flat_map(|rule| rule.endpoints_for(TrafficPolicy::Cluster));
-        let addresses: BTreeSet<String> = endpoints.map(|one| one.ip.to_string()).collect();
+        let addresses: BTreeSet<String> =
+            endpoints.map(|endpoint| endpoint.ip.to_string()).collect();
         let view = self.harness.newest_view();
         for dead in self.agents().filter(|agent| self.faults.is_powered_off(*agent)) {
             let name = self.harness.node_name(dead.node());
@@ -188,6 +194,7 @@ impl Probe<'_> {
         }
     }
 
+    /// Checks that a new pod is scheduled to the agent's node, and runs there in time.
     async fn run_pod(&self, agent: Node) -> Result<(), String> {
         let mut members = self.api_endpoints(agent)?.into_iter();
         let Some(member) = members.find(|member| !self.faults.is_intermittent(*member)) else {
@@ -216,28 +223,31 @@ impl Probe<'_> {
         until(POD_START_MAX, runs).await
     }
 
-    /// Without a majority, no member that fails requests may call itself or the cluster healthy.
+    /// Checks a cluster without a majority: no member that fails requests may call itself or the
+    /// cluster healthy.
     async fn check_health_reports(&self) -> Result<(), String> {
         if self.members().any(|member| self.faults.is_intermittent(member)) {
             return Ok(());
         }
-        let check = async |member: Process| {
-            if self.write_and_read(member).await.is_ok() {
-                return Ok(());
+        let checks = self.members().map(|member| self.check_health_report(member));
+        rt::timeout(SERVICE_PERIOD, try_join_all(checks)).await.transpose().map(drop)
+    }
+
+    /// Checks that the member either serves, or shows a problem in its metrics and its status.
+    async fn check_health_report(&self, member: Process) -> Result<(), String> {
+        if self.write_and_read(member).await.is_ok() {
+            return Ok(());
+        }
+        let page = self.harness.scrape(member.node(), POLL_INTERVAL).await;
+        if page.contains("\nrutter_healthy 1") {
+            return Err(format!("{member} serves nothing, and has rutter_healthy 1"));
+        }
+        match self.ask(member, "GET", "/rutter/v1/status", Value::Null).await {
+            Ok(status) if status["problems"][0].is_null() => {
+                Err(format!("{member} serves nothing, and its status shows no problem"))
             }
-            let page = self.harness.scrape(member.node(), POLL_INTERVAL).await;
-            if page.contains("\nrutter_healthy 1") {
-                return Err(format!("{member} serves nothing, and has rutter_healthy 1"));
-            }
-            match self.ask(member, "GET", "/rutter/v1/status", Value::Null).await {
-                Ok(status) if status["problems"][0].is_null() => {
-                    Err(format!("{member} serves nothing, and its status shows no problem"))
-                }
-                _ => Ok(()),
-            }
-        };
-        let checks = rt::timeout(SERVICE_PERIOD, try_join_all(self.members().map(check))).await;
-        checks.transpose().map(drop)
+            _ => Ok(()),
+        }
     }
 }
 

@@ -46,7 +46,7 @@ impl Staleness {
         }
     }
 
-    /// Whether the member has lacked a revision for longer than the bound.
+    /// Returns whether the member has lacked a revision for longer than the bound.
     pub(crate) fn is_exceeded(&self) -> bool {
         let (revision, seconds) = *self.awaited.lock();
         seconds >= self.seconds_max && self.member.view().revision() < revision

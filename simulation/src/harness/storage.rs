@@ -16,7 +16,7 @@ const SHARE_INTERVAL: Duration = Duration::from_millis(200);
 const FETCH_MAX: Duration = Duration::from_secs(400);
 
 impl Harness {
-    /// Whether a fault of this run may damage old entries.
+    /// Returns whether a fault of this run may damage old entries.
     pub(crate) fn damages_history(&self) -> bool {
         let kinds = [DAMAGED_HISTORY.name, "bit-rot", "misdirected-write", "deleted-file"];
         self.scenario.plan.iter().any(|step| kinds.contains(&step.fault.name))
@@ -35,10 +35,11 @@ impl Harness {
         self.world.spawn_on(node, "damage history", async move {
             // If it fails, the bits flip before an earlier checkpoint.
             let _ = member.checkpoint().await;
-            let flipped =
-                (0..bits).filter(|_| harness.devices[&node].flip_bit_in_history()).count();
-            *harness.lock().outcomes.entry("bits flipped in history").or_insert(0) +=
-                flipped as u64;
+            let mut flipped = 0;
+            for _ in 0..bits {
+                flipped += u64::from(harness.devices[&node].flip_bit_in_history());
+            }
+            *harness.lock().outcomes.entry("bits flipped in history").or_insert(0) += flipped;
         });
     }
 
@@ -61,7 +62,7 @@ impl Harness {
         self.devices[&node].set_free_bytes(None);
     }
 
-    /// The member whose disk was lost or damaged, so that it was replaced.
+    /// Returns the member whose disk was lost or damaged, so that it was replaced.
     pub(crate) fn lost_member(&self) -> Option<Node> {
         self.lock().lost.map(|(member, _)| member)
     }
@@ -91,7 +92,8 @@ impl Harness {
         let _ = until(FETCH_MAX, is_complete).await;
     }
 
-    /// Call it after the members' logs were read, so that they know all their damage.
+    /// Returns the evidence about disks and backups. Call it after the members' logs were read, so
+    /// that they know all their damage.
     pub(crate) fn storage_evidence(&self) -> StorageEvidence {
         let stops = std::mem::take(&mut self.lock().full_disk_stops);
         let damaged_backups = std::mem::take(&mut self.lock().recovery.damaged_backups);
@@ -102,7 +104,8 @@ impl Harness {
         }
     }
 
-    /// A member takes the deletion of that file for retention.
+    /// Returns whether a fault may have deleted the member's oldest segment. A member takes the
+    /// deletion of that file for retention.
     fn may_lack_oldest_segment(&self, node: Node) -> bool {
         let mut steps = self.scenario.plan.iter().filter(|step| step.fault.name == "deleted-file");
         steps.any(|step| step.amount == 3 && step.nodes().any(|target| target == node))

@@ -14,8 +14,8 @@ use std::time::Duration;
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 impl Harness {
-    /// The highest format that the member's program reads. A replacement gets the program of the
-    /// member that it replaces.
+    /// Returns the highest format that the member's program reads. A replacement gets the program
+    /// of the member that it replaces.
     pub(super) fn format_max(&self, member: Node) -> Format {
         let until = self.lock().versions.old_until.get(&original(member)).copied();
         if until.is_none_or(|until| until == Nanos::MAX) { Format::MAX } else { Format::NEXT }
@@ -62,6 +62,8 @@ impl Harness {
         });
     }
 
+    /// Installs the next version on one member after the other. With the amount 1, the first member
+    /// goes back to the old version once.
     async fn upgrade_members(&self, step: &PlannedFault) {
         let count = self.scenario.size.members;
         let pause = Duration::from_millis(step.lasts / u64::from(count + 2));
@@ -90,7 +92,7 @@ impl Harness {
         }
     }
 
-    /// The administrative operations of the member on `node`, if it runs.
+    /// Returns the administrative operations of the member on `node`, if it runs.
     pub(super) fn operator(&self, node: Node) -> Option<Operator> {
         self.member(node)?;
         self.lock().running.get(&node)?.operator.clone()

@@ -62,8 +62,10 @@ impl ApiWatcher {
     }
 }
 
-/// Watches over one connection, for `seconds` or until it breaks. Returns false if the revision has
-/// expired.
+/// Watches over one connection, for `seconds` or until it breaks, and records the events in the
+/// watch `number`. `at` is the revision after which it starts, and follows the events, so that the
+/// caller can resume there. Returns false if the revision has expired, and the caller must list
+/// again.
 pub(crate) async fn follow(
     client: &mut ApiClient,
     watches: &ApiWatches,
@@ -78,7 +80,8 @@ pub(crate) async fn follow(
         format!("{path}?watch=1&allowWatchBookmarks=true&resourceVersion={at}{selector}{seconds}");
     let Some((code, mut receiver)) = client.stream(&path).await else { return true };
     if code != 200 {
-        // A member without a majority closes the connection after its refusal.
+        // A member without a majority closes the connection after its refusal. `turn` makes the
+        // client use another member.
         client.turn();
         return true;
     }
@@ -86,6 +89,7 @@ pub(crate) async fn follow(
     let mut text = Vec::new();
     // The server of an idle connection may be dead (client-go sends a ping after 30 seconds).
     while let Some(Ok(Some(piece))) = rt::timeout(IDLE_TIMEOUT, receiver.frame()).await {
+        // Each event is one line, and a frame may end in the middle of one.
         text.extend_from_slice(&piece);
         while let Some(end) = text.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = text.drain(..=end).collect();
@@ -98,6 +102,8 @@ pub(crate) async fn follow(
             let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
             let meta = &event["object"]["metadata"];
             let revision: u64 = word(&meta["resourceVersion"]).parse().unwrap_or(0);
+            // A bookmark only moves the position. All other events are recorded as they come, even
+            // repeated ones, because the invariant must see what the server has really sent.
             *at = revision.max(*at);
             if event["type"] != "BOOKMARK" {
                 let seen =
@@ -106,6 +112,8 @@ pub(crate) async fn follow(
             }
         }
     }
+
+    // The next connection goes to another member, which must continue without a gap.
     client.turn();
     true
 }

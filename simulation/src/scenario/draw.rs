@@ -37,12 +37,16 @@ impl Scenario {
         Self::drawn(seed, &ScenarioFile::of(size))
     }
 
-    /// Draws the settings that the file leaves open.
+    /// Returns the scenario of a seed. It draws every setting, and only then applies those that the
+    /// file fixes. So fixing a setting such as the latency does not shift the random numbers of the
+    /// others.
     #[must_use]
     pub fn drawn(seed: u64, settings: &ScenarioFile) -> Self {
         let size = settings.size;
-        // The name of a stream determines its numbers, so these names cannot change.
+        // The name of a stream determines its numbers, so these names cannot change. Neither can
+        // the order of the fields that draw from `random`.
         let mut random = RandomStream::new(seed, "whole");
+        // With `None`, this selects the kinds of faults that need no particular workload.
         let kinds = |workload: Option<&str>| {
             let kinds = settings.faults.iter().copied();
             kinds.filter(|fault| fault.workload() == workload).collect::<Vec<_>>()
@@ -62,7 +66,7 @@ impl Scenario {
             disk_micros: *random.pick(&[100, 1_000]),
             pause: *random.pick(&[100, 500, 2_000]),
             // All pods that clients can create must fit on the nodes, or the cluster cannot
-            // converge.
+            // converge. No pod asks for more than half a node.
             pod_millicores: (u64::from(size.nodes) * *random.pick(&[4, 40, 60]))
                 .min(NODE_CORES * 1_000 / 2),
             segment_bytes: *random.pick(&[16 << 10, 256 << 10]),
@@ -77,6 +81,9 @@ impl Scenario {
             expected: Vec::new(),
             plan: faults::draw(&mut RandomStream::new(seed, "whole plan"), size, &kinds(None)),
         };
+
+        // A few seeds get a rare kind of plan: an added outage of all nodes, or permanent faults in
+        // place of the usual ones.
         let random = &mut RandomStream::new(seed, "long outage");
         // A file that selects some kinds of faults must get no others.
         if settings.faults.len() == faults::ALL.len() && random.chance(LONG_OUTAGE) {
@@ -89,6 +96,9 @@ impl Scenario {
         }
         let mut scenario =
             settings.apply_to(if size.members_only() { for_members_only(drawn) } else { drawn });
+
+        // Faults of the cloud and of webhooks need their workload. They are drawn last, because the
+        // file may have replaced the workloads.
         let has_webhooks = scenario.has_workload(WEBHOOKS_WORKLOAD);
         for (workload, has) in
             [(CLOUD_WORKLOAD, scenario.has_cloud()), (WEBHOOKS_WORKLOAD, has_webhooks)]
@@ -131,14 +141,16 @@ fn draw_election_timeouts(seed: u64, size: Size) -> Vec<u64> {
     (0..size.members).map(|_| *random.pick(&[100, 300, 1_000])).collect()
 }
 
+/// Draws the drift and the offset of each clock. Half of the seeds get exact clocks.
 fn draw_clocks(random: &mut RandomStream, size: Size) -> Vec<(i32, i64)> {
     let drifts = random.chance(500);
-    let mut one = |_| {
+    let mut clocks = Vec::new();
+    for _ in 0..size.members + size.nodes {
         let drift = i32::try_from(random.below(1_000)).unwrap_or(0) - 500;
-        let off = i64::try_from(random.below(2_000)).unwrap_or(0) - 1_000;
-        if drifts { (drift, off) } else { (0, 0) }
-    };
-    (0..size.members + size.nodes).map(&mut one).collect()
+        let offset = i64::try_from(random.below(2_000)).unwrap_or(0) - 1_000;
+        clocks.push(if drifts { (drift, offset) } else { (0, 0) });
+    }
+    clocks
 }
 
 fn draw_failure_rates(random: &mut RandomStream) -> FailureRates {
@@ -151,18 +163,17 @@ fn draw_failure_rates(random: &mut RandomStream) -> FailureRates {
     }
 }
 
-/// Every seed has the workload `rollouts` and a random subset of the other API workloads.
+/// Draws the clients. Every seed has the workload `rollouts` and a random subset of the other API
+/// workloads.
 fn draw_client_groups(random: &mut RandomStream) -> Vec<ClientGroup> {
-    let one = |random: &mut RandomStream, work: &workloads::Workload| {
+    let mut groups = Vec::new();
+    for work in workloads::ALL.iter().filter(|work| !workloads::NEVER_DRAWN.contains(&work.name)) {
         let count = u16::try_from(random.between(1, u64::from(work.clients_max))).unwrap_or(1);
-        (work.name == workloads::ALWAYS || random.chance(250))
-            .then(|| ClientGroup { workload: work.name.to_owned(), count })
-    };
-    workloads::ALL
-        .iter()
-        .filter(|work| !workloads::NEVER_DRAWN.contains(&work.name))
-        .filter_map(|work| one(random, work))
-        .collect()
+        if work.name == workloads::ALWAYS || random.chance(250) {
+            groups.push(ClientGroup { workload: work.name.to_owned(), count });
+        }
+    }
+    groups
 }
 
 #[cfg(test)]

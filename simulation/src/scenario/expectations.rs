@@ -106,9 +106,9 @@ pub(crate) fn check(
     counted: &BTreeMap<&'static str, u64>,
 ) -> Option<Violation> {
     let number = |name: &str| counted.get(name).copied().unwrap_or(0);
-    let missed = expected.iter().filter(|one| !one.met(number(&one.counter)));
+    let missed = expected.iter().filter(|line| !line.met(number(&line.counter)));
     let messages: Vec<String> =
-        missed.map(|one| format!("`{one}`: {} were counted", number(&one.counter))).collect();
+        missed.map(|line| format!("`{line}`: {} were counted", number(&line.counter))).collect();
     (!messages.is_empty()).then(|| Violation::new(EXPECTED, messages.join("; ")))
 }
 

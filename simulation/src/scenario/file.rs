@@ -10,12 +10,13 @@ use crate::harness::backup::Backup;
 use crate::workloads;
 use crate::world::Order;
 
-/// A larger run would take hours.
+/// The most clients and planned faults of a scenario. A larger run would take hours.
 const CLIENTS_MAX: u16 = 90;
 const STEPS_MAX: usize = 10_000;
 /// How many milliseconds after the fault phase a fault may end.
 const LATE_MAX: u64 = 600_000;
-/// With a slower network or disk, elections time out before the votes arrive.
+/// The highest latencies. With a slower network or disk, elections time out before the votes
+/// arrive.
 const NETWORK_MICROS_MAX: u64 = 50_000;
 const DISK_MICROS_MAX: u64 = 50_000;
 
@@ -124,12 +125,6 @@ impl ScenarioFile {
     /// # Errors
     /// If a name is unknown or the list is empty.
     pub fn draw_from(&mut self, names: &str) -> Result<(), String> {
-        let one = |name: &str| {
-            let all = || faults::ALL.map(|fault| fault.name).join(", ");
-            faults::find(name).ok_or_else(|| {
-                format!("there is no fault `{name}`: use all or none alone, or some of {}", all())
-            })
-        };
         self.faults_restricted = true;
         self.faults_permanent = names == "permanent";
         self.faults = match names {
@@ -138,7 +133,7 @@ impl ScenarioFile {
             names => names
                 .split([',', ' '])
                 .filter(|name| !name.is_empty())
-                .map(one)
+                .map(find_fault)
                 .collect::<Result<_, _>>()?,
         };
         if self.faults.is_empty() && names != "none" {
@@ -147,6 +142,7 @@ impl ScenarioFile {
         Ok(())
     }
 
+    /// Parses one line. Lines for clients, planned faults and expectations add to their lists.
     fn line(&mut self, line: &str) -> Result<(), String> {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words.as_slice() {
@@ -166,9 +162,12 @@ impl ScenarioFile {
         Ok(())
     }
 
-    /// Parses a line that fixes one setting.
+    /// Parses a line that fixes one setting. A setting that stays `None` is left to the seed. Each
+    /// value is checked against its own range here, and [`Self::validate`] checks how the settings
+    /// fit together, once all lines are read.
     fn setting(&mut self, line: &str) -> Result<(), String> {
         let words: Vec<&str> = line.split_whitespace().collect();
+        // The last two arguments of `number` are the smallest and the largest allowed value.
         match words.as_slice() {
             ["members", count] => self.size.members = number(count, 1, MEMBERS_MAX)?,
             ["nodes", count] => self.size.nodes = number(count, 0, NODES_MAX)?,
@@ -184,6 +183,7 @@ impl ScenarioFile {
                 self.pod_millicores = Some(number(amount.trim_end_matches('m'), 0, 4_000)?)
             }
             ["segment", bytes] => self.segment_bytes = Some(number(bytes, 1 << 10, 1 << 30)?),
+            // `Some(None)` fixes that there is no limit, whereas `None` lets the seed choose one.
             ["keep", "all"] => self.keep_bytes = Some(None),
             ["keep", bytes] => self.keep_bytes = Some(Some(number(bytes, 1 << 10, 1 << 40)?)),
             ["watch-cache", events] => self.ring_events = Some(number(events, 16, 1 << 20)?),
@@ -193,6 +193,7 @@ impl ScenarioFile {
             ["runtime", "pull", pull, "call", call, "failing", failing, "crashing", crashing] => {
                 let pull_millis = millis(pull)?;
                 let call_millis = millis(call)?;
+                // The rates are in thousandths.
                 let failing = number(failing, 0, 900)?;
                 let crashing = number(crashing, 0, 900)?;
                 self.failure_rates =
@@ -207,6 +208,7 @@ impl ScenarioFile {
             }
             ["clocks", "exact"] => self.clocks_exact = true,
             ["clock", process, "drift", drift, "offset", offset] => {
+                // The drift is in parts per million, and the offset in milliseconds.
                 let at = self.clock(process)?;
                 self.clocks.push((
                     at,
@@ -238,7 +240,9 @@ impl ScenarioFile {
         })
     }
 
-    /// Sorts the plan and checks that the settings are consistent.
+    /// Sorts the plan and checks that the settings are consistent, so that an impossible scenario
+    /// is refused before it runs. A single line cannot be checked for that, because a later line or
+    /// a flag may change the size.
     ///
     /// # Errors
     /// Describes the first conflict or exceeded limit.
@@ -258,6 +262,8 @@ impl ScenarioFile {
                         .into(),
                 );
             }
+            // Each planned fault must be possible in a cluster of this size, and must end in time,
+            // because the recovery waits for the last one.
             if let Some(step) =
                 plan.iter().find(|step| step.fault.target_count(self.size).is_none())
             {
@@ -279,6 +285,8 @@ impl ScenarioFile {
                 ));
             }
         }
+
+        // Without nodes the members serve no API, which every other workload needs.
         if self.size.members_only()
             && let Some(group) =
                 self.client_groups.iter().find(|group| group.workload != LOG_WORKLOAD)
@@ -297,12 +305,12 @@ impl ScenarioFile {
         Ok(self)
     }
 
-    /// Whether the file lists its faults, so that none are drawn.
+    /// Returns whether the file lists its faults, so that none are drawn.
     pub(crate) fn has_fixed_plan(&self) -> bool {
         self.plan.is_some()
     }
 
-    /// Whether the drawn plan has permanent faults. `None` leaves that to the seed.
+    /// Returns whether the drawn plan has permanent faults. `None` leaves that to the seed.
     pub(crate) fn draws_permanent_faults(&self) -> Option<bool> {
         let is_open = !self.faults_restricted
             && self.plan.is_none()
@@ -353,6 +361,14 @@ const SYNTAX: &str = "lines are members N, nodes N, for TIME, clients N WORKLOAD
     sessions simulated|quic, network TIME, disk TIME, client-pause TIME, pod-cpu Nm, \
     segment BYTES, keep BYTES|all, watch-cache EVENTS, checkpoint ENTRIES, \
     ranges default|custom, election-timeouts TIME …, runtime …, clock …";
+
+/// Looks up a kind of fault. The error lists all names.
+fn find_fault(name: &str) -> Result<&'static Fault, String> {
+    let all = || faults::ALL.map(|fault| fault.name).join(", ");
+    faults::find(name).ok_or_else(|| {
+        format!("there is no fault `{name}`: use all or none alone, or some of {}", all())
+    })
+}
 
 fn number<T: std::str::FromStr + PartialOrd + std::fmt::Display>(
     word: &str,

@@ -1,7 +1,7 @@
 //! The size of a simulated cluster and the length of its fault phase.
 use serde::{Deserialize, Serialize};
 
-/// A larger run would take hours.
+/// The most members of a scenario. A larger run would take hours.
 pub(crate) const MEMBERS_MAX: u16 = 9;
 /// The number of pod address ranges in a new cluster (`api/src/cluster_network.rs`).
 pub(crate) const NODES_MAX: u16 = 8_192;
@@ -20,7 +20,7 @@ pub struct Size {
 }
 
 impl Size {
-    /// Whether the cluster has no nodes. Its members then run without API, controllers and
+    /// Returns whether the cluster has no nodes. Its members then run without API, controllers and
     /// scheduler.
     #[must_use]
     pub fn members_only(self) -> bool {

@@ -24,23 +24,23 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// The monotonic clock at virtual time `now`.
+    /// Returns the monotonic clock at virtual time `now`.
     #[must_use]
     pub fn monotonic(&self, now: Nanos) -> Nanos {
         let awake = self.suspended_since.unwrap_or(now) - self.slept;
         self.offset + self.drifted(awake)
     }
 
-    /// The wall clock at virtual time `now`, in milliseconds since the Unix epoch. Suspension does
-    /// not stop it.
+    /// Returns the wall clock at virtual time `now`, in milliseconds since the Unix epoch.
+    /// Suspension does not stop it.
     #[must_use]
     pub fn wall(&self, now: Nanos) -> u64 {
         let millis = i64::try_from(self.drifted(now) / 1_000_000).unwrap_or(i64::MAX);
         u64::try_from(WALL_START_MILLIS + millis + self.wall_offset_millis).unwrap_or(0)
     }
 
-    /// The first virtual time at which the monotonic clock shows at least `local`, if it is not
-    /// suspended again.
+    /// Returns the first virtual time at which the monotonic clock shows at least `local`, if it is
+    /// not suspended again.
     #[must_use]
     pub fn when(&self, local: Nanos) -> Nanos {
         let awake = i128::from(local.saturating_sub(self.offset)) * MILLION

@@ -10,7 +10,7 @@
 pub struct RandomStream([u64; 4]);
 
 impl RandomStream {
-    /// The stream of this name under this seed.
+    /// Returns the stream of this name under this seed.
     #[must_use]
     pub fn new(seed: u64, name: &str) -> Self {
         let mut hasher = blake3::Hasher::new();
@@ -23,7 +23,7 @@ impl RandomStream {
         Self(state)
     }
 
-    /// Sixty-four bits.
+    /// Returns the next 64 random bits.
     pub fn bits(&mut self) -> u64 {
         let s = &mut self.0;
         let result = s[1].wrapping_mul(5).rotate_left(7).wrapping_mul(9);
@@ -37,30 +37,30 @@ impl RandomStream {
         result
     }
 
-    /// A number below `end`; 0 if `end` is 0.
+    /// Returns a number below `end`; 0 if `end` is 0.
     pub fn below(&mut self, end: u64) -> u64 {
         u64::try_from((u128::from(self.bits()) * u128::from(end)) >> 64)
             .expect("the product's upper half fits")
     }
 
-    /// A number in `low ..= high`.
+    /// Returns a number in `low ..= high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low).saturating_add(1))
     }
 
-    /// True `thousandths` times in a thousand.
+    /// Returns true with a probability of `thousandths` in a thousand.
     pub fn chance(&mut self, thousandths: u64) -> bool {
         self.below(1_000) < thousandths
     }
 
-    /// One of `choices`, which are not empty.
+    /// Returns one of `choices`, which must not be empty.
     pub fn pick<'a, T>(&mut self, choices: &'a [T]) -> &'a T {
         assert!(!choices.is_empty(), "the list of choices is not empty");
         &choices[usize::try_from(self.below(choices.len() as u64)).expect("an index fits")]
     }
 
-    /// A waiting time around `mean`, with a long tail: most are below it, one in fifty is up to
-    /// eight times as long.
+    /// Returns a waiting time around `mean`, with a long tail: most are below it, one in fifty is
+    /// up to eight times as long.
     pub fn around(&mut self, mean: u64) -> u64 {
         let usual = self.between(mean / 4, mean + mean / 4);
         if self.chance(20) { usual * self.between(2, 8) } else { usual }

@@ -74,19 +74,19 @@ impl Trace {
         }
     }
 
-    /// The digest of everything so far.
+    /// Returns the digest of everything so far.
     #[must_use]
     pub fn digest(&self) -> u64 {
         self.digest
     }
 
-    /// How many events there were.
+    /// Returns how many events there were.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// The last events of one node, oldest first.
+    /// Returns the last events of one node, oldest first.
     pub fn last_of(&self, node: Node) -> impl Iterator<Item = &TraceEvent> {
         self.last.iter().filter(move |line| line.node == node)
     }
@@ -109,7 +109,7 @@ impl Trace {
     }
 }
 
-/// FNV-1a, sixty-four bits: for short texts and message bytes in the trace.
+/// Returns the 64-bit FNV-1a hash, for short texts and message bytes in the trace.
 #[must_use]
 pub fn hash(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {

@@ -78,6 +78,9 @@ pub(crate) fn run_with_progress<T: Send + 'static>(
     wait(seed, body, CHECK_INTERVAL, CHECKS_MAX, progress)
 }
 
+/// Runs `body` in a new thread, and looks at its world at intervals of `every`. Gives up when
+/// `checks_max` checks in a row have found the same poll. A plain timeout would not do, because a
+/// large run may take any time as long as it advances.
 fn wait<T: Send + 'static>(
     seed: u64,
     body: impl FnOnce() -> T + Send + 'static,
@@ -85,6 +88,7 @@ fn wait<T: Send + 'static>(
     checks_max: u32,
     progress: &dyn Fn(Nanos),
 ) -> Result<T, Stuck> {
+    // `body` creates its world, which then puts a probe into this slot.
     let slot = ProbeSlot::default();
     let (sender, receiver) = channel();
     let inside = slot.clone();
@@ -95,10 +99,12 @@ fn wait<T: Send + 'static>(
         let _ = sender.send(body());
     });
     let thread = thread.expect("a thread can be spawned");
-    let mut seen = (None, 0);
+    let mut last_time = None;
+    let mut checks_in_same_poll = 0;
     loop {
         match receiver.recv_timeout(every) {
             Ok(result) => return Ok(result),
+            // A panic outside a task is a bug of the simulator, so it goes on in the caller.
             Err(RecvTimeoutError::Disconnected) => {
                 let panicked = thread.join().expect_err("a thread without a result has panicked");
                 std::panic::resume_unwind(panicked)
@@ -108,13 +114,12 @@ fn wait<T: Send + 'static>(
         let now = slot.lock().as_ref().map(|probe| probe());
         let (time, polled) = now.unwrap_or_default();
         progress(time);
-        seen = if polled.is_some() && seen.0 == Some(time) {
-            (seen.0, seen.1 + 1)
-        } else {
-            (Some(time), 0)
-        };
+        // Each poll advances the virtual time, so an unchanged time means the same poll.
+        let is_same_poll = polled.is_some() && last_time == Some(time);
+        checks_in_same_poll = if is_same_poll { checks_in_same_poll + 1 } else { 0 };
+        last_time = Some(time);
         if let Some((node, task)) = polled
-            && seen.1 >= checks_max
+            && checks_in_same_poll >= checks_max
         {
             return Err(Stuck { node, task, time, after: every * checks_max });
         }

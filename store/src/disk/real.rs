@@ -37,6 +37,8 @@ impl RealDisk {
         std::fs::create_dir_all(path).map_err(from)?;
         // The log contains every Secret.
         restrict(path).map_err(from)?;
+
+        // The file is emptied only after it is locked, because it may name another running process.
         let mut lock = OpenOptions::new()
             .read(true)
             .write(true)
@@ -57,6 +59,7 @@ impl RealDisk {
             Ok(()) | Err(DiskError::Full) => {}
             Err(error) => return Err(error),
         }
+
         let directory = File::open(path).map_err(from)?;
         directory.sync_all().map_err(from)?;
         Ok(Self {
@@ -107,6 +110,8 @@ impl RealDisk {
         self.open.lock()
     }
 
+    /// Returns the cached handle of a file, or opens the file. One that cannot be written is opened
+    /// for reading.
     fn file(&self, name: &str) -> Result<Arc<File>, DiskError> {
         // Opened under the lock, so that a name removed and created again meanwhile cannot keep its
         // old file.
@@ -260,6 +265,7 @@ impl Disk for RealDisk {
     }
 }
 
+/// Returns the error for a directory in use, with the process id from its lock file.
 fn locked(path: &Path, lock: &mut File) -> DiskError {
     let mut owner = String::new();
     #[expect(clippy::let_underscore_must_use, reason = "the id serves only the error message")]
@@ -285,7 +291,7 @@ pub fn restrict(path: &Path) -> std::io::Result<()> {
 /// Creates the directory, and checks that `bytes` can be written into it.
 ///
 /// # Errors
-/// The disk's: it is full or read-only.
+/// If the disk is full or read-only.
 pub fn check_free_space(directory: &Path, bytes: usize) -> std::io::Result<()> {
     std::fs::create_dir_all(directory)?;
     let probe = directory.join("probe");

@@ -3,7 +3,7 @@ use crate::disk::{Disk, DiskError};
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-/// Writes append to the file, and each read continues after the previous one.
+/// One file of a disk. Writes append to the file, and each read continues after the previous one.
 pub struct Stream {
     disk: Arc<dyn Disk>,
     name: String,
@@ -18,7 +18,7 @@ impl Stream {
 }
 
 impl From<DiskError> for io::Error {
-    /// The error itself: `io::Error::downcast` gives it back.
+    /// Wraps the error, so that `io::Error::downcast` can return it.
     fn from(error: DiskError) -> Self {
         Self::other(error)
     }

@@ -79,11 +79,13 @@ impl History {
         Ok(())
     }
 
+    /// Returns the base snapshots that the log continues, oldest first.
     pub(super) fn bases(&self) -> Vec<BasePosition> {
         let start = self.reader.start();
         self.cache().bases.iter().copied().filter(|base| base.index + 1 >= start).collect()
     }
 
+    /// Reads the first of `bases` that is not damaged.
     pub(super) fn first_readable(
         &self,
         mut bases: impl Iterator<Item = BasePosition>,

@@ -25,6 +25,9 @@ impl History {
             if !reader.coverage.has(after.next()) {
                 return Err(IndexError::NotCovered);
             }
+
+            // The index lists changes newest first, but a watch needs them oldest first. So a
+            // bounded range of revisions is collected, and then read in reverse.
             let mut through =
                 reader.coverage.view.revision.min(Revision(after.0 + INDEX_WATCH_REVISIONS));
             let mut postings = Postings::of_scope(scope, after, through);
@@ -79,27 +82,32 @@ impl History {
         query: &ChangeQuery,
         wanted: &dyn Fn(&RecordedChange) -> bool,
     ) -> Result<Page<RecordedChange>, HistoryError> {
-        let found = Default::default();
-        let window = Default::default();
-        let author = Default::default();
-        let excluded = Default::default();
-        let dropped = Default::default();
-        let prepared = Default::default();
-        let matches =
-            Matches { query, wanted, found, window, bytes: 0, dropped, author, excluded, prepared };
+        let matches = Matches {
+            query,
+            wanted,
+            found: Vec::new(),
+            window: VecDeque::new(),
+            bytes: 0,
+            dropped: None,
+            author: None,
+            excluded: Vec::new(),
+            prepared: None,
+        };
         self.walk(query.after, query.through, matches)
     }
 }
 
+/// Collects one page of the changes that match a query.
 struct Matches<'a> {
     query: &'a ChangeQuery,
     wanted: &'a dyn Fn(&RecordedChange) -> bool,
-    /// Newest first.
+    /// The matches of the finished windows, newest first.
     found: Vec<RecordedChange>,
     /// The newest matches of the current window, newest first.
     window: VecDeque<RecordedChange>,
     /// The bytes of the objects in both lists.
     bytes: usize,
+    /// The newest match that did not fit into the page. The next page begins there.
     dropped: Option<Revision>,
     /// Lists of the index that rule a change out, so that its entry need not be read.
     author: Option<Postings>,
@@ -109,7 +117,7 @@ struct Matches<'a> {
 }
 
 impl Matches<'_> {
-    /// Tests what the index knows of a change.
+    /// Returns false if the index alone rules the change out, which saves a read of the log.
     fn may_match(
         &mut self,
         reader: &mut IndexReader<'_>,
@@ -132,6 +140,8 @@ impl Matches<'_> {
         Ok(true)
     }
 
+    /// Whether the page exceeds a limit. One change may have any size, so that paging always
+    /// advances.
     fn is_overfull(&self) -> bool {
         let count = self.found.len() + self.window.len();
         count > self.query.limit || (count > 1 && self.bytes > PAGE_BYTES_MAX)
@@ -149,11 +159,18 @@ impl Collector for Matches<'_> {
             Authors::User(user) if is_client(user) => Some(list(Term::Client(user))),
             Authors::All | Authors::Clients | Authors::User(_) => None,
         };
-        let narrower = self.author.take_if(|_| *scope == Scope::default());
-        narrower.unwrap_or_else(|| Postings::of_scope(scope, after, through))
+
+        // In a search of the whole cluster, the user's own list is the shortest one to follow.
+        if *scope == Scope::default()
+            && let Some(of_author) = self.author.take()
+        {
+            return of_author;
+        }
+        Postings::of_scope(scope, after, through)
     }
 
-    /// The versions of one object are far apart in the log, and most of them are wanted.
+    /// Reads the next entries in parallel if the query is about one object. The versions of one
+    /// object are far apart in the log, and most of them are wanted.
     fn read_ahead(
         &mut self,
         reader: &mut IndexReader<'_>,
@@ -169,7 +186,8 @@ impl Collector for Matches<'_> {
         let count = INDEX_AHEAD_CHANGES_MAX.min(limit - self.found.len());
         let upcoming: Vec<_> = postings.upcoming().take(count).collect();
         self.prepared = upcoming.last().map(|posting| posting.revision);
-        let is_wanted = |one: &&Posting| one.flags.is_of_client || matches!(authors, Authors::All);
+        let is_wanted =
+            |posting: &&Posting| posting.flags.is_of_client || matches!(authors, Authors::All);
         let wanted = upcoming.iter().filter(is_wanted).map(|posting| posting.revision);
         reader.read_ahead(&wanted.collect::<Vec<_>>())
     }
@@ -196,6 +214,8 @@ impl Collector for Matches<'_> {
         if !self.query.matches(&change.event, &change.command) || !(self.wanted)(&change) {
             return;
         }
+
+        // A window arrives oldest first, but the page must keep its newest matches.
         self.bytes += bytes_of(&change.event);
         self.window.push_front(change);
         while self.is_overfull()

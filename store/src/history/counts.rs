@@ -29,7 +29,7 @@ impl History {
 
 struct Counter<'a> {
     namespace: Option<&'a str>,
-    /// Newest first.
+    /// The minutes of the finished windows, newest first.
     minutes: Vec<MinuteCounts>,
     /// The minutes of the current window, oldest first.
     window: Vec<MinuteCounts>,
@@ -92,6 +92,7 @@ fn one_change(revision: Revision, time: Millis, flags: ChangeFlags) -> MinuteCou
     }
 }
 
+/// Adds `more` to the last of `minutes` if both are of the same minute, and otherwise appends it.
 fn add(minutes: &mut Vec<MinuteCounts>, more: MinuteCounts) {
     match minutes.last_mut() {
         Some(counts) if counts.minute == more.minute => {

@@ -1,6 +1,14 @@
 //! The history index, with which a read of the past costs the same at any age. It holds positions
 //! in the log and in one base snapshot, never an object, so it may be deleted at any time. Whatever
 //! it cannot answer is folded. `rows.rs` has the format, and `indexer.rs` keeps it current.
+//!
+//! The state machine puts the effects of each entry into a queue, and never waits. The indexer
+//! turns them into rows, and then publishes a *coverage*: the range of revisions that readers may
+//! look up.
+//!
+//! Readers take a missing row to mean that nothing happened, so two rules must hold. The coverage
+//! grows only after its rows are written. And a counter, the *epoch*, grows before rows are
+//! deleted, so that a read which began earlier gives up and folds the log.
 mod indexer;
 pub(super) mod postings;
 mod queue;
@@ -35,7 +43,7 @@ pub use storage::{IndexError, IndexStore, MemoryIndex, Row};
 pub struct IndexStatus {
     /// The index has the revisions after the first one, up to the second one.
     pub revisions: Option<(Revision, Revision)>,
-    /// The reads that it has answered.
+    /// The number of reads that the index has answered.
     pub answers: u64,
     /// The reads that it should have answered, and that were folded instead.
     pub failures: u64,

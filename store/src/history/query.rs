@@ -17,22 +17,22 @@ const COMPONENTS: [&str; 5] = [
 /// Names one view of the past.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Point {
-    /// As `History::view_at`.
+    /// The view at exactly this revision, as in `History::view_at`.
     Revision(Revision),
-    /// As `History::view_at_index`.
+    /// The view after this log entry, as in `History::view_at_index`.
     Index(u64),
-    /// As `History::view_at_time`.
+    /// The view after the last entry up to this time, as in `History::view_at_time`.
     Time(Millis),
 }
 
 /// A set of objects. `None` matches all values, so the default is the whole cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Scope {
-    /// As `Key::resource`.
+    /// The resource of the objects, as in `Key::resource`.
     pub resource: Option<Arc<str>>,
-    /// Empty for cluster-scoped objects.
+    /// The namespace of the objects, which is empty for cluster-scoped ones.
     pub namespace: Option<Arc<str>>,
-    /// As `Key::name`.
+    /// The name of the objects.
     pub name: Option<Arc<str>>,
 }
 
@@ -77,11 +77,11 @@ impl Scope {
 /// Whose changes a query selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Authors {
-    /// Everybody's.
+    /// The changes of all authors.
     All,
-    /// Those for which `CommandHeader::is_of_client` is true.
+    /// The changes for which `CommandHeader::is_of_client` is true.
     Clients,
-    /// Those of one user name.
+    /// The changes of the user with this name.
     User(Box<str>),
 }
 
@@ -126,7 +126,7 @@ impl ChangeQuery {
         Self { after, through: last, ..Self::newest(Scope::default(), usize::MAX) }
     }
 
-    /// Tests everything but the limit.
+    /// Whether the query selects this change, regardless of its limit.
     #[must_use]
     pub fn matches(&self, event: &WatchEvent, command: &CommandHeader) -> bool {
         (self.after < event.revision && event.revision <= self.through)
@@ -148,7 +148,7 @@ impl ChangeQuery {
 /// What a search has found within its limits of work and memory.
 #[derive(Clone, Debug)]
 pub struct Page<T> {
-    /// Newest first.
+    /// The results, newest first.
     pub items: Vec<T>,
     /// The newest revision that the search has not examined, if it ended before the oldest one. It
     /// is `through` of the next page, which may be empty.
@@ -177,28 +177,28 @@ pub struct MinuteCounts {
 pub struct RecordedChange {
     /// The object before and after the change.
     pub event: Arc<WatchEvent>,
-    /// Shared by the changes of one command.
+    /// The command, which all its changes share.
     pub command: Arc<CommandHeader>,
 }
 
 /// An applied command without its writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommandHeader {
-    /// As `Command::actor`.
+    /// The user name of the command's author.
     pub actor: Box<str>,
-    /// As `Command::agent`.
+    /// The user agent, or the controller's name.
     pub agent: Box<str>,
-    /// As `Command::cause`.
+    /// The revision that triggered the command; 0 for a client's request.
     pub cause: Revision,
-    /// As `Command::read`.
+    /// The revision of the view that the author had read; 0 if none.
     pub read: Revision,
-    /// As `Command::read_index`.
+    /// The log index of that view.
     pub read_index: u64,
-    /// As `Command::note`.
+    /// The author's reason, which may be empty.
     pub note: Box<str>,
     /// The first revision that the command made.
     pub first: Revision,
-    /// The last one.
+    /// The last revision that the command made.
     pub last: Revision,
 }
 

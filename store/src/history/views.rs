@@ -76,6 +76,7 @@ impl History {
         }
     }
 
+    /// Answers `scoped_view` from the index, or fails with `NotCovered` if a fold is cheaper.
     fn indexed_view(
         &self,
         reader: &mut IndexReader<'_>,
@@ -99,6 +100,10 @@ impl History {
         reader.view(position, scopes, objects_max).map(Some)
     }
 
+    /// Rebuilds the view at `revision` from the log.
+    ///
+    /// Only whole entries can be applied. Suppose that one entry made the revisions 10 to 14, and
+    /// 12 is wanted. The entry is applied, and then the events 14 and 13 are undone.
     fn fold_to_revision(&self, revision: Revision) -> Result<Option<View>, HistoryError> {
         let Some((view, events)) = self.entry_of(revision)? else { return Ok(None) };
         // A recovery has skipped this revision. The cluster before it may have used it.
@@ -151,6 +156,7 @@ impl History {
         Ok(found)
     }
 
+    /// Folds the log from a state that `fits`, through the entry that reaches `revision`.
     fn fold_entry(
         &self,
         revision: Revision,
@@ -185,6 +191,8 @@ impl History {
         TimeJumps::of(self.cache().jumps.as_deref()).range_at(time)
     }
 
+    /// Folds the log up to `time`. Times are ordered only between two jumps, so it first advances
+    /// to the start of `range`, and stops at the next jump at the latest.
     fn fold_to_time(&self, range: u64, time: Millis) -> Result<View, HistoryError> {
         let mut replay = self.replay_from(&|view| (range_of(view), view.time) <= (range, time))?;
         while range_of(&replay.state().view) < range && replay.step()?.is_some() {}

@@ -51,6 +51,7 @@ pub(super) trait Collector {
     /// Ends a window. If the collector is full, returns the newest revision that it has dropped.
     fn end_window(&mut self) -> Option<Revision>;
 
+    /// Whether the page is complete, so that the walk can end.
     fn is_full(&self) -> bool;
 
     fn into_items(self) -> Vec<Self::Item>;
@@ -104,11 +105,13 @@ impl History {
             let bytes = entry.events.iter().map(|event| event.object.bytes.len() as u64);
             cursor.work_bytes += bytes.map(|bytes| bytes + STEP_WORK_BYTES).sum::<u64>();
 
+            // An event belongs to the command whose outcome has its revision.
             let mut events = entry.events.into_iter().peekable();
             for (command, outcome) in entry.commands.into_iter().zip(entry.outcomes) {
                 let Outcome::Done { first, last, .. } = outcome else { continue };
                 let command = Arc::new(CommandHeader::new(command, first, last));
-                while let Some(event) = events.next_if(|one| (first..=last).contains(&one.revision))
+                while let Some(event) =
+                    events.next_if(|event| (first..=last).contains(&event.revision))
                 {
                     if cursor.after < event.revision && event.revision <= through {
                         collector.visit(RecordedChange { event, command: command.clone() });

@@ -85,6 +85,8 @@ impl Reader {
         Ok(())
     }
 
+    /// Verifies a sealed file, and collects the offsets of its entries and the index after its last
+    /// committed entry. Both are arguments, because the caller also needs them after an error.
     fn scan_file(
         &self,
         Segment { name, header, bytes, .. }: &Segment,
@@ -164,6 +166,7 @@ impl LogIndex {
         })
     }
 
+    /// Returns the sorted ranges of the entries that no file can supply.
     fn missing(&self) -> Vec<Range<u64>> {
         let (damaged, intact): (Vec<_>, Vec<_>) =
             self.fetched.iter().partition(|fetched| fetched.file.damage.is_some());
@@ -173,6 +176,9 @@ impl LogIndex {
             .map(|fetched| fetched.entries.start.max(first)..fetched.entries.end.min(self.start))
             .chain(self.damaged_segments().map(|(entries, ..)| entries))
             .collect();
+
+        // Subtract what other members have sent again. For example, the fetched entries 15..20
+        // leave 10..15 and 20..30 of the damaged entries 10..30.
         for Range { start, end } in intact.iter().map(|fetched| fetched.entries.clone()) {
             let rests = |lost: &Range<u64>| {
                 [lost.start..lost.end.min(start), lost.start.max(end)..lost.end]
@@ -180,6 +186,7 @@ impl LogIndex {
             missing = missing.iter().flat_map(rests).filter(|rest| !rest.is_empty()).collect();
         }
 
+        // Join the ranges that touch or overlap.
         missing.retain(|entries| !entries.is_empty());
         missing.sort_by_key(|entries| entries.start);
         missing.dedup_by(|later, earlier| {

@@ -11,6 +11,7 @@ const NAME: &str = "end";
 /// The two numbers, and their CRC-32C.
 const BYTES: usize = 20;
 
+/// A position in the log: the number of a segment, and a length of that file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct EndMark {
     pub(super) sequence: u64,
@@ -18,7 +19,7 @@ pub(super) struct EndMark {
 }
 
 impl EndMark {
-    /// Returns the beginning of the log if there is no valid mark.
+    /// Reads the mark. Returns the beginning of the log if there is no valid mark.
     pub(super) fn read(disk: &dyn Disk) -> Result<Self, DiskError> {
         let bytes = match disk.read_at(NAME, 0, BYTES) {
             Ok(bytes) if bytes.len() == BYTES => bytes,

@@ -29,6 +29,7 @@ pub enum LogError {
         "log segment {segment} has format version {found}, this binary reads version 1: use a \
          later Rutter"
     )]
+    /// A later version of Rutter wrote the segment.
     Version {
         /// The name of the segment's file.
         segment: String,

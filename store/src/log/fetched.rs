@@ -18,7 +18,7 @@ const UNFINISHED: &str = "fetched.new";
 pub struct Excerpt {
     /// The log's hash before the first entry.
     before: ChainHash,
-    /// Never empty. Each entry has the log's hash up to it.
+    /// At least one entry, each with the log's hash up to it.
     entries: VecDeque<(Frame, ChainHash)>,
 }
 
@@ -49,16 +49,12 @@ impl Excerpt {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut batch = Vec::with_capacity(self.bytes());
-        let head = |(entry, chain): &(Frame, ChainHash)| {
-            let Frame { index, term, leader, time, kind, flags, .. } = *entry;
-            let time = time.0;
-            let chain = *chain;
-            FrameHeader { length: 0, batch: 1, kind, flags, index, term, leader, time, chain }
-        };
-        for entry in &self.entries {
-            frame::write(&mut batch, &head(entry), &entry.0.payload);
+
+        for (entry, chain) in &self.entries {
+            frame::write(&mut batch, &frame_header(entry, *chain), &entry.payload);
         }
-        let footer = FrameHeader { kind: Kind::Footer, ..head(&self.entries[0]) };
+        let (first, chain) = &self.entries[0];
+        let footer = FrameHeader { kind: Kind::Footer, ..frame_header(first, *chain) };
         let count = u32::try_from(self.entries.len()).expect("an excerpt's bytes are limited");
         close(&mut batch, &footer, count);
         [self.header().write(), batch].concat()
@@ -77,7 +73,7 @@ impl Excerpt {
         self.before
     }
 
-    /// About the size of the encoding.
+    /// Estimates the size of the encoding.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.entries.iter().map(|(entry, _)| frame::HEAD + entry.payload.len()).sum()
@@ -114,6 +110,8 @@ impl Reader {
                 break;
             }
         }
+
+        // If the hash before the first entry is unknown, the excerpt begins after that entry.
         let before = self.chain_before(entries.front()?.0.index);
         let before = before.or_else(|| entries.pop_front().map(|(_, chain)| chain))?;
         (!entries.is_empty()).then_some(Excerpt { before, entries })
@@ -126,6 +124,8 @@ impl Reader {
         if let Ok(Some((_, chain))) = self.entry_and_chain(previous) {
             return Some(chain);
         }
+
+        // The previous entry cannot be read, but a file that begins at `index` has the hash too.
         let log_index = self.log_index();
         let mut fetched = log_index.fetched.iter().map(|fetched| &fetched.file);
         let file = fetched.find(|file| file.header.next == index && file.has_header());
@@ -178,6 +178,12 @@ pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<FetchedFile>, LogError> {
     }
     all.sort_by_key(|fetched| fetched.entries.end);
     Ok(all)
+}
+
+/// Returns the header of an entry in the only batch of an excerpt. `frame::write` sets the length.
+fn frame_header(entry: &Frame, chain: ChainHash) -> FrameHeader {
+    let Frame { index, term, leader, time, kind, flags, .. } = *entry;
+    FrameHeader { length: 0, batch: 1, kind, flags, index, term, leader, time: time.0, chain }
 }
 
 fn indexes_of(name: &str) -> Option<Range<u64>> {

@@ -73,7 +73,7 @@ impl std::fmt::Display for ChainHash {
 }
 
 impl ChainHash {
-    /// The chain after `frame`.
+    /// Returns the log's hash after `frame`, if `self` is the hash before it.
     #[must_use]
     pub fn then(self, frame: &Frame) -> Self {
         let mut hasher = blake3::Hasher::new();
@@ -103,9 +103,9 @@ pub struct Position {
 /// One entry as it is handed to the log and read back from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// One more than that of the previous entry.
+    /// The entry's position in the log, which is one more than that of the previous entry.
     pub index: u64,
-    /// Term and leader are Raft's log id.
+    /// The term in which the entry was proposed.
     pub term: u64,
     /// See [`Position::leader`].
     pub leader: u64,
@@ -113,7 +113,7 @@ pub struct Frame {
     pub time: Millis,
     /// Determines how the payload is decoded.
     pub kind: Kind,
-    /// Stored unchanged. Consensus writes 0.
+    /// Bits that the log stores without interpreting them. Consensus writes 0.
     pub flags: u8,
     /// At most `FRAME_BYTES_MAX` bytes. The log does not interpret them.
     pub payload: Bytes,

@@ -1,5 +1,8 @@
 //! The log's state in memory: its segments, last entry, vote, recent entries and unwritten batches.
 //! This module does no I/O.
+//!
+//! Each change updates `now` at once, and adds a frame to a pending batch. An entry stays in
+//! `recent` at least until its batch is flushed, because until then no file has it.
 use crate::disk::DiskSpace;
 use crate::limits::{SEGMENT_INDEXES_MAX, SPARE_BYTES_MAX};
 use crate::log::error::LogError;
@@ -116,6 +119,7 @@ pub(crate) enum Operation {
     Truncate(u64),
 }
 
+/// An entry in memory, with the log's hash up to it and the number of its batch.
 #[derive(Clone, Debug)]
 pub(crate) struct Recent {
     pub(crate) frame: Frame,
@@ -123,6 +127,7 @@ pub(crate) struct Recent {
     batch: u64,
 }
 
+/// All that the log knows without reading a file.
 #[derive(Debug, Default)]
 pub(crate) struct LogIndex {
     pub(crate) segments: Vec<Segment>,
@@ -142,7 +147,9 @@ pub(crate) struct LogIndex {
     pub(crate) pending: VecDeque<WriteBatch>,
     /// The buffer of a written batch, kept for reuse.
     spare: Vec<u8>,
+    /// The error after which the log refuses all writes.
     pub(crate) failed: Option<LogError>,
+    /// A counter of uses, by which the least recently used offsets are found.
     clock: u64,
 }
 
@@ -173,6 +180,7 @@ impl LogIndex {
         self.pending.back_mut().expect("a batch was just begun if there was none")
     }
 
+    /// Adds a frame to the open batch.
     fn put(&mut self, head: FrameHeader, payload: &[u8]) {
         let batch = self.batch(false);
         let head = FrameHeader { batch: batch.header.batch, ..head };
@@ -183,6 +191,7 @@ impl LogIndex {
         batch.frames += 1;
     }
 
+    /// Returns the header of a frame that is no entry, such as a vote or a truncation.
     fn mark(&self, kind: Kind, flags: u8, at: Position) -> FrameHeader {
         let Position { index, term, leader } = at;
         FrameHeader {
@@ -246,6 +255,7 @@ impl LogIndex {
     /// Makes the next flush start a segment.
     pub(crate) fn seal(&mut self) {
         self.batch(true).seals = true;
+        // A batch needs at least one frame, and repeating the commit index changes nothing.
         self.committed(self.now.committed);
     }
 
@@ -297,6 +307,7 @@ impl LogIndex {
 
     /// Notes that `batch` is durable at `offset` of the last segment.
     pub(crate) fn flushed(&mut self, batch: &WriteBatch, offset: u64, cache_bytes: usize) {
+        assert!(batch.header.batch > self.flushed, "batches become durable in order");
         self.flushed = batch.header.batch;
         if let Some(Segment { offsets: Some(offsets), bytes, .. }) = self.segments.last_mut() {
             for operation in &batch.operations {
@@ -307,6 +318,8 @@ impl LogIndex {
             }
             *bytes = offset + batch.bytes.len() as u64;
         }
+
+        // Shrink the cache, but keep the entries that no file has yet.
         while self.recent_bytes > cache_bytes
             && let Some(oldest) = self.recent.first_entry()
             && oldest.get().batch <= self.flushed
@@ -320,6 +333,7 @@ impl LogIndex {
         self.recent.get(&index).is_some_and(|recent| recent.batch > self.flushed)
     }
 
+    /// Removes these entries from the cache.
     fn forget(&mut self, range: impl std::ops::RangeBounds<u64>) {
         let indexes: Vec<u64> = self.recent.range(range).map(|(index, _)| *index).collect();
         for index in indexes {
@@ -330,6 +344,9 @@ impl LogIndex {
     }
 
     /// Returns the file from which the entry at `index` is read, and marks it as used.
+    ///
+    /// An intact file of fetched entries is preferred, because it may replace a damaged segment.
+    /// Among the segments the last one counts, because it may follow a truncation.
     pub(crate) fn file_of(&mut self, index: u64) -> Option<&Segment> {
         let is_own = (self.start..self.now.next).contains(&index);
         let fetched = self.fetched.iter_mut().filter(|fetched| fetched.entries.contains(&index));

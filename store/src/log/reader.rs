@@ -216,10 +216,12 @@ impl Reader {
                 }
                 file.name.clone()
             };
+            // The file's offsets are not in memory. Read them without the lock, and look again.
             self.verify(&name)?;
         }
     }
 
+    /// Reads the entry at `offset`. Its length is unknown, so a large entry needs a second read.
     fn read(&self, segment: &str, offset: u64, index: u64) -> Result<(Frame, ChainHash), LogError> {
         let mut length = GUESS_BYTES;
         loop {
@@ -261,6 +263,7 @@ impl Window {
         offset: u64,
         index: u64,
     ) -> Result<Option<(Frame, ChainHash)>, LogError> {
+        // Try the buffered bytes first, and then a buffer that begins at the entry.
         for fresh in [false, true] {
             if fresh {
                 let bytes = reader
@@ -269,10 +272,13 @@ impl Window {
                     .map_err(|error| missing_as_not_retained(error.into(), index))?;
                 *self = Self { segment: segment.to_owned(), offset, bytes };
             }
+            if self.segment != segment {
+                continue;
+            }
             let within = offset
                 .checked_sub(self.offset)
                 .and_then(|at| self.bytes.get(usize::try_from(at).ok()?..));
-            let Some(bytes) = within.filter(|_| self.segment == segment) else { continue };
+            let Some(bytes) = within else { continue };
             match frame::read(bytes) {
                 Err(FrameError::Short(_)) => {}
                 other => return checked(segment, offset, index, bytes, other).map(Some),
@@ -282,6 +288,8 @@ impl Window {
     }
 }
 
+/// Returns the entry that `read` has found in `bytes`, or reports damage if it is not entry
+/// `index`.
 fn checked(
     segment: &str,
     offset: u64,

@@ -1,5 +1,9 @@
 //! Recovers an existing log: finds the last complete batch, removes a torn write after it, and
 //! refuses a log whose last segment is damaged.
+//!
+//! A torn write was never synced, so this member has not acknowledged it, and removing it is safe.
+//! Damaged bytes may have held an acknowledged entry or a vote, so they must never be removed
+//! silently.
 use crate::base_snapshot;
 use crate::disk::Disk;
 use crate::log::damage::damaged;
@@ -10,7 +14,12 @@ use crate::log::index::{Damage, LogIndex, Offsets, Segment};
 use crate::log::reader::truncated_to;
 use crate::log::segment::{ScanEnd, SegmentHeader, later_batch, name, scan, sequence};
 
-/// Reads the log on `disk`. With `repair`, removes a torn write and syncs the rest.
+/// Builds the log's state in memory from the files on `disk`. The log must belong to `cluster`, if
+/// one is given. It must not end before the end mark `reached`, a position that it is known to have
+/// had.
+///
+/// With `repair`, it also removes what a crash has left unfinished. All checks come before the
+/// first such change, so a log that is refused stays as it was.
 pub(crate) fn recover(
     disk: &dyn Disk,
     cluster: Option<u128>,
@@ -19,48 +28,22 @@ pub(crate) fn recover(
 ) -> Result<LogIndex, LogError> {
     let mut sequences: Vec<u64> = disk.list()?.iter().filter_map(|name| sequence(name)).collect();
     sequences.sort_unstable();
-    // A crash during the creation of a segment leaves the last file without a complete header.
+
+    // Find the last segment that has a header. A crash during the creation of a segment leaves one
+    // file without it, which is set aside in `begun`. A crash cannot explain a second.
     let mut begun: Option<(u64, Vec<u8>)> = None;
-    loop {
+    let (last, bytes, header, start) = loop {
         let Some(&last) = sequences.last() else {
             reached.check(EndMark::default())?;
             if let Some((sequence, bytes)) = begun {
+                // This file would have begun with the log's first batch, which has the number 1.
                 remove_incomplete_segment(disk, sequence, &bytes, 1, repair)?;
             }
             return Ok(fresh(cluster));
         };
         let bytes = read_whole(disk, &name(last))?;
         match SegmentHeader::read(&name(last), &bytes)? {
-            Some((header, start)) => {
-                let mut log_index = read_headers(disk, &sequences, &header)?;
-                let end = read_last(&mut log_index, last, &header, start, &bytes)?;
-                match cluster {
-                    Some(wanted) if wanted != log_index.now.cluster => {
-                        return Err(LogError::Cluster { wanted, found: log_index.now.cluster });
-                    }
-                    _ => {}
-                }
-                reached.check(EndMark { sequence: last, bytes: end.whole as u64 })?;
-                if let Some((sequence, bytes)) = begun {
-                    remove_incomplete_segment(disk, sequence, &bytes, end.batch, repair)?;
-                }
-                if repair {
-                    if end.torn {
-                        tracing::warn!(
-                            segment = name(last),
-                            at = end.whole,
-                            of = bytes.len(),
-                            "the log ends with an unfinished write from a crash; truncating it and \
-                             continuing"
-                        );
-                        disk.truncate(&name(last), end.whole as u64)?;
-                    }
-                    // After a crash of the process, its last writes may still be only in the page
-                    // cache.
-                    disk.sync(&name(last))?;
-                }
-                return Ok(log_index);
-            }
+            Some((header, start)) => break (last, bytes, header, start),
             None if begun.is_none() => {
                 begun = Some((last, bytes));
                 sequences.pop();
@@ -68,15 +51,38 @@ pub(crate) fn recover(
                     return Err(LogError::Hole { before: name(last) });
                 }
             }
-            None => {
-                return Err(LogError::Damaged {
-                    segment: name(last),
-                    offset: 0,
-                    what: "the segment header is damaged".into(),
-                });
-            }
+            None => return Err(damaged(&name(last), 0, "the segment header is damaged")),
         }
+    };
+
+    // Only that segment is scanned, because its header sums up all earlier ones.
+    let mut log_index = read_headers(disk, &sequences, &header)?;
+    let end = read_last(&mut log_index, last, &header, start, &bytes)?;
+    if let Some(wanted) = cluster
+        && wanted != log_index.now.cluster
+    {
+        return Err(LogError::Cluster { wanted, found: log_index.now.cluster });
     }
+    // A file that was cut looks like a torn write. Only the end mark shows that it was longer.
+    reached.check(EndMark { sequence: last, bytes: end.whole as u64 })?;
+
+    if let Some((sequence, bytes)) = begun {
+        remove_incomplete_segment(disk, sequence, &bytes, end.batch, repair)?;
+    }
+    if repair {
+        if end.torn {
+            tracing::warn!(
+                segment = name(last),
+                at = end.whole,
+                of = bytes.len(),
+                "the log ends with an unfinished write from a crash; truncating it and continuing"
+            );
+            disk.truncate(&name(last), end.whole as u64)?;
+        }
+        // After a crash of the process, its last writes may still be only in the page cache.
+        disk.sync(&name(last))?;
+    }
+    Ok(log_index)
 }
 
 fn fresh(cluster: Option<u128>) -> LogIndex {
@@ -86,6 +92,10 @@ fn fresh(cluster: Option<u128>) -> LogIndex {
     log_index
 }
 
+/// Checks that a crash explains a last file without a header, and deletes it if `repair` is set.
+///
+/// The header is written together with the batch `batch`. A frame of a later batch proves that the
+/// header was synced once, and so has been damaged since.
 fn remove_incomplete_segment(
     disk: &dyn Disk,
     sequence: u64,
@@ -165,7 +175,7 @@ fn push_unreadable(
         }
         None => {
             let base = base_snapshot::list(disk)?.first().map(|base| base.index + 1);
-            let next = base.filter(|_| sequence > 1).unwrap_or(0);
+            let next = if sequence > 1 { base.unwrap_or(0) } else { 0 };
             SegmentHeader { cluster: last.cluster, sequence, next, ..SegmentHeader::default() }
         }
     };
@@ -175,12 +185,9 @@ fn push_unreadable(
     push(log_index, sequence, segment)
 }
 
+/// Adds a segment to the index, if its header fits its file's name and the segment before it.
 fn push(log_index: &mut LogIndex, sequence: u64, segment: Segment) -> Result<(), LogError> {
-    let damaged = |what: &str| LogError::Damaged {
-        segment: segment.name.clone(),
-        offset: 0,
-        what: what.to_owned(),
-    };
+    let damaged = |what: &str| damaged(&segment.name, 0, what);
     if segment.header.sequence != sequence {
         return Err(damaged("its header has the number of another segment"));
     }
@@ -194,6 +201,12 @@ fn push(log_index: &mut LogIndex, sequence: u64, segment: Segment) -> Result<(),
     Ok(())
 }
 
+/// Scans the last segment, whose batches begin at `start` of `bytes`, and completes `log_index`.
+/// Returns where the complete batches end.
+///
+/// The header has the log's state before the segment: last entry, vote, commit index and purge.
+/// Each frame changes that state as it did when it was appended. `scan` passes on only complete
+/// batches, so a torn write has no effect.
 fn read_last(
     log_index: &mut LogIndex,
     sequence: u64,
@@ -202,16 +215,12 @@ fn read_last(
     bytes: &[u8],
 ) -> Result<ScanEnd, LogError> {
     let segment = name(sequence);
+    // `gap` describes only the beginning of this segment, so the next one must not inherit it.
     let mut now = SegmentHeader { gap: false, ..header.clone() };
     let mut offsets = Offsets { first: header.next, at: Vec::new() };
-    // After a truncation, appends continue from the last remaining entry.
-    let mut last_heads: Vec<frame::FrameHeader> = Vec::new();
+
     let end = scan(&segment, bytes, start, header.batch, &mut |head, offset| {
-        let damaged = |what: &str| LogError::Damaged {
-            segment: segment.clone(),
-            offset: offset as u64,
-            what: what.to_owned(),
-        };
+        let damaged = |what: &str| damaged(&segment, offset as u64, what);
         let position = Position { index: head.index, term: head.term, leader: head.leader };
         match head.kind {
             Kind::Normal | Kind::Blank | Kind::Membership => {
@@ -219,22 +228,23 @@ fn read_last(
                     return Err(damaged("an entry out of order"));
                 }
                 offsets.push(offset as u64);
-                last_heads.push(*head);
                 now.next = head.index + 1;
                 now.term = head.term;
                 now.leader = head.leader;
                 now.chain = head.chain;
+                // Raft's own entries have no timestamp.
                 now.time = if head.time > 0 { head.time } else { now.time };
             }
             Kind::Vote => now.vote = frame::payload(head, &bytes[offset..]).to_vec(),
+            // The lowest flag says whether the frame names a position at all.
             Kind::Committed => now.committed = (head.flags & 1 != 0).then_some(position),
             Kind::Truncate => {
                 let next = truncated_to(head.flags, head.index);
+                // A truncation to before this segment would have begun a new segment.
                 if next > now.next || next < offsets.first {
                     return Err(damaged("a truncation refers to a missing entry"));
                 }
                 offsets.truncate(next);
-                last_heads.truncate(offsets.at.len());
                 // The frame carries the term, time and hash of the last remaining entry.
                 now.next = next;
                 now.term = head.term;
@@ -247,12 +257,16 @@ fn read_last(
         }
         Ok(())
     })?;
+
+    // The segment becomes the active one, and appends continue after its last complete batch.
     now.batch = end.batch;
     let whole = end.whole as u64;
     let last = Segment { offsets: Some(offsets), ..Segment::new(segment, header.clone(), whole) };
     push(log_index, sequence, last)?;
     log_index.start = LogIndex::first_readable(&log_index.segments);
+    // `end.batch` is the number of the next batch.
     log_index.flushed = end.batch - 1;
+
     // Deleted segments had been purged, even if the purge frame did not reach the disk.
     let first =
         log_index.segments.iter().rev().find(|segment| segment.header.next == log_index.start);

@@ -12,7 +12,7 @@ const PAGE_BYTES: u64 = 4_096;
 /// The disk space that a log can use, as last measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogSpace {
-    /// `None` if the disk does not report its size.
+    /// The space of the file system, or `None` if the disk does not report it.
     pub disk: Option<DiskSpace>,
     /// The size of a complete reserve.
     pub reserve_bytes: u64,

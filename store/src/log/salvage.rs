@@ -50,13 +50,8 @@ pub fn newest_base(disk: &Arc<dyn Disk>) -> Result<Option<BaseSnapshot>, DiskErr
 /// If the disk fails for another reason than damage.
 pub fn entries(disk: &dyn Disk, next: u64, chain: ChainHash) -> Result<Salvaged, DiskError> {
     let sequences = sequences(disk)?;
-    let begins_before = |sequence: &u64| {
-        // Without this header the scan begins earlier, and reads the file again.
-        let bytes = disk.read_at(&name(*sequence), 0, HEADER_BYTES_MAX).unwrap_or_default();
-        let header = SegmentHeader::read(&name(*sequence), &bytes);
-        matches!(header, Ok(Some((header, _))) if header.next <= next)
-    };
-    let first = sequences.iter().rposition(begins_before).unwrap_or(0);
+    let first =
+        sequences.iter().rposition(|sequence| begins_by(disk, *sequence, next)).unwrap_or(0);
 
     let mut salvaged = Salvaged::default();
     for sequence in &sequences[first..] {
@@ -78,7 +73,8 @@ pub fn entries(disk: &dyn Disk, next: u64, chain: ChainHash) -> Result<Salvaged,
 }
 
 impl Salvaged {
-    /// An entry replaces earlier ones from its index on, because the log was truncated there.
+    /// Keeps `entry` if its hash `after` follows from the entries before it. An entry replaces
+    /// earlier ones from its index on, because the log was truncated there.
     fn add(&mut self, entry: Frame, after: ChainHash, (next, chain): (u64, ChainHash)) {
         self.last_index = self.last_index.max(entry.index);
         self.last_time = self.last_time.max(entry.time);
@@ -96,6 +92,14 @@ impl Salvaged {
 fn sequences(disk: &dyn Disk) -> Result<Vec<u64>, DiskError> {
     // The order of the names is that of the log.
     Ok(disk.list()?.iter().filter_map(|name| sequence(name)).collect())
+}
+
+/// Whether the segment's header is readable, and says that it begins at or before entry `index`.
+fn begins_by(disk: &dyn Disk, sequence: u64, index: u64) -> bool {
+    // Without this header the scan begins earlier, and reads the file again.
+    let bytes = disk.read_at(&name(sequence), 0, HEADER_BYTES_MAX).unwrap_or_default();
+    let header = SegmentHeader::read(&name(sequence), &bytes);
+    matches!(header, Ok(Some((header, _))) if header.next <= index)
 }
 
 /// Reads a file, with zeros for the parts that the device cannot read.

@@ -55,6 +55,7 @@ pub(crate) fn sequence(name: &str) -> Option<u64> {
 }
 
 impl SegmentHeader {
+    /// Encodes the beginning of a segment's file: the preamble and the header frame.
     pub(crate) fn write(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(512);
         bytes.extend_from_slice(&MAGIC);
@@ -169,9 +170,12 @@ pub(crate) struct ScanEnd {
 
 /// Calls `visit` with each frame and its offset, for all complete batches from `start` on.
 ///
+/// `batch` is the number that the first batch must have. The scan ends at the end of `bytes`, or at
+/// a torn write, which the result reports.
+///
 /// # Errors
 /// `Damaged` if a bad frame was once durable: a later batch follows it, or none of its bytes are
-/// missing.
+/// missing. That error names the file `segment`. An error of `visit` also ends the scan.
 pub(crate) fn scan(
     segment: &str,
     bytes: &[u8],
@@ -184,6 +188,8 @@ pub(crate) fn scan(
     while end.whole < bytes.len() {
         match read_batch(bytes, end.whole, end.batch, &mut frames) {
             Ok(after) => {
+                // Frames are visited only after their footer was read, so a batch counts as a whole
+                // or not at all.
                 for (head, offset) in &frames {
                     visit(head, *offset)?;
                 }
@@ -191,6 +197,8 @@ pub(crate) fn scan(
                 end.batch += 1;
             }
             Err((offset, what)) => {
+                // A batch is synced before the next is written. So a later batch proves that this
+                // one was complete, and perhaps acknowledged.
                 if let Some(later) = later_batch(bytes, offset, end.batch) {
                     let what = format!("{what}, and a later write follows at byte {later}");
                     return Err(LogError::Damaged {
@@ -199,6 +207,8 @@ pub(crate) fn scan(
                         what,
                     });
                 }
+                // This is the last batch. A crash can shorten it or leave sectors of zeros, but
+                // cannot give it other wrong bytes.
                 if !unfinished(bytes, end.whole, offset) {
                     let what = format!(
                         "{what}, and it is not an unfinished write: none of its bytes are missing"

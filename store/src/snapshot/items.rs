@@ -96,7 +96,7 @@ impl ObjectItem<'_> {
     }
 }
 
-/// A refusal begins with the position of its write.
+/// The stored form of an outcome. A refusal begins with the position of its write.
 #[derive(Archive, Serialize, Deserialize)]
 enum OutcomeItem {
     Done { first: u64, last: u64 },
@@ -117,6 +117,7 @@ where
     out[start - 4..start].copy_from_slice(&(length | IS_ARCHIVE).to_le_bytes());
 }
 
+/// Whether an archive comes next, and not an object of version 2.
 pub(super) fn is_next(parts: &Decoder<'_>) -> bool {
     Decoder(parts.0).u32().is_ok_and(|length| length & IS_ARCHIVE != 0)
 }

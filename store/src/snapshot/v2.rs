@@ -7,7 +7,7 @@ use model::object::Object;
 use model::revision::Revision;
 use rkyv::rancor::Failure;
 
-/// The numbers of the summary lie as in the archive of version 3, without a length before them.
+/// Reads the summary. Its numbers lie as in the archive of version 3, without a length before them.
 pub(super) fn summary(parts: &mut Decoder<'_>) -> Result<StateSummary, Malformed> {
     rkyv::from_bytes(parts.take(size_of::<ArchivedStateSummary>())?).map_err(|Failure| Malformed)
 }

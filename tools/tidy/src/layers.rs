@@ -87,6 +87,7 @@ const PURE_CRATES: [(&str, &[&str]); 10] = [
     (
         "store",
         &[
+            "arc-swap",
             "bytes",
             "blake3",
             "crc32c",
@@ -102,7 +103,7 @@ const PURE_CRATES: [(&str, &[&str]); 10] = [
     ),
     ("scheduler", &["serde", "serde_json", "blake3"]),
     ("controllers", &["serde", "serde_json", "blake3", "thiserror"]),
-    ("debugger", &["serde", "serde_json"]),
+    ("debugger", &["serde", "serde_json", "strsim"]),
 ];
 
 /// Each library that does I/O, and the one crate that imports it.
@@ -279,12 +280,14 @@ fn crates_have_few_top_level_modules() {
     }
 }
 
+/// Comments do not count, as in the limit for all files.
 const SYNC_LOOP_LINES_MAX: usize = 500;
 
 #[test]
 fn the_agents_sync_loop_is_one_short_file() {
     let path = "node/src/agent/sync_loop.rs";
-    let lines = read(&root().join(path)).lines().count();
+    let text = read(&root().join(path));
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with("//")).count();
     assert!(
         lines <= SYNC_LOOP_LINES_MAX,
         "{path}: {lines} lines, at most {SYNC_LOOP_LINES_MAX}; move work into a part of the loop"

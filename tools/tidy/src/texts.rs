@@ -170,9 +170,8 @@ fn lines_have_at_most_100_columns() {
 
 #[test]
 fn crates_share_no_files_by_path() {
-    // The fuzzer is another workspace, loom compiles a file with other atomics, and an example is
-    // no library.
-    let allowed = ["tools/fuzz/", "publish/latest.rs", "docs/examples/"];
+    // The fuzzer is another workspace, and an example is no library.
+    let allowed = ["tools/fuzz/", "docs/examples/"];
     let is_shared = |line: &str| {
         line.starts_with("#[path = \"../") && !allowed.iter().any(|path| line.contains(path))
     };

@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// Answers with one Change or Version.
 ///
 /// # Errors
-/// Those of `with_past`.
+/// As `with_past`.
 pub async fn get(request: &ResourceRequest) -> Result<Response, Status> {
     let kind = request.kind.clone();
     let target = request.target.clone();

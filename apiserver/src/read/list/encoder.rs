@@ -17,7 +17,13 @@ use rt::turns::Pace;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Encodes the objects as a list in the requested format.
+/// Encodes the objects as a list in the requested format. `meta` is the list's metadata, and `pace`
+/// lets other requests run in between.
+///
+/// A list can be very large, so it is never built as one value. Each format encodes the text around
+/// the items, and then one item at a time. For a long list, the three JSON formats do so while the
+/// client reads. Protobuf and YAML encode all items first, because they can fail, and a response
+/// that has begun can no longer become an error.
 ///
 /// # Errors
 /// 400 for an unknown `includeObject`, 500 if encoding fails.
@@ -37,7 +43,9 @@ pub async fn respond(
             let empty = format!(
                 r#"{{"kind":{kind},"apiVersion":{api_version},"metadata":{meta},"items":[]}}"#
             );
-            // Compressing would cost ten times as much as sending.
+
+            // The early return leaves a long list uncompressed. Its items are only copied, so
+            // compressing would cost ten times as much as sending.
             return Ok(items.json(&empty, "items", move |object| version.bytes(object)).await);
         }
         ResponseFormat::Table(meta_version) => {
@@ -58,6 +66,7 @@ pub async fn respond(
             items.json(&empty.to_string(), "items", item).await
         }
         ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf => {
+            // The head contains the length of the items, so it is encoded after them.
             let encoder = ProtobufEncoder::of(request)?;
             let chunks = items.collect(|object| encoder.item(object)).await?;
             let (head, tail) = encoder.around_items(&meta, chunks.iter().map(Bytes::len).sum())?;
@@ -75,6 +84,8 @@ pub async fn respond(
             Response::new(200, YAML, content(head.into(), items.collect(item).await?, tail.into()))
         }
     };
+
+    // This header lets `large_response` compress a long list.
     if matches!(response.content, Content::Chunks(_)) {
         response.headers.insert(VARY, COMPRESSIBLE);
     }
@@ -156,7 +167,8 @@ impl Items {
     }
 }
 
-/// A chunk is joined when the client reads it, so the next one can use the same memory.
+/// Joins encoded parts to one body, or to chunks if they are large. A chunk is joined when the
+/// client reads it, so the next one can use the same memory.
 fn content(head: Bytes, mut parts: Vec<Bytes>, tail: Bytes) -> Content {
     parts.insert(0, head);
     parts.push(tail);

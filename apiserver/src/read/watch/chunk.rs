@@ -4,14 +4,14 @@ use bytes::Bytes;
 #[derive(Default)]
 pub(super) struct Chunk {
     /// The only event so far.
-    one: Bytes,
+    single: Bytes,
     many: Vec<u8>,
 }
 
 impl Chunk {
     pub(super) fn add(&mut self, frame: Bytes) {
         if self.is_empty() {
-            self.one = frame;
+            self.single = frame;
         } else {
             self.buffer().extend_from_slice(&frame);
         }
@@ -19,13 +19,13 @@ impl Chunk {
 
     /// The buffer to which further events are appended.
     pub(super) fn buffer(&mut self) -> &mut Vec<u8> {
-        let one = std::mem::take(&mut self.one);
-        self.many.extend_from_slice(&one);
+        let single = std::mem::take(&mut self.single);
+        self.many.extend_from_slice(&single);
         &mut self.many
     }
 
     pub(super) fn len(&self) -> usize {
-        self.one.len() + self.many.len()
+        self.single.len() + self.many.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -33,7 +33,7 @@ impl Chunk {
     }
 
     pub(super) fn bytes(self) -> Bytes {
-        if self.many.is_empty() { self.one } else { self.many.into() }
+        if self.many.is_empty() { self.single } else { self.many.into() }
     }
 }
 

@@ -17,6 +17,7 @@ pub(super) struct DefinitionWatch {
 }
 
 impl DefinitionWatch {
+    /// Starts to watch the definition of the request's kind, if that is a custom one.
     pub(super) fn of(request: &ResourceRequest) -> Self {
         let kind = &request.kind;
         if !kind.custom() || request.past.is_some() {
@@ -33,12 +34,9 @@ impl DefinitionWatch {
         let name = Some((*kind.resource).into());
         let interest = WatchFilter { resource, name, ..WatchFilter::default() };
         // If the definition cannot be watched, end the watch; the client will reconnect.
-        let watch = request
-            .state
-            .member()
-            .watch(interest, view.revision())
-            .ok()
-            .filter(|_| now == Some(kind.defined));
+        let watch = request.state.member().watch(interest, view.revision()).ok();
+        // The same holds if the definition has changed since the request found its kind.
+        let watch = if now == Some(kind.defined) { watch } else { None };
         let ended = watch.is_none().then(|| view.revision());
         Self { watch, ended }
     }
@@ -65,14 +63,16 @@ impl DefinitionWatch {
 
 /// Whether the event deletes the definition or changes its spec or accepted names.
 fn changes_kind(event: &WatchEvent) -> bool {
-    // Each watcher of the kind runs this, so it compares the schemas without decoding them.
-    let differs = |old: &Object, new: &Object| {
-        raw::get(&old.bytes, &["spec"]) != raw::get(&new.bytes, &["spec"])
-            || outline::accepted_names(old) != outline::accepted_names(new)
-    };
     match (event.event_type, &event.before) {
         (EventType::Added, _) => false,
         (EventType::Modified, Some(before)) => differs(before, &event.object),
         (EventType::Modified | EventType::Deleted, _) => true,
     }
+}
+
+/// Whether two versions of a definition differ in their spec or accepted names. Each watcher of the
+/// kind runs this, so it compares the schemas without decoding them.
+fn differs(old: &Object, new: &Object) -> bool {
+    raw::get(&old.bytes, &["spec"]) != raw::get(&new.bytes, &["spec"])
+        || outline::accepted_names(old) != outline::accepted_names(new)
 }

@@ -86,6 +86,7 @@ impl EventEncoder {
         };
         match self.format {
             ResponseFormat::Table(_) if !columns_sent => make(false),
+            // A row shows ages, so watchers share it only within the same second.
             ResponseFormat::Table(_) => {
                 self.cache.get((object.revision, event_type, rt::wall().0 / 1_000), || make(true))
             }
@@ -93,6 +94,7 @@ impl EventEncoder {
         }
     }
 
+    /// Appends one event in the watcher's format.
     fn write(&self, buffer: &mut Vec<u8>, event_type: &str, object: &Object, columns_sent: bool) {
         if let Some(protobuf) = &self.protobuf {
             return append_protobuf(buffer, event_type, protobuf.object(object));
@@ -133,6 +135,7 @@ impl EventEncoder {
         })
     }
 
+    /// Appends a BOOKMARK event. `initial` marks the one that ends the initial events.
     pub(super) fn bookmark(&self, buffer: &mut Vec<u8>, revision: Revision, initial: bool) {
         let mut meta = json!({"resourceVersion": revision.to_string(), "creationTimestamp": null});
         if initial {
@@ -168,31 +171,46 @@ impl EventEncoder {
         buffer.extend_from_slice(&json_line(&json!({"type": "BOOKMARK", "object": object})));
     }
 
+    /// Appends an ERROR event with `status`.
     pub(super) fn error(&self, buffer: &mut Vec<u8>, status: &Status) {
-        let value = status.to_value();
-        match Encoder::of_kind("v1", "Status").filter(|_| self.protobuf.is_some()) {
-            Some(printer) => append_protobuf(
-                buffer,
-                "ERROR",
-                printer.object("v1", "Status", value.to_string().as_bytes()),
-            ),
-            None => {
-                buffer.extend_from_slice(&json_line(&json!({"type": "ERROR", "object": value})))
-            }
+        if self.protobuf.is_some() {
+            return append_protobuf_error(buffer, status);
         }
+        buffer
+            .extend_from_slice(&json_line(&json!({"type": "ERROR", "object": status.to_value()})));
     }
 }
 
 /// Approximate size of an event without its object.
 const FRAME_BYTES: usize = 64;
 
-/// Appends one protobuf event. Encoding a stored object should never fail; if it does, the event is
-/// skipped.
+/// Appends one protobuf event. Encoding a stored object should never fail. If it does, the client
+/// gets an ERROR event in its place, and so knows that it has missed a change.
 fn append_protobuf(buffer: &mut Vec<u8>, event_type: &str, envelope: Result<Vec<u8>, Status>) {
     match envelope {
         Ok(envelope) => encode::event(buffer, event_type, &envelope),
         Err(error) => {
-            tracing::error!(%error, "cannot encode an object as protobuf; skipping its watch event")
+            tracing::error!(%error, "cannot encode an object as protobuf; watchers get an error");
+            append_protobuf_error(buffer, &error);
         }
+    }
+}
+
+fn append_protobuf_error(buffer: &mut Vec<u8>, status: &Status) {
+    let encoder = Encoder::of_kind("v1", "Status").expect("Status is a built-in kind");
+    let envelope = encoder.object("v1", "Status", status.to_value().to_string().as_bytes());
+    encode::event(buffer, "ERROR", &envelope.expect("a Status has only fields of its schema"));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_that_cannot_be_encoded_becomes_an_error() {
+        let mut buffer = Vec::new();
+        append_protobuf(&mut buffer, "ADDED", Err(Status::internal("the reason")));
+        let text = String::from_utf8_lossy(&buffer);
+        assert!(text.contains("ERROR") && text.contains("the reason"), "{text}");
     }
 }

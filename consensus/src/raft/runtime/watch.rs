@@ -12,7 +12,7 @@ pub(crate) struct WatchChannel;
 
 struct Shared<T> {
     value: RwLock<T>,
-    /// Raised while `value` is locked for writing.
+    /// The number of changes. It is raised while `value` is locked for writing.
     version: AtomicU64,
     senders: AtomicUsize,
     receivers: AtomicUsize,
@@ -23,7 +23,9 @@ struct Shared<T> {
 impl<T> Shared<T> {
     fn wake(&self) {
         let waiting = std::mem::take(&mut *self.waiting.lock());
-        waiting.into_iter().for_each(|(_, waker)| waker.wake());
+        for (_, waker) in waiting {
+            waker.wake();
+        }
     }
 
     fn read(&self) -> RwLockReadGuard<'_, T> {

@@ -21,7 +21,8 @@ pub(super) type FrameReader = Strategy<Bytes, Failure>;
 #[error("malformed message from a member: {0}")]
 pub(crate) struct Malformed(pub(crate) &'static str);
 
-/// `capacity` estimates the bytes of the message's lists and records.
+/// Encodes a message as one frame. `capacity` estimates the bytes of the message's lists and
+/// records.
 pub(super) fn encode<T>(message: &T, capacity: usize) -> Bytes
 where
     T: for<'a> Serialize<FrameWriter<'a>>,

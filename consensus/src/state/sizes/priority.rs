@@ -5,7 +5,8 @@ use model::note::Note;
 use model::object::{Body, Object, raw};
 use store::view::View;
 
-/// A command of a higher priority is admitted wherever one of a lower priority is.
+/// How much the cluster needs a command. A command of a higher priority is admitted wherever one of
+/// a lower priority is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Priority {
     /// Refused at a limit, and while a disk is full.
@@ -31,11 +32,17 @@ const EVENTS: &str = "events";
 const LEASES: &str = "leases.coordination.k8s.io";
 
 impl Priority {
+    /// Ranks a command by its author and its writes. `view` has the objects that it replaces.
+    ///
+    /// A full cluster must still let its operator free space, and keep the existing workloads
+    /// running. But these exceptions must not let a client store more, so most of them must hold
+    /// for all writes of the command.
     pub(super) fn of(view: &View, command: &Command) -> Self {
         let is_by = |prefix: &str| command.actor.starts_with(prefix);
         if &*command.actor == NOTICE_ACTOR {
             return Self::Notice;
         }
+        // A command without writes stores nothing, and the members' own commands run the cluster.
         if command.writes.is_empty() || is_by("system:rutter:") {
             return Self::Essential;
         }
@@ -52,7 +59,7 @@ impl Priority {
             return if only_deletes { Self::Essential } else { Self::Ordinary };
         }
 
-        // Events share a command with the writes that they describe.
+        // Events share a command with the writes that they describe, so new Events do not count.
         let writes: Vec<_> = writes
             .filter(|(write, _)| &*write.key.resource != EVENTS || write.change == Change::Delete)
             .map(|(write, before)| (write, before.map(AsRef::as_ref)))
@@ -64,17 +71,19 @@ impl Priority {
             all(&|write, before| before.is_some() || !matches!(write.change, Change::Put(_)));
         let deletes = writes.iter().any(|(write, before)| is_deletion_step(write, *before));
 
+        // A node must be able to report its pods, but not to store large objects in that way.
         if is_by(NODE_ACTOR) {
-            if all(&is_small_report) { Self::Essential } else { Self::Ordinary }
-        } else if creates_nothing && deletes || all(&is_cordon) {
-            Self::Essential
-        } else if creates_nothing && (is_by("system:controller:") || is_by("system:kube-scheduler"))
-            || all(&is_upkeep)
-        {
-            Self::Upkeep
-        } else {
-            Self::Ordinary
+            return if all(&is_small_report) { Self::Essential } else { Self::Ordinary };
         }
+        // A deletion may come with updates, as an eviction updates its disruption budget.
+        let is_removal = creates_nothing && deletes;
+        if is_removal || all(&is_cordon) {
+            return Self::Essential;
+        }
+        // Controllers and the scheduler may go on updating the objects that exist.
+        let is_controller_update =
+            creates_nothing && (is_by("system:controller:") || is_by("system:kube-scheduler"));
+        if is_controller_update || all(&is_upkeep) { Self::Upkeep } else { Self::Ordinary }
     }
 }
 
@@ -102,13 +111,15 @@ fn is_cordon(write: &Write, before: Option<&Object>) -> bool {
 fn is_small_report(write: &Write, before: Option<&Object>) -> bool {
     let Some(before) = before else { return false };
     let Some(body) = write.change.body() else { return true };
-    let parts = |json: &[u8]| {
-        let status = raw::get(json, &["status"]).map_or(0, <[u8]>::len);
-        [status, json.len() - status]
-    };
-    let mut sizes = parts(&before.body().text).into_iter().zip(parts(&body.text));
+    let mut sizes = part_sizes(&before.body().text).into_iter().zip(part_sizes(&body.text));
     sizes.all(|(old, new)| new <= old.max(NODE_REPORT_BYTES_MAX))
         || is_deletion_step(write, Some(before))
+}
+
+/// Returns the bytes of an object's status, and the bytes of all its other fields.
+fn part_sizes(json: &[u8]) -> [usize; 2] {
+    let status = raw::get(json, &["status"]).map_or(0, <[u8]>::len);
+    [status, json.len() - status]
 }
 
 fn removes_finalizer(before: &Object, after: &Body) -> bool {
@@ -118,6 +129,8 @@ fn removes_finalizer(before: &Object, after: &Body) -> bool {
     count(&after.text) < count(&before.bytes)
 }
 
+/// Whether the write is in `kube-system`, changes an object that is being deleted, or renews a
+/// small Lease, as a leader election does.
 fn is_upkeep(write: &Write, before: Option<&Object>) -> bool {
     let is_small = matches!(&write.change, Change::Put(body) if body.text.len() <= LEASE_BYTES_MAX);
     &*write.key.namespace == "kube-system"

@@ -21,6 +21,7 @@ pub fn record(
     view: &View,
     reviews: Vec<(OpenQuestion, Result<Review, String>)>,
 ) {
+    // Generated names derive from this revision, so later decisions ask about the same objects.
     answers.began.get_or_insert(view.revision());
     let mut created = quota::Created::default();
     // The resources of which a create was refused in this round.
@@ -37,6 +38,8 @@ pub fn record(
         // object uses, for example by adding a container.
         let admitted = review.and_then(|Review { mut object, changed_by }| {
             if let Some(object) = &mut object {
+                // A Deployment knows its ReplicaSets by their templates, so a change to the
+                // template of an existing one is undone.
                 keep_template(&question, object);
             }
             let body = object.as_ref().map(|object| encode(view, &question, object, &changed_by));
@@ -58,6 +61,7 @@ pub fn record(
                 if action == Action::Create {
                     stopped.push(key.resource.clone());
                 }
+                // `stable` shortens the message, and makes it the same in each retry.
                 answers.refused.insert((key.clone(), action), stable(&question, message));
             }
         }

@@ -171,6 +171,8 @@ async fn tunnel((client, endpoint): (OnUpgrade, OnUpgrade), request: ActiveReque
     let Ok((client, endpoint)) = try_join(client, endpoint).await else { return };
     let mut client = TokioIo::new(client);
     let mut endpoint = TokioIo::new(endpoint);
+    // After an error both connections are dropped. The peers notice the break, because neither TLS
+    // nor the upgraded protocol has sent its closing message.
     select(
         pin!(tokio::io::copy_bidirectional(&mut client, &mut endpoint)),
         pin!(request.client.slot.run(request.client.expired())),

@@ -165,7 +165,11 @@ impl Cni {
         if let Some(file) = self.paths.foreign_configuration()? {
             remove(&ours)?;
             self.bridge.write_rules().await?;
-            return Ok(check_foreign(&file, &std::fs::read(&file).unwrap_or_default(), range));
+            return Ok(check_foreign(
+                &file,
+                &std::fs::read(&file).cannot_on("read", &file)?,
+                range,
+            ));
         }
         if let Some(name) = self.paths.missing_plugin() {
             let dirs: Vec<String> =

@@ -546,7 +546,7 @@ impl Runtime for Cri {
     fn exec<'a>(&'a self, container: &'a str, spec: ExecSpec) -> RuntimeFuture<'a, BoxDuplex> {
         Box::pin(async move {
             self.require_running(container).await?;
-            let ExecSpec { command: cmd, stdin, tty } = spec;
+            let ExecSpec { command: cmd, stdin, tty, .. } = spec;
             let container_id = container.to_owned();
             let request =
                 cri::ExecRequest { container_id, cmd, tty, stdin, stdout: true, stderr: !tty };

@@ -46,7 +46,7 @@ enum Token {
 
 enum Role {
     Container(Container),
-    Exec { session: u64, container: String },
+    Exec { session: u64, container: String, awaits_output: bool },
 }
 
 struct Container {
@@ -61,6 +61,8 @@ struct TrackedChild {
     pidfd: Option<OwnedFd>,
     to_stdin: Vec<u8>,
     close_stdin: bool,
+    /// Set for an exec that has exited, but whose output is still open. Its pid is no longer valid.
+    exit: Option<Exit>,
 }
 
 /// An operation of the runtime that has not finished yet.
@@ -79,6 +81,7 @@ enum Purpose {
     },
     Exec {
         session: u64,
+        awaits_output: bool,
     },
     Update {
         session: u64,
@@ -139,6 +142,7 @@ impl EventLoop {
                 self.handle_event(token, flags);
             }
             self.reap();
+            self.finish_exited_execs();
             self.process_sessions();
             self.flush();
             if self.ending

@@ -56,6 +56,7 @@ struct DockerAuth {
     auth: String,
 }
 
+/// Returns the credentials for `image` from the pod's pull Secrets.
 #[must_use]
 pub(crate) fn find(
     pod: &Pod,
@@ -78,10 +79,14 @@ pub(crate) fn find(
         };
         matching.extend(entries.into_iter().filter_map(|(address, entry)| {
             let address = normalize_address(&address);
-            matches_image(&address, image).then_some(())?;
+            if !matches_image(&address, image) {
+                return None;
+            }
             Some((address, Credential::new(entry.credentials()?, secret)))
         }));
     }
+
+    // In descending order, `example.com/team` comes before its prefix `example.com`.
     matching.sort_by_key(|(address, _)| Reverse(address.clone()));
     found.credentials = matching.into_iter().map(|(_, credentials)| credentials).collect();
     found
@@ -130,12 +135,8 @@ fn normalize_address(address: &str) -> String {
 /// Matches the host label by label with wildcards, the port exactly, and the path by prefix.
 fn matches_image(address: &str, image: &Reference) -> bool {
     let (host, path) = address.split_once('/').unwrap_or((address, ""));
-    let split = |host: &str| {
-        let (name, port) = host.rsplit_once(':').unwrap_or((host, ""));
-        (name.split('.').map(str::to_owned).collect::<Vec<_>>(), port.to_owned())
-    };
-    let (patterns, pattern_port) = split(host);
-    let (parts, port) = split(&image.registry);
+    let (patterns, pattern_port) = split_host(host);
+    let (parts, port) = split_host(&image.registry);
     port == pattern_port
         && patterns.len() == parts.len()
         && patterns
@@ -145,27 +146,38 @@ fn matches_image(address: &str, image: &Reference) -> bool {
         && image.path.starts_with(path)
 }
 
-/// `*` matches any characters, `?` matches one. A tenant writes the pattern, so this neither
-/// recurses nor tries a position twice.
+/// Splits `a.example:5000` into the labels of the name and the port, which may be empty.
+fn split_host(host: &str) -> (Vec<String>, String) {
+    let (name, port) = host.rsplit_once(':').unwrap_or((host, ""));
+    (name.split('.').map(str::to_owned).collect(), port.to_owned())
+}
+
+/// Returns whether `text` matches the pattern, in which `*` matches any characters and `?` matches
+/// one. A tenant writes the pattern, so this neither recurses nor tries a position twice.
 fn matches_glob(pattern: &[u8], text: &[u8]) -> bool {
-    let fits = |part: &[u8], text: &[u8]| {
-        part.len() == text.len() && part.iter().zip(text).all(|(a, b)| *a == b'?' || a == b)
-    };
+    // The first part must begin the text, and the last part must end it. Each part between them
+    // takes its earliest match, which leaves the most text for the later ones.
     let mut parts = pattern.split(|byte| *byte == b'*');
     let first = parts.next().unwrap_or_default();
-    let Some(last) = parts.next_back() else { return fits(first, text) };
+    let Some(last) = parts.next_back() else { return matches_part(first, text) };
     let Some(end) = text.len().checked_sub(last.len()).filter(|end| *end >= first.len()) else {
         return false;
     };
 
     let mut rest = &text[first.len()..end];
     for part in parts.filter(|part| !part.is_empty()) {
-        let Some(at) = rest.windows(part.len()).position(|window| fits(part, window)) else {
+        let Some(at) = rest.windows(part.len()).position(|window| matches_part(part, window))
+        else {
             return false;
         };
         rest = &rest[at + part.len()..];
     }
-    fits(first, &text[..first.len()]) && fits(last, &text[end..])
+    matches_part(first, &text[..first.len()]) && matches_part(last, &text[end..])
+}
+
+/// Returns whether a part of a pattern, which has no `*`, matches the whole of `text`.
+fn matches_part(part: &[u8], text: &[u8]) -> bool {
+    part.len() == text.len() && part.iter().zip(text).all(|(a, b)| *a == b'?' || a == b)
 }
 
 #[cfg(test)]

@@ -42,9 +42,10 @@ pub(super) async fn ensure(
     name: &str,
     record_event: impl Fn(Event),
 ) -> Result<PresentImage, RuntimeError> {
+    // Find the image and its policy. The Events about a volume's image name no container.
     let volume = name
         .strip_prefix("volume/")
-        .and_then(|name| request.pod.spec.volumes.iter().find(|one| one.name == name));
+        .and_then(|name| request.pod.spec.volumes.iter().find(|volume| volume.name == name));
     let (name, image, policy) = match volume.and_then(|volume| volume.image.as_ref()) {
         Some(source) => ("", source.reference.as_str(), source.pull_policy.as_str()),
         None => {
@@ -56,6 +57,8 @@ pub(super) async fn ensure(
     let inform = |reason, message| record_event(Event::normal(reason, name, message));
     let warn = |reason, message| record_event(Event::warning(reason, name, message));
 
+    // An image that is present needs no pull, unless it was pulled with credentials that this pod
+    // lacks. Otherwise any pod could run the private image of another tenant.
     let inspection = inspect(request, image).await.inspect_err(|error| {
         warn("InspectFailed", format!("Failed to inspect image \"{image}\": {error}"));
     })?;
@@ -75,6 +78,7 @@ pub(super) async fn ensure(
         return Err(RuntimeError::Config(message));
     }
 
+    // A missing pull Secret is only a warning, because the image may be public.
     inform("Pulling", format!("Pulling image \"{image}\""));
     if !inspection.credentials.missing.is_empty() {
         let message = format!(
@@ -95,7 +99,8 @@ pub(super) async fn ensure(
     warn("Failed", format!("Failed to pull image \"{image}\": {error}"));
 
     match inspection.present {
-        // Without a member, nothing could replace the pod.
+        // Without a member, nothing could replace the pod. So the pod may go on with the node's
+        // copy of an image that it has used before, even with the policy `Always`.
         Some(present) if request.offline && has_used(request, image, &present).await => {
             tracing::warn!(
                 image, %error,
@@ -107,6 +112,7 @@ pub(super) async fn ensure(
     }
 }
 
+/// Finds out whether the node has the image, and whether the pod may use that copy.
 async fn inspect(request: &ImageRequest<'_>, image: &str) -> Result<Inspection, RuntimeError> {
     let reference = Reference::parse(image).map_err(RuntimeError::InvalidImage)?;
     let name = reference.to_string();
@@ -155,7 +161,7 @@ async fn pull(
     }
 }
 
-/// Whether the pod has used the image here before. If not, `Always` must still check its
+/// Returns whether the pod has used the image here before. If not, `Always` must still check its
 /// credentials with the registry.
 async fn has_used(request: &ImageRequest<'_>, image: &str, present: &ImageInfo) -> bool {
     let pod = request.pod;
@@ -164,7 +170,7 @@ async fn has_used(request: &ImageRequest<'_>, image: &str, present: &ImageInfo) 
         .volumes
         .iter()
         .filter_map(|volume| volume.image.as_ref())
-        .any(|one| one.reference == image);
+        .any(|source| source.reference == image);
     // After an error the image counts as unused, so the credentials are checked.
     let views = request.runtime.list(Some(&pod.metadata.uid)).await.unwrap_or_default();
     views

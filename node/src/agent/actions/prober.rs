@@ -126,8 +126,11 @@ fn expand_literal_variables(
     command: &[String],
     container: &Container,
 ) -> Result<Vec<String>, ProbeError> {
-    let known: BTreeMap<_, _> =
-        container.env.iter().map(|one| (one.name.clone(), one.value.clone())).collect();
+    let known: BTreeMap<_, _> = container
+        .env
+        .iter()
+        .map(|variable| (variable.name.clone(), variable.value.clone()))
+        .collect();
     let mut budget = Budget::new("the probe's command", crate::limits::PROBE_COMMAND_BYTES_MAX);
     command
         .iter()

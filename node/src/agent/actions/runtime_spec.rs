@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 /// Characters of a host name without a domain.
 const HOSTNAME_MAX: usize = 63;
 
-/// The directory of a pod's container logs below `logs`.
+/// Returns the directory of a pod's container logs below `logs`.
 #[must_use]
 pub(crate) fn log_dir(logs: &Path, pod: &Pod) -> PathBuf {
     logs.join(log_dir_name(&pod.metadata.namespace, &pod.metadata.name, &pod.metadata.uid))
@@ -25,10 +25,15 @@ pub(crate) fn log_dir_name(namespace: &str, name: &str, uid: &str) -> String {
     format!("{namespace}_{name}_{uid}")
 }
 
-/// The spec of the pod's sandbox.
+/// Returns the spec of the pod's sandbox: the namespaces, cgroup and network settings that all its
+/// containers share. The caller adds the address and the runtime handler, which do not follow from
+/// the pod alone.
+///
+/// `attempt` numbers the pod's sandboxes from 0, and `logs` is the node's directory for the logs of
+/// pods.
 ///
 /// # Errors
-/// If the pod's host name is too long for the kernel.
+/// Fails if the pod's host name is too long for the kernel.
 pub(crate) fn sandbox(
     pod: &Pod,
     attempt: u32,
@@ -37,7 +42,10 @@ pub(crate) fn sandbox(
 ) -> Result<SandboxSpec, String> {
     let meta = &pod.metadata;
     let spec = &pod.spec;
+    // `names` are the pod's own names in `/etc/hosts`.
     let (hostname, names) = host_names(pod, &defaults.domain)?;
+
+    // Host ports stay open as long as the sandbox, so only the containers that keep running count.
     let sidecars = spec.init_containers.iter().filter(|container| container.is_sidecar());
     let ports = sidecars.chain(&spec.containers).flat_map(|container| &container.ports);
     Ok(SandboxSpec {
@@ -46,6 +54,7 @@ pub(crate) fn sandbox(
         namespace: meta.namespace.clone(),
         attempt,
         address: None,
+        // An empty name keeps that of the machine.
         hostname: if spec.host_network { String::new() } else { hostname },
         names,
         host_aliases: spec
@@ -57,14 +66,16 @@ pub(crate) fn sandbox(
         host_pid: spec.host_pid,
         host_ipc: spec.host_ipc,
         own_users: spec.host_users == Some(false),
+        // The runtime chooses which of the machine's ids a pod with its own users gets.
         first_host_id: None,
         share_processes: spec.share_process_namespace,
         privileged: spec
             .init_containers
             .iter()
             .chain(&spec.containers)
-            .any(|one| one.security_context.privileged),
+            .any(|container| container.security_context.privileged),
         log_dir: log_dir(logs, pod),
+        // The second value has warnings, which the caller reports.
         dns: resolver::pod_dns(pod, defaults).0,
         cgroup: format!("pod{}", meta.uid),
         limits: pod_limits(pod),
@@ -72,6 +83,7 @@ pub(crate) fn sandbox(
         total_limits: total_limits(pod),
         node_limits: defaults.node_limits,
         runtime_handler: None,
+        // A pod on the host network listens on the machine's ports itself, and needs no forwarding.
         ports: if spec.host_network {
             Vec::new()
         } else {
@@ -89,15 +101,15 @@ pub(crate) fn sandbox(
             .security_context
             .sysctls
             .iter()
-            .map(|one| (sysctl::dotted(&one.name), one.value.clone()))
+            .map(|setting| (sysctl::dotted(&setting.name), setting.value.clone()))
             .collect(),
         labels: meta.labels.clone(),
         annotations: meta.annotations.clone(),
     })
 }
 
-/// The pod's host name, and its names in `/etc/hosts` (kubelet: `GeneratePodHostNameAndDomain`,
-/// `GetNodenameForKernel`).
+/// Returns the pod's host name, and its names in `/etc/hosts` (kubelet:
+/// `GeneratePodHostNameAndDomain`, `GetNodenameForKernel`).
 fn host_names(pod: &Pod, domain: &str) -> Result<(String, Vec<String>), String> {
     let meta = &pod.metadata;
     let spec = &pod.spec;
@@ -127,24 +139,32 @@ pub(crate) struct StartOptions<'a> {
     pub(crate) defaults: &'a PodDefaults,
 }
 
-/// Fails if the expanded command is too large.
+/// Returns the spec for one start of a container. It resolves all of Kubernetes' defaults and
+/// precedences here, so that no runtime has to know them. The caller adds the devices. Fails if the
+/// expanded command is too large.
 pub(crate) fn container(
     pod: &Pod,
     container: &Container,
     start: StartOptions<'_>,
 ) -> Result<ContainerSpec, String> {
+    // Where both security contexts have a setting, the container's own one wins.
     let own = &container.security_context;
-    let all = &pod.spec.security_context;
+    let of_pod = &pod.spec.security_context;
+
+    // The command and the arguments may refer to variables as `$(NAME)`. They share one budget,
+    // because many references to a large variable could otherwise exhaust the agent's memory.
     let known: BTreeMap<String, String> = start.env.iter().cloned().collect();
     let mut budget = crate::pod::budget::Budget::of_container("the container's command", pod);
     let mut expanded = |args: &[String]| -> Result<Vec<String>, String> {
         args.iter().map(|arg| crate::pod::env::expand(arg, &known, &mut budget)).collect()
     };
-    let mut groups = all.supplemental_groups.clone();
-    groups.extend(all.fs_group);
+    let mut groups = of_pod.supplemental_groups.clone();
+    groups.extend(of_pod.fs_group);
     let limits = container_limits(pod, container);
     Ok(ContainerSpec {
         name: container.name.clone(),
+        // These are the restart count, the level of the back-off, and how often all containers of
+        // the pod were restarted together.
         attempt: start.counts.attempt,
         level: start.counts.level,
         round: start.counts.round,
@@ -154,19 +174,20 @@ pub(crate) fn container(
         args: expanded(&container.args)?,
         working_dir: container.working_dir.clone(),
         mounts: start.mounts,
-        user: own.run_as_user.or(all.run_as_user),
-        group: own.run_as_group.or(all.run_as_group),
+        user: own.run_as_user.or(of_pod.run_as_user),
+        group: own.run_as_group.or(of_pod.run_as_group),
         groups,
-        groups_strict: all.supplemental_groups_policy == "Strict",
+        groups_strict: of_pod.supplemental_groups_policy == "Strict",
         target: container.target_container_name.clone(),
-        must_not_be_root: own.run_as_non_root.or(all.run_as_non_root).unwrap_or(false),
+        must_not_be_root: own.run_as_non_root.or(of_pod.run_as_non_root).unwrap_or(false),
         privileged: own.privileged,
         read_only_root: own.read_only_root_filesystem,
         no_new_privileges: own.allow_privilege_escalation == Some(false),
         capabilities_add: own.capabilities.add.clone(),
         capabilities_drop: own.capabilities.drop.clone(),
-        seccomp: own.seccomp_profile.as_ref().or(all.seccomp_profile.as_ref()).map(profile),
+        seccomp: own.seccomp_profile.as_ref().or(of_pod.seccomp_profile.as_ref()).map(profile),
         app_armor: pod.app_armor_profile(container).as_ref().map(profile),
+        // Only a pod with a user namespace gets an unmasked `/proc`.
         unmasked: own.proc_mount == "Unmasked" && pod.spec.host_users == Some(false),
         devices: Vec::new(),
         cpu_shares: limits.cpu_shares,
@@ -196,7 +217,7 @@ fn profile(requested: &SecurityProfile) -> Confinement {
     }
 }
 
-/// The container's `oom_score_adj` (kubelet: `GetContainerOOMScoreAdjust`).
+/// Returns the container's `oom_score_adj` (kubelet: `GetContainerOOMScoreAdjust`).
 fn oom_score(pod: &Pod, container: &Container, memory: u64) -> i32 {
     match qos(pod) {
         Qos::Guaranteed => -997,

@@ -21,7 +21,7 @@ pub struct Dialled {
 /// A node's attempts to find a member that welcomes it.
 #[derive(Default)]
 pub struct MemberSearch {
-    /// In the order of the next attempt.
+    /// The addresses of members, in the order of the next attempt.
     addresses: Vec<String>,
     failures: u32,
     ready: Option<Dialled>,
@@ -72,7 +72,8 @@ pub fn shuffled(mut addresses: Vec<String>) -> Vec<String> {
     addresses
 }
 
-/// A random time between half of `wait` and `wait`, so that nodes do not all reconnect at once.
+/// Returns a random time between half of `wait` and `wait`, so that nodes do not all reconnect at
+/// once.
 fn jitter(wait: Duration) -> Duration {
     let half_ms = wait.as_millis() as u64 / 2;
     Duration::from_millis(half_ms + rt::random() % (half_ms + 1))

@@ -78,13 +78,13 @@ impl NodeIdentity {
         }
     }
 
-    /// Whether the node trusts this CA, or has trusted it.
+    /// Returns whether the node trusts this CA, or has trusted it.
     #[must_use]
     pub fn knows(&self, pin: &AuthorityPin) -> bool {
         pins(&self.authority).contains(pin) || self.retired.contains(&fingerprint(pin))
     }
 
-    /// The value of `retired` when the node trusts the CAs of `authority` (PEM).
+    /// Returns the value of `retired` when the node trusts the CAs of `authority` (PEM).
     pub(super) fn retired_with(&self, authority: &str) -> Vec<String> {
         let trusted = pins(authority);
         let dropped = pins(&self.authority).into_iter().filter(|pin| !trusted.contains(pin));

@@ -28,7 +28,7 @@ pub(crate) struct KnownLog {
 }
 
 impl KnownLog {
-    /// Without a file, the generation is forgotten at a restart.
+    /// Reads the saved generation. Without a file, the generation is forgotten at a restart.
     pub(crate) async fn load(file: Option<GenerationFile>) -> Self {
         let mut generation = 0;
         if let Some(GenerationFile { file, cluster }) = &file {
@@ -77,6 +77,7 @@ impl KnownLog {
         }
     }
 
+    /// Follows the position in the log that a message of the member implies.
     pub(crate) fn note(&mut self, message: &ToNode) {
         match message {
             ToNode::Set { .. } | ToNode::Edit { .. } | ToNode::Gone { .. } | ToNode::Batch(_) => {

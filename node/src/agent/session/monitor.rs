@@ -28,7 +28,7 @@ struct MonitorState {
 }
 
 impl SessionMonitor {
-    /// Takes each message of the member.
+    /// Records what a message says about the session. The caller passes every message.
     pub fn note(&self, message: &ToNode) {
         match message {
             ToNode::Members { check_ms, .. } => {
@@ -46,13 +46,17 @@ impl SessionMonitor {
         }
     }
 
-    /// The message to send before the next report. It saves the member a round trip.
+    /// Returns the message to send before the next report. It saves the member a round trip.
     pub fn receipt(&self) -> Option<FromNode> {
         self.state.lock().revision.take().map(|revision| FromNode::Received { revision })
     }
 
-    /// Returns the connection that replaces `current`. The caller must close that first. `members`
-    /// gives the link addresses to try, and `send` queues a message for the present member.
+    /// Waits until the member has named another or has fallen silent, and returns a connection to
+    /// another member. The present session goes on meanwhile, so a false alarm does not end it. The
+    /// caller must close `current` before it uses the new connection.
+    ///
+    /// `members` gives the link addresses to try, and `send` queues a message for the present
+    /// member.
     pub async fn successor(
         &self,
         sessions: &dyn Sessions,
@@ -60,32 +64,22 @@ impl SessionMonitor {
         members: &(dyn Fn() -> Vec<String> + Sync),
         send: &(dyn Fn(FromNode) + Sync),
     ) -> Dialled {
-        let searching = async || {
-            let mut failures = 0;
-            loop {
-                let mut others = members();
-                others.retain(|address| *address != current.address);
-                if let Ok(next) = dial(sessions, &others).await {
-                    tracing::info!(member = current.address, "the member is silent; leaving it");
-                    return Some(next);
-                }
-                rt::sleep(doubling(MOVE_MAX, failures, RECONNECT_WAIT_MAX)).await;
-                failures += 1;
-            }
-        };
         let after_silence = async {
             loop {
                 let mut silent = 0;
                 while silent < SILENT_CHECKS_MAX {
                     silent = if self.hears(&current.session, send).await { 0 } else { silent + 1 };
                 }
+                // Look for another member, but give up as soon as this one is heard again.
                 let returned = async {
                     while !self.hears(&current.session, send).await {}
                     None
                 };
+                let searching = async { Some(dial_other_member(sessions, current, members).await) };
                 let received = current.session.received();
-                // After a loss of the node's own network, all members answer again.
-                if let Some(next) = rt::race(returned, searching()).await
+                // If the node's own network was down, all members answer again at the same moment.
+                // The node then stays with its member.
+                if let Some(next) = rt::race(returned, searching).await
                     && current.session.received() == received
                 {
                     return next;
@@ -95,7 +89,7 @@ impl SessionMonitor {
         rt::race(self.named_member(sessions), after_silence).await
     }
 
-    /// Whether a packet arrives in the next interval. If not, it may send a ping.
+    /// Returns whether a packet arrives in the next interval. If not, it may send a ping.
     async fn hears(&self, session: &Session, send: &(dyn Fn(FromNode) + Sync)) -> bool {
         let Some(interval) = self.state.lock().interval else {
             self.has_interval.notified().await;
@@ -110,6 +104,7 @@ impl SessionMonitor {
         hears
     }
 
+    /// Waits until the member names another that answers, and returns the connection to that one.
     async fn named_member(&self, sessions: &dyn Sessions) -> Dialled {
         loop {
             self.has_target.notified().await;
@@ -118,6 +113,25 @@ impl SessionMonitor {
                 return next;
             }
         }
+    }
+}
+
+/// Connects to any member but the silent `current` one, and retries until one answers.
+async fn dial_other_member(
+    sessions: &dyn Sessions,
+    current: &Dialled,
+    members: &(dyn Fn() -> Vec<String> + Sync),
+) -> Dialled {
+    let mut failures = 0;
+    loop {
+        let mut others = members();
+        others.retain(|address| *address != current.address);
+        if let Ok(next) = dial(sessions, &others).await {
+            tracing::info!(member = current.address, "the member is silent; leaving it");
+            return next;
+        }
+        rt::sleep(doubling(MOVE_MAX, failures, RECONNECT_WAIT_MAX)).await;
+        failures += 1;
     }
 }
 

@@ -110,6 +110,10 @@ impl Renewal {
 
     /// Renews the certificate if it is due or the CAs have changed. Returns the time until the next
     /// check.
+    ///
+    /// `on_trust` gets the CAs that the member names, and `token_header`, the text with which the
+    /// tokens of the newest key begin. `members` are the addresses at which the node can join again
+    /// after the deletion of its Node.
     async fn check(
         &self,
         session: &Session,
@@ -117,6 +121,9 @@ impl Renewal {
         on_trust: &(impl Fn(ClusterTrust) + Sync),
     ) -> Result<Duration, Box<dyn Error + Send + Sync>> {
         let state = &mut *self.state.lock().await;
+        // The member is asked even if nothing is due, because its answer tells of new CAs and of a
+        // deleted Node. Only a request with a new key gets a certificate, so new CAs lead to a
+        // second request.
         let mut due = node_is_due(&state.identity.certificate, rt::wall());
         let (key, certificate, trust) = loop {
             let key = due.then(|| Key::generate_like(&state.identity.key)).transpose()?;
@@ -141,7 +148,10 @@ impl Renewal {
             let authority = Some(trust.authority.clone());
             self.replace(&mut state.identity, key, certificate, authority)?;
         }
+
+        // The Node exists, so the join token must not bring it back after a later deletion.
         state.token = None;
+        // Such a deletion is then logged again.
         state.deleted = false;
 
         let before = state.token_header.replace(trust.token_header.clone());
@@ -151,11 +161,14 @@ impl Renewal {
             // The next request tells the member that the node no longer needs the old CA.
             return Ok(CERTIFICATE_ASK_FIRST);
         }
-        // A new certificate is due if this machine's clock and the member's differ.
+        // Even a certificate that was just issued can be due, if this machine's clock differs from
+        // the member's. The node then asks again sooner.
         let due = node_is_due(&state.identity.certificate, rt::wall());
         Ok(if due { CERTIFICATE_ASK_AGAIN } else { CERTIFICATE_ASK_EVERY })
     }
 
+    /// Switches to a new certificate and saves it. It refuses to go back to an older CA, which a
+    /// member with an outdated view could offer.
     fn replace(
         &self,
         identity: &mut NodeIdentity,
@@ -172,7 +185,7 @@ impl Renewal {
         let retired = identity.retired_with(&authority);
         let key = key.private_pem;
         let renewed = NodeIdentity { authority, certificate, key, retired, ..identity.clone() };
-        // First, because it refuses an unusable certificate.
+        // The sessions get the identity before it is saved, because they refuse an unusable one.
         self.sessions.renew(&renewed.identity())?;
         self.store.save(&renewed)?;
         *identity = renewed;

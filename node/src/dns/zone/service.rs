@@ -23,7 +23,7 @@ pub(super) enum Selection<'a> {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum ServiceNames {
-    /// `None` if the name is an IP address, or too long.
+    /// The target of an ExternalName Service; `None` if it is an IP address, or too long.
     External(Option<String>),
     Headless(Vec<Group>),
     Proxied {
@@ -37,7 +37,7 @@ pub(super) enum ServiceNames {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Group {
     ports: Vec<Port>,
-    /// Sorted.
+    /// The endpoints, sorted so that a binary search finds a label.
     hosts: Vec<Host>,
 }
 
@@ -47,7 +47,7 @@ type Host = (String, IpAddr);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Port {
     name: String,
-    /// In lower case.
+    /// The protocol, in lower case.
     protocol: String,
     number: u16,
 }
@@ -84,7 +84,7 @@ impl ServiceNames {
         self.groups().iter().flat_map(|group| &group.hosts)
     }
 
-    /// The addresses or the alias; `None` if the name does not exist.
+    /// Returns the addresses or the alias, or `None` if the name does not exist.
     pub(super) fn records(&self, selection: Selection<'_>) -> Option<Vec<RecordData>> {
         let addresses: BTreeSet<IpAddr> = match (self, selection) {
             (Self::External(target), Selection::All) => {
@@ -105,7 +105,8 @@ impl ServiceNames {
         (!addresses.is_empty()).then(|| addresses.into_iter().map(RecordData::Address).collect())
     }
 
-    /// See `Zone::service_records`. `name` is the Service's own.
+    /// Returns at most `limit` SRV records for the selection. `name` is the Service's own name, and
+    /// `rotation` chooses the first endpoint.
     pub(super) fn service_records(
         &self,
         selection: Selection<'_>,
@@ -148,8 +149,8 @@ impl ServiceNames {
 /// How often an SRV record is normally repeated: for three protocols and two IP families.
 const DUPLICATES_MAX: usize = 6;
 
-/// The distinct SRV records for `targets`, each an endpoint's label and a port. As in CoreDNS, all
-/// `pairs` of an address and a port share a weight of 100.
+/// Returns the distinct SRV records for `targets`, each an endpoint's label and a port. As in
+/// CoreDNS, all `pairs` of an address and a port share a weight of 100.
 fn weighted<'a>(
     targets: impl Iterator<Item = (Option<&'a str>, u16)>,
     pairs: usize,
@@ -207,7 +208,9 @@ fn groups(slices: &[EndpointSlice<'_>]) -> Vec<Group> {
         let ports = ports.filter_map(|port| Port::new(port.name(), port.protocol(), port.port()));
         let hosts = groups.entry(ports.collect()).or_default();
         // With `publishNotReadyAddresses`, the controller marks all endpoints as ready.
-        for endpoint in slice.endpoints().iter().filter(|e| e.conditions().ready() != Some(false)) {
+        for endpoint in
+            slice.endpoints().iter().filter(|endpoint| endpoint.conditions().ready() != Some(false))
+        {
             // A slice of the type FQDN has names, which get no records.
             let addresses = endpoint.addresses().iter().filter_map(|ip| ip.parse().ok());
             hosts.extend(addresses.map(|address| (label(endpoint.hostname(), address), address)));
@@ -217,7 +220,7 @@ fn groups(slices: &[EndpointSlice<'_>]) -> Vec<Group> {
     groups.into_iter().map(group).collect()
 }
 
-/// The host name of an endpoint, or else its address with dashes.
+/// Returns the host name of an endpoint, or else its address with dashes.
 fn label(hostname: &str, address: IpAddr) -> String {
     if is_valid_name(hostname) {
         return hostname.to_ascii_lowercase();

@@ -9,7 +9,8 @@ use consensus::MembershipEntry;
 use std::collections::BTreeMap;
 use store::view::View;
 
-/// The endpoints of the Service `kubernetes` are compared with the membership elsewhere.
+/// Checks that the membership has the present addresses of each member. The endpoints of the
+/// Service `kubernetes` are compared with the membership elsewhere.
 pub(super) fn check_membership(harness: &Harness, all: &[MembershipEntry]) -> Result<(), String> {
     for real in harness.members().into_iter().map(|member| harness.info(member)) {
         if !all.iter().any(|entry| (&entry.info.link, &entry.info.api) == (&real.link, &real.api)) {
@@ -42,7 +43,7 @@ pub(super) fn check(harness: &Harness, view: &View) -> Result<(), String> {
     if harness.scenario.from.is_none() { check_ranges(view, &network) } else { Ok(()) }
 }
 
-/// `real` has the address of each node's machine.
+/// Checks each Node's InternalIP against `real`, which has the address of each node's machine.
 fn check_internal_ips(view: &View, real: &BTreeMap<String, String>) -> Result<(), String> {
     for node in view.list("nodes", None) {
         let name = &*node.key.name;
@@ -57,11 +58,13 @@ fn check_internal_ips(view: &View, real: &BTreeMap<String, String>) -> Result<()
 fn check_ranges(view: &View, network: &ClusterNetwork) -> Result<(), String> {
     for node in view.list("nodes", None) {
         let range = range_and_address(&node.value()).0;
-        if !Cidr::parse(&range).is_ok_and(|one| network.pod_addresses().contains(&one.gateway())) {
+        if !Cidr::parse(&range)
+            .is_ok_and(|range| network.pod_addresses().contains(&range.gateway()))
+        {
             return Err(format!("{} has the podCIDR {range:?}, outside the pod range", node.key));
         }
     }
-    for address in view.list("ipaddresses.networking.k8s.io", None).map(|one| &one.key.name) {
+    for address in view.list("ipaddresses.networking.k8s.io", None).map(|object| &object.key.name) {
         if !address.parse().is_ok_and(|ip| Cidr::from(network.services).holds(ip)) {
             return Err(format!("the cluster IP {address} is outside the Service range"));
         }

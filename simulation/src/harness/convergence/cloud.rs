@@ -8,7 +8,10 @@ use api::volume_binding::local_path;
 use serde_json::json;
 use store::view::View;
 
+/// Compares the cloud's machines and load balancers with the Nodes and Services. It looks in both
+/// directions, so it finds a load balancer that has leaked as well as one that is missing.
 pub(super) fn check_cloud(view: &View, cloud: &SimulatedCloud) -> Result<(), String> {
+    // A late call could still change the cloud after the comparison.
     if cloud.has_late_calls() {
         return Err("a call is still on its way to the cloud".into());
     }
@@ -18,13 +21,18 @@ pub(super) fn check_cloud(view: &View, cloud: &SimulatedCloud) -> Result<(), Str
     ids.sort_unstable();
 
     let is_on = Part::LoadBalancer.choice(view.get_key(&parts::key())) == Choice::Builtin;
+
+    // Each Service takes its load balancer out of `left`. Those that remain belong to no Service.
     let mut left = cloud.load_balancers();
     for object in view.list("services", None) {
         let key = &object.key;
         let service = object.value();
         let spec = &service["spec"];
         let entries = items(&service, "/status/loadBalancer/ingress");
-        if !is_on || spec["type"] != "LoadBalancer" || !spec["loadBalancerClass"].is_null() {
+        let needs_balancer =
+            is_on && spec["type"] == "LoadBalancer" && spec["loadBalancerClass"].is_null();
+        if !needs_balancer {
+            // A Service with a class may have addresses from another implementation.
             if object.facet.finalizers
                 || (!entries.is_empty() && spec["loadBalancerClass"].is_null())
             {
@@ -32,13 +40,18 @@ pub(super) fn check_cloud(view: &View, cloud: &SimulatedCloud) -> Result<(), Str
             }
             continue;
         }
+        // `found` is the load balancer as the cloud reports it, and `asked` is its requested spec.
         let Some((found, asked)) = left.remove(&object.uid.to_string()) else {
             return Err(format!("{key} has no load balancer"));
         };
+
+        // The load balancer must have the Service's ports, lead to all machines, and have the
+        // addresses that the Service's status shows.
         let ports = asked.ports.iter().map(|port| json!([port.port, port.node_port]));
         let wanted =
             items(spec, "/ports").iter().map(|port| json!([port["port"], port["nodePort"]]));
-        let mut targets: Vec<&str> = asked.targets.iter().map(|one| &*one.instance_id).collect();
+        let mut targets: Vec<&str> =
+            asked.targets.iter().map(|target| &*target.instance_id).collect();
         targets.sort_unstable();
         let addresses = entries.iter().map(|entry| text(entry, "/ip"));
         if !ports.eq(wanted) || targets != ids || !addresses.eq(&found.addresses) {

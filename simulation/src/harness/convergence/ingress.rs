@@ -13,6 +13,9 @@ use store::view::View;
 
 const INGRESSES: &str = "ingresses.networking.k8s.io";
 
+/// Checks that one proxy serves each Ingress of the workload, with the right pods, certificate and
+/// addresses. It sends requests to the proxy and does not read its table, so that a mistake in
+/// building the table cannot hide itself.
 pub(super) fn check_ingress(
     view: &View,
     keys: &Keys,
@@ -25,6 +28,9 @@ pub(super) fn check_ingress(
     {
         return Ok(());
     }
+
+    // If several Ingresses name the same host or path, the oldest wins. So only the first one for
+    // each is compared with the proxy.
     let mut ingresses: Vec<_> = view.list(INGRESSES, Some(NAMESPACE)).collect();
     ingresses.sort_by_key(|ingress| ingress.created);
     let mut hosts = BTreeSet::new();
@@ -35,6 +41,9 @@ pub(super) fn check_ingress(
         let [proxy] = proxies else { return Err(format!("{} proxies serve {key}", proxies.len())) };
         let host = text(&value, "/spec/rules/0/host");
         let rule = &value["spec"]["rules"][0]["http"]["paths"][0];
+
+        // A host belongs to one namespace. If the competing namespace has it, this Ingress is not
+        // served, but a namespace without Ingresses must have given it up.
         let claim = view.get(HOST_CLAIMS, "", host).map(|claim| claim.value()).unwrap_or_default();
         if text(&claim, "/spec/namespace") == OTHER_NAMESPACE {
             if view.count(INGRESSES, Some(OTHER_NAMESPACE)) == 0 {
@@ -48,12 +57,14 @@ pub(super) fn check_ingress(
         if hosts.insert(host.to_owned()) {
             check_certificate(view, keys, proxy, host, &value)?;
         }
+
+        // The status of an Ingress repeats the addresses of the proxy's Service.
         let service = view
             .get("services", PROXY_NAMESPACE, PROXY_NAME)
-            .map(|one| one.value())
+            .map(|service| service.value())
             .unwrap_or_default();
         let addresses =
-            |object| items(object, "/status/loadBalancer/ingress").iter().map(|one| &one["ip"]);
+            |object| items(object, "/status/loadBalancer/ingress").iter().map(|entry| &entry["ip"]);
         if !addresses(&value).eq(addresses(&service)) {
             return Err(format!("{key} does not have the proxy's addresses: {}", value["status"]));
         }
@@ -64,7 +75,7 @@ pub(super) fn check_ingress(
     Ok(())
 }
 
-/// Requests reach exactly the ready pods of the rule's Service.
+/// Checks that requests reach exactly the ready pods of the rule's Service.
 fn check_rule(
     view: &View,
     proxy: &SimulatedIngress,
@@ -82,8 +93,9 @@ fn check_rule(
     if expected.is_empty() {
         expected.insert(Err(503));
     }
-    let reached: BTreeSet<_> =
-        (0..=expected.len()).map(|_| proxy.get(host, path).map(|one| one.to_string())).collect();
+    let reached: BTreeSet<_> = (0..=expected.len())
+        .map(|_| proxy.get(host, path).map(|endpoint| endpoint.to_string()))
+        .collect();
     if reached == expected {
         Ok(())
     } else {
@@ -91,7 +103,8 @@ fn check_rule(
     }
 }
 
-/// A valid certificate is served. An invalid one has an Event that says what is served instead.
+/// Checks that a valid certificate is served. An invalid one must have an Event that says what is
+/// served instead.
 fn check_certificate(
     view: &View,
     keys: &Keys,

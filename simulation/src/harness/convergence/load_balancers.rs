@@ -28,7 +28,7 @@ pub(super) fn check_load_balancers(
         let service = object.value();
         let entries = items(&service, "/status/loadBalancer/ingress");
         let foreign = !service["spec"]["loadBalancerClass"].is_null()
-            || entries.iter().any(|one| one["ports"].is_null());
+            || entries.iter().any(|entry| entry["ports"].is_null());
         match (foreign, on && service["spec"]["type"] == "LoadBalancer", entries.is_empty()) {
             (false, false, false) => {
                 return Err(format!("{key} still has the addresses of a load balancer"));
@@ -47,7 +47,8 @@ pub(super) fn check_load_balancers(
     leaked.map_or(Ok(()), |holder| Err(format!("{holder} holds a port but has no address")))
 }
 
-/// Whether the Service reports a refused port, and one of its ports is in fact reserved or claimed.
+/// Returns whether the Service reports a refused port, and one of its ports is in fact reserved or
+/// claimed.
 fn is_refused(view: &View, service: &Value) -> bool {
     let Some(condition) = conditions::find(service, CONDITION) else { return false };
     let claim =
@@ -56,6 +57,7 @@ fn is_refused(view: &View, service: &Value) -> bool {
         || items(service, "/spec/ports").iter().any(|port| view.get_key(&claim(port)).is_some())
 }
 
+/// Checks that an outside client reaches the Service's ready pods at one address of its status.
 fn check_address(
     view: &View,
     nodes: &BTreeMap<String, SimulatedServices>,
@@ -72,13 +74,18 @@ fn check_address(
         return Err(format!("no node has the load balancer address {address}"));
     };
     let open = items(service, "/spec/loadBalancerSourceRanges").is_empty();
-    let Some(pods) = ready_pods(view, service).filter(|_| open) else { return Ok(()) };
+    if !open {
+        return Ok(());
+    }
+    let Some(pods) = ready_pods(view, service) else { return Ok(()) };
     let policy = &service["spec"]["externalTrafficPolicy"];
     if policy == "Local" && !pods.is_empty() && !pods.values().any(|on| on == node.0) {
         return Err(format!("{address} is a load balancer address, but its node has no endpoint"));
     }
     let refused = |port: &u16| {
-        items(entry, "/ports").iter().any(|one| one["port"] == *port && !one["error"].is_null())
+        items(entry, "/ports")
+            .iter()
+            .any(|status| status["port"] == *port && !status["error"].is_null())
     };
     tcp_ports(service)
         .filter(|port| !refused(port))

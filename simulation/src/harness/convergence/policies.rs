@@ -47,6 +47,7 @@ struct Cluster {
 }
 
 impl Cluster {
+    /// Checks that the node's table isolates the right pods, and decides their connections rightly.
     fn compare(&self, node: &str, table: &PolicyTable) -> Result<(), String> {
         let mut isolated = BTreeSet::new();
         for (address, pod) in self.pods.iter().filter(|(_, pod)| pod["spec"]["nodeName"] == node) {
@@ -77,7 +78,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The addresses of all pods, of another host, and at the bounds of the table's sets.
+    /// Returns the addresses of all pods, of another host, and at the bounds of the table's sets.
     fn addresses(&self, table: &PolicyTable) -> BTreeSet<Ipv4Addr> {
         let ranges = table.peers.iter().flat_map(|peers| peers.as_slice());
         let bounds = ranges.flat_map(|&(a, b)| [a.wrapping_sub(1), a, b, b.wrapping_add(1)]);
@@ -96,12 +97,12 @@ impl Cluster {
         let name = if direction == Direction::Ingress { "Ingress" } else { "Egress" };
         self.policies.iter().filter(move |policy| {
             policy["metadata"]["namespace"] == pod["metadata"]["namespace"]
-                && items(policy, "/spec/policyTypes").iter().any(|one| one == name)
+                && items(policy, "/spec/policyTypes").iter().any(|kind| kind == name)
                 && selects(&policy["spec"]["podSelector"], pod)
         })
     }
 
-    /// Whether a policy of the isolated end allows the connection.
+    /// Returns whether a policy of the isolated end allows the connection.
     fn allows(&self, direction: Direction, connection: Connection) -> bool {
         let (pod, peer, rules, peers) = match direction {
             Direction::Ingress => (connection.to, connection.from, "/spec/ingress", "/from"),
@@ -112,7 +113,8 @@ impl Cluster {
                 let peers = items(rule, peers);
                 let ports = items(rule, "/ports");
                 (ports.is_empty() || ports.iter().any(|port| self.is_port(port, connection)))
-                    && (peers.is_empty() || peers.iter().any(|one| self.is_peer(policy, one, peer)))
+                    && (peers.is_empty()
+                        || peers.iter().any(|entry| self.is_peer(policy, entry, peer)))
             })
         })
     }
@@ -129,7 +131,9 @@ impl Cluster {
             None => *name == policy["metadata"]["namespace"],
             Some(selector) => {
                 let mut all = self.namespaces.iter();
-                all.any(|one| one["metadata"]["name"] == *name && selects(selector, one))
+                all.any(|namespace| {
+                    namespace["metadata"]["name"] == *name && selects(selector, namespace)
+                })
             }
         };
         in_namespace && peer.get("podSelector").is_none_or(|selector| selects(selector, pod))
@@ -142,10 +146,10 @@ impl Cluster {
             Value::String(name) => {
                 let pod = self.pods.get(&connection.to).into_iter();
                 let containers = pod.flat_map(|pod| items(pod, "/spec/containers"));
-                containers.flat_map(|container| items(container, "/ports")).any(|one| {
-                    one["name"] == *name
-                        && one["containerPort"] == number
-                        && one["protocol"] == port["protocol"]
+                containers.flat_map(|container| items(container, "/ports")).any(|declared| {
+                    declared["name"] == *name
+                        && declared["containerPort"] == number
+                        && declared["protocol"] == port["protocol"]
                 })
             }
             first => {
@@ -157,7 +161,8 @@ impl Cluster {
     }
 }
 
-/// Each connection of an isolated pod in that direction, on the ports that the workload uses.
+/// Returns each connection of an isolated pod in that direction, on the ports that the workload
+/// uses.
 fn connections(
     isolated: &BTreeSet<(Direction, Ipv4Addr)>,
     peers: &BTreeSet<Ipv4Addr>,

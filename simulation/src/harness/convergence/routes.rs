@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 use store::view::View;
 
 /// Reports the first pod outside its node's range, or the first machine with wrong routes.
+/// `machines` has the routes that each node's agent has applied, if any.
 pub(super) fn check_routes(
     view: &View,
     machines: &BTreeMap<String, Option<DesiredRoutes>>,
 ) -> Result<(), String> {
+    // Routes lead to ranges, so a pod is reachable only with an address from its node's range.
     for pod in
         view.list("pods", None).filter(|pod| pod.facet.field("status.phase") == Some("Running"))
     {
@@ -29,6 +31,9 @@ pub(super) fn check_routes(
             ));
         }
     }
+
+    // The Nodes say which routes there should be. Both they and each machine's routes are ordered
+    // by name, so the lists can be compared directly. A machine without a Node is not checked.
     let nodes: BTreeMap<String, (String, String)> = view
         .list("nodes", None)
         .map(|node| (node.key.name.to_string(), range_and_address(&node.value())))

@@ -29,7 +29,7 @@ pub(super) fn check_services(
         let node = view.get("nodes", "", name).map(|node| node.value()).unwrap_or_default();
         let (range, address) = range_and_address(&node);
         let dns_address =
-            Cidr::parse(&range).ok().filter(|_| dns_is_off).map(|range| range.gateway());
+            if dns_is_off { Cidr::parse(&range).ok().map(|range| range.gateway()) } else { None };
         let host = Host { address: address.parse().ok(), dns_address, ..Host::from(name.as_str()) };
         let needed = slices
             .iter()
@@ -44,12 +44,13 @@ pub(super) fn check_services(
     Ok(())
 }
 
-/// An endpoint that is not ready gets no connections, so no other check would notice it.
+/// Checks that the controller's slices name no deleted pod. An endpoint that is not ready gets no
+/// connections, so no other check would notice it.
 fn check_pods_exist(view: &View, slice: &Object, value: &Value) -> Result<(), String> {
     let mut pods = items(value, "/endpoints")
         .iter()
-        .filter(|one| one["targetRef"]["kind"] == "Pod")
-        .map(|one| text(one, "/targetRef/name"));
+        .filter(|endpoint| endpoint["targetRef"]["kind"] == "Pod")
+        .map(|endpoint| text(endpoint, "/targetRef/name"));
     let is_managed = slice.facet.label("endpointslice.kubernetes.io/managed-by")
         == Some("endpointslice-controller.k8s.io");
     match pods.find(|name| view.get("pods", &slice.key.namespace, name).is_none()) {
@@ -94,7 +95,8 @@ pub(super) fn ready_pods(view: &View, service: &Value) -> Option<BTreeMap<String
     Some(ready.map(|pod| (field(pod, "status.podIP"), field(pod, "spec.nodeName"))).collect())
 }
 
-/// The Service's TCP ports, except those with a named target port, which not every pod may have.
+/// Returns the Service's TCP ports, except those with a named target port, which not every pod may
+/// have.
 pub(super) fn tcp_ports(service: &Value) -> impl Iterator<Item = u16> {
     let ports = items(service, "/spec/ports")
         .iter()
@@ -123,6 +125,8 @@ pub(super) fn check_connection(
     }
 }
 
+/// Checks that the Service's slices list exactly its ready pods, and that its cluster IP leads to
+/// them on every node.
 fn check_addresses(
     view: &View,
     service: &Object,

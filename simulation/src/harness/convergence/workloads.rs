@@ -10,15 +10,6 @@ use store::view::View;
 /// Returns the objects that have not converged: tainted nodes, terminating namespaces, unready
 /// workloads and pods.
 pub(crate) fn unconverged(view: &View) -> BTreeSet<Uid> {
-    let unready = |pod: &Object| {
-        if is_terminated(pod) {
-            return false;
-        }
-        let value = pod.value();
-        let mut conditions = value["status"]["conditions"].as_array().into_iter().flatten();
-        let ready = conditions.any(|one| one["type"] == "Ready" && one["status"] == "True");
-        !ready || pod.facet.deleting.is_some() || value["status"]["phase"] != "Running"
-    };
     let unconverged = |object: &&Object| match &*object.key.resource {
         "nodes" => !ready(object),
         "namespaces" => object.facet.deleting.is_some(),
@@ -29,29 +20,41 @@ pub(crate) fn unconverged(view: &View) -> BTreeSet<Uid> {
         "jobs.batch" => check_job(&object.value()).is_err(),
         "statefulsets.apps" => check_stateful_set(view, object).is_err(),
         "persistentvolumes" => awaits_reclaim(object),
-        "pods" => unready(object),
+        "pods" => is_unconverged_pod(object),
         _ => in_deleted_namespace(view, object),
     };
     view.all().map(|object| &**object).filter(unconverged).map(|object| object.uid).collect()
 }
 
-/// Whether a volume has been released, and its policy is to delete or recycle it.
+/// Returns whether a pod has neither terminated, nor runs and is ready.
+fn is_unconverged_pod(pod: &Object) -> bool {
+    if is_terminated(pod) {
+        return false;
+    }
+    let value = pod.value();
+    let mut conditions = value["status"]["conditions"].as_array().into_iter().flatten();
+    let ready =
+        conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
+    !ready || pod.facet.deleting.is_some() || value["status"]["phase"] != "Running"
+}
+
+/// Returns whether a volume has been released, and its policy is to delete or recycle it.
 pub(crate) fn awaits_reclaim(volume: &Object) -> bool {
     let volume = volume.value();
     matches!(volume["status"]["phase"].as_str(), Some("Released" | "Failed"))
         && volume["spec"]["persistentVolumeReclaimPolicy"] != "Retain"
 }
 
-/// Whether the object's namespace was deleted.
+/// Returns whether the object's namespace was deleted.
 pub(crate) fn in_deleted_namespace(view: &View, object: &Object) -> bool {
     !object.key.namespace.is_empty() && view.get("namespaces", "", &object.key.namespace).is_none()
 }
 
-/// Whether a node is ready and has no taints.
+/// Returns whether a node is ready and has no taints.
 pub(crate) fn ready(node: &Object) -> bool {
     let value = node.value();
     let mut conditions = value["status"]["conditions"].as_array().into_iter().flatten();
-    conditions.any(|one| one["type"] == "Ready" && one["status"] == "True")
+    conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
         && value["spec"]["taints"].as_array().is_none_or(Vec::is_empty)
 }
 
@@ -61,13 +64,13 @@ pub(crate) fn check_deployment(deployment: &Value) -> Result<(), String> {
     let spec = &deployment["spec"];
     let status = &deployment["status"];
     let wanted = spec["replicas"].as_u64().unwrap_or(1);
-    let is = |member: &str| status[member].as_u64().unwrap_or(0);
+    let is = |field: &str| status[field].as_u64().unwrap_or(0);
     let all = ["replicas", "updatedReplicas", "readyReplicas", "availableReplicas"];
     let current =
         status["observedGeneration"] == meta["generation"] && meta["deletionTimestamp"].is_null();
     let is_failing =
         is("unavailableReplicas") > 0 || conditions::find(deployment, "ReplicaFailure").is_some();
-    if current && all.iter().all(|member| is(member) == wanted) && !is_failing {
+    if current && all.iter().all(|field| is(field) == wanted) && !is_failing {
         return Ok(());
     }
     Err(format!("deployment {}/{} wants {wanted}: {status}", meta["namespace"], meta["name"]))
@@ -76,31 +79,35 @@ pub(crate) fn check_deployment(deployment: &Value) -> Result<(), String> {
 /// Checks that a Deployment's newest ReplicaSet has its template. Without replicas, the status is
 /// complete even while a webhook refuses that ReplicaSet.
 pub(crate) fn check_newest_set(view: &View, deployment: &Object) -> Result<(), String> {
-    let version = |mut object: Value| {
-        let revision =
-            object["metadata"]["annotations"]["deployment.kubernetes.io/revision"].take();
-        let template = &mut object["spec"]["template"];
-        if let Some(labels) = template["metadata"]["labels"].as_object_mut() {
-            labels.remove("pod-template-hash");
-        }
-        let metadata = ["labels", "annotations"].map(|field| template["metadata"][field].take());
-        (revision, metadata, template["spec"].take())
-    };
     let is_paused = deployment.value_at(&["spec", "paused"]) == true;
-    let wanted = version(deployment.value());
-    if is_paused || view.list_by_owner(deployment.uid).any(|set| version(set.value()) == wanted) {
+    let wanted = template_version(deployment.value());
+    if is_paused
+        || view.list_by_owner(deployment.uid).any(|set| template_version(set.value()) == wanted)
+    {
         return Ok(());
     }
     Err(format!("{} has no ReplicaSet with its template and revision", deployment.key))
 }
 
+/// Returns what a Deployment and its newest ReplicaSet have in common: the revision, and the
+/// template's labels, annotations and spec. Only the ReplicaSet has the label with the hash.
+fn template_version(mut object: Value) -> (Value, [Value; 2], Value) {
+    let revision = object["metadata"]["annotations"]["deployment.kubernetes.io/revision"].take();
+    let template = &mut object["spec"]["template"];
+    if let Some(labels) = template["metadata"]["labels"].as_object_mut() {
+        labels.remove("pod-template-hash");
+    }
+    let metadata = ["labels", "annotations"].map(|field| template["metadata"][field].take());
+    (revision, metadata, template["spec"].take())
+}
+
 /// Checks that a ReplicaSet's status is up to date, and that all desired replicas are available.
 pub(crate) fn check_replica_set(set: &Value) -> Result<(), String> {
     let wanted = set["spec"]["replicas"].as_u64().unwrap_or(1);
-    let is = |member: &str| set["status"][member].as_u64().unwrap_or(0);
+    let is = |field: &str| set["status"][field].as_u64().unwrap_or(0);
     let all = ["replicas", "readyReplicas", "availableReplicas"];
     let current = set["status"]["observedGeneration"] == set["metadata"]["generation"];
-    if current && all.iter().all(|member| is(member) == wanted) {
+    if current && all.iter().all(|field| is(field) == wanted) {
         return Ok(());
     }
     Err(format!(
@@ -109,7 +116,8 @@ pub(crate) fn check_replica_set(set: &Value) -> Result<(), String> {
     ))
 }
 
-/// A ReplicaSet's status can be outdated, if its controller waits to repeat a failed write.
+/// Checks that a ReplicaSet really has its pods. Its status can be outdated, if its controller
+/// waits to repeat a failed write.
 pub(crate) fn check_pod_count(view: &View, set: &Object) -> Result<(), String> {
     let pods = view.list_by_owner(set.uid).filter(|pod| !is_terminated(pod)).count() as u64;
     if pods < set.value_at(&["spec", "replicas"]).as_u64().unwrap_or(1) {
@@ -118,7 +126,7 @@ pub(crate) fn check_pod_count(view: &View, set: &Object) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a pod has terminated, has released its address, and has no finalizer. With
+/// Returns whether a pod has terminated, has released its address, and has no finalizer. With
 /// `restartPolicy: Always`, only an eviction or a shutdown may have ended it.
 pub(crate) fn is_terminated(pod: &Object) -> bool {
     let is_terminated = matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"));
@@ -138,10 +146,10 @@ pub(crate) fn check_job(job: &Value) -> Result<(), String> {
     let meta = &job["metadata"];
     let spec = &job["spec"];
     let status = &job["status"];
-    let is = |member: &str| status[member].as_u64().unwrap_or(0);
+    let is = |field: &str| status[field].as_u64().unwrap_or(0);
     let holds = |kind: &str| {
         let mut conditions = status["conditions"].as_array().into_iter().flatten();
-        conditions.any(|one| one["type"] == kind && one["status"] == "True")
+        conditions.any(|condition| condition["type"] == kind && condition["status"] == "True")
     };
     let parallelism = spec["parallelism"].as_u64().unwrap_or(1);
     let wanted = match spec["completions"].as_u64() {
@@ -175,13 +183,13 @@ pub(crate) fn check_stateful_set(view: &View, set: &Object) -> Result<(), String
     let start = spec["ordinals"]["start"].as_u64().unwrap_or(0);
     let differs =
         |error: &str| Err(format!("{} wants {wanted} from {start} on, {error}: {status}", set.key));
-    let is = |member: &str| status[member].as_u64().unwrap_or(0);
+    let is = |field: &str| status[field].as_u64().unwrap_or(0);
     let current = status["observedGeneration"] == value["metadata"]["generation"]
         && set.facet.deleting.is_none();
     if !current
         || !["replicas", "readyReplicas", "availableReplicas"]
             .iter()
-            .all(|member| is(member) == wanted)
+            .all(|field| is(field) == wanted)
     {
         return differs("but its status differs");
     }

@@ -15,9 +15,9 @@ use std::sync::Arc;
 /// Whether the indexer has more to do at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// Call `step` again.
+    /// More work is waiting, so call `step` again.
     Behind,
-    /// Call it after a pause.
+    /// No work is waiting, so call `step` after a pause.
     Idle,
 }
 
@@ -25,8 +25,9 @@ pub enum Progress {
 pub struct Indexer {
     history: History,
     index: Arc<Index>,
-    /// `None` at the start, and after an error.
+    /// The writer of the open index. It is `None` at the start, and after an error.
     writer: Option<RowWriter>,
+    /// Whether the next `open` must delete the stored rows and begin again.
     must_clear: bool,
     /// The entries that are being indexed, and the view after them.
     taken: Queue,
@@ -67,7 +68,10 @@ impl Indexer {
         stepped
     }
 
+    /// Opens the index if necessary, adds one batch of entries, and lets readers use them.
     fn try_step(&mut self) -> Result<Progress, IndexError> {
+        // Entries that were taken earlier are finished first. While a replay runs, it can supply
+        // them too, so they may be dropped for newer ones.
         if self.taken.entries.is_empty() || self.replay.is_some() {
             self.taken = self.index.queue().take();
         }
@@ -80,6 +84,8 @@ impl Indexer {
             Some(writer) => writer,
             None => self.open()?,
         };
+        // An index grows only at its end. So it is rebuilt if retention has passed that end, or if
+        // the history now begins earlier.
         if !self.follow_retention(&mut writer)? || self.has_earlier_history(&writer.summary) {
             self.must_clear = true;
             self.close();
@@ -212,6 +218,10 @@ impl Indexer {
     }
 
     /// Adds one batch of the entries up to that of `target`.
+    ///
+    /// The effects of an entry usually come from the state machine's queue. After a restart, or if
+    /// the queue has overflowed, a replay of the log computes them again. Returns `Behind` if the
+    /// batch is full, and `Idle` if no further entry can be indexed now.
     fn add_entries(
         &mut self,
         writer: &mut RowWriter,
@@ -222,6 +232,7 @@ impl Indexer {
         while items < INDEX_BATCH_ITEMS {
             let next = writer.summary.next;
             let entries = &mut self.taken.entries;
+            // Drop the queued entries that are indexed already.
             while entries.front().is_some_and(|entry| entry.index < next) {
                 entries.pop_front();
             }
@@ -229,9 +240,12 @@ impl Indexer {
                 self.replay = None;
                 return Ok(Progress::Idle);
             }
-            // The leader may apply an entry before its own disk has it.
+
+            // A row needs the entry's offset in its file, and the leader may apply an entry before
+            // its own disk has it.
             let Some(offset) = reader.offset_of(next)? else { return Ok(Progress::Idle) };
 
+            // The queue has the entry, so any replay has caught up and can free its state.
             if let Some(entry) = entries.front().filter(|entry| entry.index == next) {
                 let (frame, chain) = reader.entry_and_chain(next)?.ok_or(IndexError::NotCovered)?;
                 writer.add(entry, &frame, chain, offset);
@@ -240,8 +254,11 @@ impl Indexer {
                 continue;
             }
 
+            // The queue lacks the entry. A replay starts at the nearest kept state, so it may first
+            // fold entries that are indexed already. They count as work, but add no rows.
             let replay = match &mut self.replay {
                 Some(replay) => replay,
+                // The empty state has the index 0 too, so `max(1)` lets it serve for entry 0.
                 empty => empty.insert(self.history.replay_from(&|view| view.index < next.max(1))?),
             };
             replay.extend(target.index);

@@ -15,6 +15,7 @@ pub(crate) struct Postings {
     after: Revision,
     /// The newest revision that is not read yet.
     through: Revision,
+    /// The changes that were read from the index and not returned yet, newest first.
     ahead: VecDeque<Posting>,
     /// The rows of the next scan. Most reads need only the first.
     rows: usize,
@@ -73,6 +74,8 @@ impl Postings {
         Ok(self.ahead.front().is_some_and(|posting| posting.revision == revision))
     }
 
+    /// Fills `ahead` from the next rows, if it is empty. Each scan reads four times as many rows as
+    /// the one before, so a short read stays cheap and a long one needs few scans.
     fn read_ahead(&mut self, reader: &mut IndexReader<'_>) -> Result<(), IndexError> {
         if !self.ahead.is_empty() || self.through <= self.after {
             return Ok(());
@@ -85,6 +88,8 @@ impl Postings {
         let mut unread = None;
         reader.scan(prefix, &rows::with_descending(prefix.clone(), through.0), |key, value| {
             let first = rows::revision_after(prefix, key)?;
+
+            // A row of an object has one version. A row of a term has many changes, oldest first.
             if *is_of_object {
                 let flags = Version::decode(value)?.flags;
                 let posting = Posting { revision: first, flags, created: Revision(0) };

@@ -1,5 +1,5 @@
-//! Carries what the index needs of each applied entry from the state machine to the indexer, which
-//! so need not fold the entry again.
+//! Carries the effects of each applied entry from the state machine to the indexer, so that the
+//! indexer need not fold the entry again.
 use crate::history::index::rows::Origin;
 use crate::history::query::ChangeFlags;
 use crate::limits::INDEX_QUEUE_ITEMS_MAX;
@@ -23,6 +23,7 @@ pub(super) struct AppliedEntry {
     pub(super) changes: Vec<AppliedChange>,
 }
 
+/// What the index records about one revision.
 pub(super) struct AppliedChange {
     pub(super) key: Key,
     pub(super) uid: Uid,
@@ -35,7 +36,10 @@ pub(super) struct AppliedChange {
 }
 
 impl AppliedEntry {
-    /// Describes the entry after which `view` holds.
+    /// Describes an applied entry for the index. `view` is the view after it.
+    ///
+    /// The index must know which write made each revision, and an event does not say that. Writes
+    /// and events have the same order, so one pass pairs them.
     pub(super) fn new(
         view: &View,
         commands: &[Command],
@@ -48,11 +52,15 @@ impl AppliedEntry {
         for (number, (command, outcome)) in commands.iter().zip(outcomes).enumerate() {
             for (position, write) in command.writes.iter().enumerate() {
                 let Outcome::Done { first, last, .. } = outcome else { break };
+                // A check, an update without effect and a retried command have no event. The next
+                // event then belongs to a later write, which may have the same key.
                 let is_own = |event: &&Arc<WatchEvent>| {
                     (*first..=*last).contains(&event.revision) && event.object.key == write.key
                 };
                 let Some(event) = events.next_if(is_own) else { continue };
 
+                // The origin has what a reader needs beside the write to rebuild the object. For a
+                // splice, the previous version supplies the uid and the creation time.
                 let uid = event.object.uid;
                 let created = event.object.created;
                 let origin = match (event.event_type, &write.change) {
@@ -72,6 +80,7 @@ impl AppliedEntry {
             earlier_writes += command.writes.len();
         }
         assert!(events.next().is_none(), "each event has its write");
+
         let index = view.index;
         let revision = view.revision;
         let time = view.time;
@@ -90,7 +99,8 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// Never waits. The indexer folds the entries that are missing, or were dropped here.
+    /// Adds an entry, and the view after it. A full queue is emptied, because the state machine
+    /// must not wait. The indexer folds the missing entries itself.
     pub(super) fn push(&mut self, view: &View, entry: Option<AppliedEntry>) {
         if self.items > INDEX_QUEUE_ITEMS_MAX {
             self.take();

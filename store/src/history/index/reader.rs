@@ -1,4 +1,9 @@
 //! Reads entries, versions and changes through the history index.
+//!
+//! To rebuild an object, a reader lists its versions backwards until it reaches one that the log
+//! stores whole, or else the base snapshot. It reads that body, and applies the later splices in
+//! order. This list of versions is called a *chain* here, and has nothing to do with the log's hash
+//! chain.
 use crate::apply;
 use crate::encoding::Decoder;
 use crate::history::index::rows::{self, ENTRIES, EntryItem, Extent, Origin, Version};
@@ -44,11 +49,15 @@ impl<'a> IndexReader<'a> {
 
     /// Maps `items` with `read`, by several readers at once. The result does not depend on their
     /// number or speed: it is in the order of the items, or the error of the first that fails.
+    ///
+    /// The readers run in parallel because a disk answers many small reads faster if they wait at
+    /// the same time.
     pub(super) fn read_each<T: Sync, R: Send + Sync>(
         &mut self,
         items: &[T],
         read: impl Fn(&mut Self, &T) -> Result<R, IndexError> + Sync,
     ) -> Result<Vec<R>, IndexError> {
+        // A few items are not worth the start of a thread.
         let readers = INDEX_READERS_MAX.min(items.len() / INDEX_READER_ITEMS);
         if readers < 2 {
             return items.iter().map(|item| read(self, item)).collect();
@@ -59,6 +68,8 @@ impl<'a> IndexReader<'a> {
         let results: Vec<_> = items.iter().map(|_| OnceLock::new()).collect();
         let next = AtomicUsize::new(0);
         let work_bytes = AtomicU64::new(0);
+
+        // Each thread claims the next batch from `next`, and puts each result into its item's slot.
         let log = self.log;
         let index = self.index;
         let coverage = &self.coverage;
@@ -71,6 +82,8 @@ impl<'a> IndexReader<'a> {
                 let mut succeeds = |number: usize| {
                     results[number].get_or_init(|| read(&mut reader, &items[number])).is_ok()
                 };
+                // After an error no further batch is claimed. Earlier batches were claimed before,
+                // and are finished, so all items before the first error get their results.
                 if first >= items.len() || !own.all(&mut succeeds) {
                     next.fetch_max(items.len(), Ordering::Relaxed);
                     break;
@@ -78,6 +91,7 @@ impl<'a> IndexReader<'a> {
             }
             work_bytes.fetch_add(reader.work_bytes, Ordering::Relaxed);
         });
+
         self.work_bytes += work_bytes.into_inner();
         // Only items after an error have no result.
         results.into_iter().map_while(OnceLock::into_inner).collect()
@@ -151,6 +165,8 @@ impl<'a> IndexReader<'a> {
         keys: &[Key],
         revision: Revision,
     ) -> Result<Vec<Option<Object>>, IndexError> {
+        // All chains are listed first, so that writes that lie near each other can be read
+        // together.
         let chains = self.read_each(keys, |reader, key| reader.chain_at(key, revision))?;
         let spans = Span::around(chains.iter().flatten().map(|(_, version)| version));
         let writes = self.read_each(&spans, |reader, span| Ok(span.read(reader.log)))?;
@@ -172,6 +188,9 @@ impl<'a> IndexReader<'a> {
         prefetched: &Prefetched,
     ) -> Result<Option<Object>, IndexError> {
         let newest = chain.first().map(|(revision, _)| *revision);
+
+        // The oldest version of the chain has the whole body. If even that is a splice, or the
+        // object has not changed since the base snapshot, the body comes from that snapshot.
         let (mut body, uid, created) = match chain.split_last() {
             Some(((revision, whole), splices)) if !matches!(whole.origin, Origin::Spliced) => {
                 let Some((uid, created)) = identity(whole) else { return Ok(None) };
@@ -295,7 +314,8 @@ impl<'a> IndexReader<'a> {
         Ok(chain)
     }
 
-    /// Reads only the bytes of a version's write, if they are still where the index has seen them.
+    /// Returns the change that made a version. It reads only the bytes of that write if they are
+    /// still where the index has seen them, and otherwise the whole entry.
     fn change_of(
         &mut self,
         revision: Revision,
@@ -304,12 +324,16 @@ impl<'a> IndexReader<'a> {
     ) -> Result<Change, IndexError> {
         let Version { index, extent, .. } = *version;
         self.work_bytes += STEP_WORK_BYTES + extent.length as u64;
-        let read = || {
-            let bytes = self.log.bytes_at(index, extent.offset, extent.length)?;
-            extent.matches(&bytes).then(|| bytes.into())
+        let bytes = if extent.length == 0 {
+            // A write of record version 1 cannot be decoded alone.
+            None
+        } else if let Some(known) = prefetched.get(&(index, extent.offset)) {
+            Some(known.clone())
+        } else {
+            let read = self.log.bytes_at(index, extent.offset, extent.length);
+            read.filter(|bytes| extent.matches(bytes)).map(Into::into)
         };
-        let known = || prefetched.get(&(index, extent.offset)).cloned();
-        let write = match (extent.length > 0).then(|| known().or_else(read)).flatten() {
+        let write = match bytes {
             Some(bytes) => record::decode_write(&bytes).ok_or(MISMATCH)?,
             None => self.write_of(revision)?,
         };
@@ -325,6 +349,7 @@ impl<'a> IndexReader<'a> {
         }
     }
 
+    /// Reads one object from the index's base snapshot. Returns `None` if it did not exist then.
     fn base_object(&mut self, key: &Key) -> Result<Option<Object>, IndexError> {
         let Some(base) = self.coverage.base else { return Ok(None) };
         let row = rows::base_key(base, key);
@@ -345,6 +370,8 @@ impl<'a> IndexReader<'a> {
         Ok(Some(crate::snapshot::read_object(&mut Decoder(&bytes))?))
     }
 
+    /// Returns the entry that made `revision`, and its record. The record is kept, because the next
+    /// call is often about the same entry.
     fn record_of(&mut self, revision: Revision) -> Result<(EntryItem, &LazyEntry), IndexError> {
         let entry = self.entry_of(revision)?.ok_or(MISMATCH)?.clone();
         let index = entry.index;

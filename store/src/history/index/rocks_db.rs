@@ -33,12 +33,12 @@ pub struct RocksDbIndex {
 struct Database {
     files: DB,
     options: Options,
-    /// Its rows replace those in the files.
+    /// The newest rows, which replace those with the same keys in the files.
     buffer: RowBuffer,
 }
 
 impl RocksDbIndex {
-    /// Touches no file yet.
+    /// Creates the handle. No file is touched before `open` or `clear`.
     #[must_use]
     pub fn new(path: PathBuf) -> Self {
         Self { path, database: RwLock::default(), floor: Arc::default() }
@@ -157,6 +157,8 @@ impl IndexStore for RocksDbIndex {
         stored.seek(from);
         let mut buffered =
             buffer.rows_from(from).take_while(|(key, _)| key.starts_with(prefix)).peekable();
+
+        // Merge the two sorted sequences. If both have a key, the buffer's row is the newer one.
         loop {
             stored.status()?;
             let old = stored.item().filter(|(key, _)| key.starts_with(prefix));

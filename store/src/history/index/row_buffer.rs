@@ -13,7 +13,7 @@ pub(super) struct RowBuffer {
 }
 
 impl RowBuffer {
-    /// Inserts or replaces rows, and returns `bytes`.
+    /// Inserts or replaces rows, and returns the estimated size of the buffer afterwards.
     pub(super) fn insert(&mut self, rows: Vec<Row>) -> usize {
         for (key, value) in rows {
             let fixed = ROW_OVERHEAD_BYTES + key.len();

@@ -26,6 +26,7 @@ pub(super) const SUMMARY: &[u8] = b"s";
 pub(super) const ENTRIES: &[u8] = b"e";
 /// The length of `versions_prefix`.
 pub(super) const VERSIONS_PREFIX_BYTES: usize = 17;
+/// The low bits of a number that hold the three `ChangeFlags`.
 const FLAG_BITS: u32 = 3;
 
 /// The part of the log that the index has.
@@ -52,7 +53,7 @@ impl Summary {
         out
     }
 
-    /// Returns `None` for another version.
+    /// Decodes the summary. Returns `None` if the index has another version.
     pub(super) fn decode(value: &[u8]) -> Result<Option<Self>, Malformed> {
         let mut input = Decoder(value);
         if input.number()? != VERSION {
@@ -184,10 +185,11 @@ pub(super) struct EntryItem {
     pub(super) before: Revision,
     /// The log's time after it.
     pub(super) time: Millis,
-    /// As `time_jumps::range_of`.
+    /// The number of jumps that the log's time has made so far (`time_jumps::range_of`).
     pub(super) range: u64,
     /// Where its frame begins in its file.
     pub(super) offset: u64,
+    /// The number of revisions that the entry has made.
     pub(super) changes: u64,
     /// The write that made each change, counted over all commands. Empty if these are the first
     /// writes.
@@ -250,6 +252,8 @@ impl EntryItem {
             time = later.checked_add(time).ok_or(Malformed)?;
             offset = further.saturating_mul(ALIGN as u64).checked_add(offset).ok_or(Malformed)?;
             let mut writes: Vec<usize> = Vec::new();
+            // The lowest bit says whether a list of writes follows. The other bits count the
+            // changes.
             for _ in 0..(changes >> 1) * (changes & 1) {
                 writes.push(input.small()? + writes.last().unwrap_or(&0));
             }
@@ -353,6 +357,9 @@ pub(super) fn entries_key(before: Revision, index: u64) -> Vec<u8> {
 }
 
 /// Appends `number` as its length and its bytes, both inverted.
+///
+/// A larger number therefore sorts first. For example, 256 becomes `fd fe ff`, and 1 becomes `fe
+/// fe`.
 pub(super) fn with_descending(mut key: Vec<u8>, number: u64) -> Vec<u8> {
     let zeros = number.to_be_bytes().into_iter().take_while(|byte| *byte == 0).count();
     key.push(!u8::try_from(size_of::<u64>() - zeros).expect("a number has at most 8 bytes"));
@@ -367,29 +374,33 @@ pub(super) fn revision_after(prefix: &[u8], key: &[u8]) -> Result<Revision, Malf
 
 /// Whether no read needs the row, if the index begins at a base snapshot of the revision `floor`.
 pub(super) fn is_expired(key: &[u8], value: &[u8], floor: Revision) -> bool {
-    let is_older = || {
-        let mut input = Decoder(key);
-        Ok::<_, Malformed>(match input.take(1)? {
-            b"v" => {
-                input.take(VERSIONS_PREFIX_BYTES - 1)?;
-                input.descending()? <= floor.0
-            }
-            b"l" => {
-                input.take(1)?;
-                input.skip_texts(2)?;
-                let first = Revision(input.descending()?);
-                first <= floor && Posting::decode(first, value)?.iter().all(|p| p.revision <= floor)
-            }
-            b"b" => input.descending()? < floor.0,
-            b"e" => {
-                input.descending()? < floor.0
-                    && EntryItem::decode(key, value)?.iter().all(|entry| entry.revision() < floor)
-            }
-            _ => false,
-        })
-    };
     // A reader must find a damaged row, so that the index is rebuilt.
-    floor > Revision(0) && is_older().unwrap_or(false)
+    floor > Revision(0) && is_older(key, value, floor).unwrap_or(false)
+}
+
+/// Whether a base snapshot of the revision `floor` replaces all that the row describes. The key of
+/// an `l` or `e` row names only its first item, so the later items are checked too.
+fn is_older(key: &[u8], value: &[u8], floor: Revision) -> Result<bool, Malformed> {
+    let mut input = Decoder(key);
+    Ok(match input.take(1)? {
+        b"v" => {
+            input.take(VERSIONS_PREFIX_BYTES - 1)?;
+            input.descending()? <= floor.0
+        }
+        b"l" => {
+            input.take(1)?;
+            input.skip_texts(2)?;
+            let first = Revision(input.descending()?);
+            first <= floor
+                && Posting::decode(first, value)?.iter().all(|posting| posting.revision <= floor)
+        }
+        b"b" => input.descending()? < floor.0,
+        b"e" => {
+            input.descending()? < floor.0
+                && EntryItem::decode(key, value)?.iter().all(|entry| entry.revision() < floor)
+        }
+        _ => false,
+    })
 }
 
 fn flag_bits(flags: ChangeFlags) -> u64 {
@@ -417,6 +428,8 @@ fn put_text(out: &mut Vec<u8>, text: &str) {
     out.extend_from_slice(text.as_bytes());
 }
 
+/// Appends each number as unsigned LEB128: seven bits in each byte, whose high bit says that more
+/// follow.
 fn put_numbers<const N: usize>(out: &mut Vec<u8>, numbers: [u64; N]) {
     for mut number in numbers {
         while number >= 0x80 {

@@ -19,7 +19,8 @@ pub(crate) struct Index {
 #[derive(Default)]
 pub(super) struct SharedState {
     pub(super) coverage: Option<Coverage>,
-    /// Grows before rows are deleted, so that a concurrent read does not take them for absent.
+    /// A counter that grows before rows are deleted, so that a concurrent read does not take them
+    /// for absent.
     pub(super) epoch: u64,
     /// A reader has found that the index must be rebuilt.
     pub(super) damage: Option<IndexError>,

@@ -24,7 +24,7 @@ pub(crate) struct ViewPosition {
     pub(crate) index: u64,
     revision: Revision,
     time: Millis,
-    /// As `time_jumps::range_of`.
+    /// The number of jumps that the log's time has made so far (`time_jumps::range_of`).
     range: u64,
 }
 
@@ -46,7 +46,8 @@ impl ViewPosition {
 }
 
 impl IndexReader<'_> {
-    /// Returns `None` for a revision that a recovery has skipped.
+    /// Finds the entry that made `revision`. Returns `None` for a revision that a recovery has
+    /// skipped.
     pub(crate) fn position_of_revision(
         &mut self,
         revision: Revision,
@@ -68,6 +69,8 @@ impl IndexReader<'_> {
         Ok(ViewPosition::after(&entry.ok_or(IndexError::Damaged("it lacks an entry"))?))
     }
 
+    /// Finds the last entry up to `time`, in the part of the log that follows `range` jumps of its
+    /// time.
     pub(crate) fn position_of_time(
         &mut self,
         range: u64,
@@ -80,8 +83,11 @@ impl IndexReader<'_> {
         Ok(ViewPosition::after(&entry.ok_or(IndexError::NotCovered)?))
     }
 
-    /// Returns the view at `position`, which is exact for the objects in `scopes`. It is not
-    /// covered if more than `objects_max` of them may differ from a known view.
+    /// Builds the past view at `position`, by replacing the objects that differ in a known view.
+    /// The result is exact only for the objects in `scopes`, and shares all others with that view.
+    ///
+    /// It fails with `NotCovered` if more than `objects_max` objects may differ. The caller then
+    /// folds the log, which it expects to be cheaper.
     pub(crate) fn view(
         &mut self,
         position: ViewPosition,
@@ -89,6 +95,8 @@ impl IndexReader<'_> {
         objects_max: usize,
     ) -> Result<View, IndexError> {
         let ViewPosition { index, revision, time, .. } = position;
+
+        // Find the keys first, so that no object is read for a view that is too expensive.
         let known = self.nearest_view(revision, scopes);
         let mut keys = BTreeMap::new();
         for scope in scopes {
@@ -98,6 +106,8 @@ impl IndexReader<'_> {
             return Err(IndexError::NotCovered);
         }
 
+        // Read the old versions. The objects in `later` were created after `position`, so they are
+        // removed without a read. `State` also keeps the view's indexes and hash right.
         let mut state = State { view: known, ..State::default() };
         let differing = keys.len();
         let (keys, later): (Vec<_>, Vec<_>) = keys.into_iter().partition(|(_, is_read)| *is_read);
@@ -116,6 +126,7 @@ impl IndexReader<'_> {
         }
         state.view.restored(index, revision, time);
 
+        // An expensive view is kept, because a client often reads it again, or one near it.
         if differing >= INDEX_BUILT_OBJECTS_MIN {
             let mut shared = self.index.shared();
             shared.built.insert(0, BuiltView { scopes: scopes.to_vec(), view: state.view() });
@@ -139,6 +150,10 @@ impl IndexReader<'_> {
 
     /// Adds at least the keys in `scope` whose objects differ between `known` and `position`, each
     /// with whether it may have had an object at `position`.
+    ///
+    /// `known` is usually later than `position`. Its objects then show by their revisions whether
+    /// they have changed since, and only the deleted ones must be found in the index. If `known` is
+    /// earlier, every change in between comes from the index.
     fn add_differing_keys(
         &mut self,
         known: &View,
@@ -147,6 +162,8 @@ impl IndexReader<'_> {
         keys: &mut BTreeMap<Key, bool>,
     ) -> Result<(), IndexError> {
         let revision = position.revision;
+
+        // A scope of one object needs no search.
         if let Some(key) = scope.key() {
             let is_unchanged = revision <= known.revision
                 && known.get_key(&key).is_some_and(|object| object.revision <= revision);
@@ -157,19 +174,23 @@ impl IndexReader<'_> {
         }
 
         let is_forward = known.revision < revision;
+        // Add the objects that still exist, and were created or updated after `position`.
         if known.revision > revision {
-            let is_in_scope =
-                |resource: &&str| scope.resource.as_deref().is_none_or(|r| r == *resource);
+            let is_in_scope = |resource: &&str| {
+                scope.resource.as_deref().is_none_or(|wanted| wanted == *resource)
+            };
             for resource in known.resources().filter(is_in_scope) {
                 let objects = known.list(resource, scope.namespace.as_deref());
-                let later =
-                    objects.filter(|one| one.revision > revision && scope.contains(&one.key));
+                let later = objects
+                    .filter(|object| object.revision > revision && scope.contains(&object.key));
                 for object in later {
+                    // `precedes` is true if the creation time proves that the object came later.
                     *keys.entry(object.key.clone()).or_default() |= !position.precedes(object);
                 }
             }
         }
 
+        // Search the changes between the two views, in parts that can be read in parallel.
         let after = known.revision.min(revision).0;
         let through = known.revision.max(revision).0;
         let length = INDEX_PART_REVISIONS_MIN.max((through - after) / INDEX_PARTS_MAX);
@@ -179,12 +200,16 @@ impl IndexReader<'_> {
             let mut postings = Postings::of_scope(scope, Revision(*start), end);
             let mut changes = Vec::new();
             while let Some(posting) = postings.next(reader)? {
-                if is_forward || (posting.flags.is_deletion && posting.created <= revision) {
+                // An object that was both created and deleted since is in neither view.
+                let was_deleted_since = posting.flags.is_deletion && posting.created <= revision;
+                if is_forward || was_deleted_since {
                     changes.push(posting.revision);
                 }
             }
             Ok(changes)
         })?;
+
+        // The lists have only revisions, so the keys come from the writes in the log.
         let changed =
             self.read_each(&parts.concat(), |reader, at| Ok(reader.write_of(*at)?.key))?;
         keys.extend(changed.into_iter().filter(|key| scope.contains(key)).map(|key| (key, true)));

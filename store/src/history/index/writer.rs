@@ -11,10 +11,11 @@ use model::record::Outline;
 use model::revision::Revision;
 use std::collections::BTreeMap;
 
-/// The last row of the entries and of each list is *open*: each batch that extends it writes it
-/// again. A new writer begins new rows.
+/// Collects the rows of one batch. The last row of the entries and of each list is *open*: each
+/// batch that extends it writes it again. A new writer begins new rows.
 pub(super) struct RowWriter {
     pub(super) summary: Summary,
+    /// The summary that this writer has stored last.
     written: Option<Summary>,
     batch: Vec<Row>,
     /// The open row of entries, and its last entry.
@@ -26,10 +27,14 @@ pub(super) struct RowWriter {
 
 impl RowWriter {
     pub(super) fn new(summary: Summary) -> Self {
-        let batch = Default::default();
-        let lists = Default::default();
-        let created = Default::default();
-        Self { summary, written: None, batch, entries: None, lists, created }
+        Self {
+            summary,
+            written: None,
+            batch: Vec::new(),
+            entries: None,
+            lists: OpenLists::default(),
+            created: BTreeMap::new(),
+        }
     }
 
     /// Adds the next entry, whose frame begins at `offset` of its file.
@@ -44,6 +49,7 @@ impl RowWriter {
         self.summary.next += 1;
         self.summary.chain = chain;
 
+        // Record the entry. Usually its n-th write has made its n-th change, which needs no list.
         let AppliedEntry { index, time, range, .. } = *entry;
         let changes = entry.changes.len() as u64;
         let before = Revision(entry.revision.0 - changes);
@@ -52,6 +58,7 @@ impl RowWriter {
         let writes = if has_gaps { writes.collect() } else { Vec::new() };
         self.add_entry(EntryItem { index, before, time, range, offset, changes, writes });
 
+        // Record each change as a version of its object, with the place of its write in the file.
         let outline = frame.record().and_then(Outline::of_version_2);
         for (later, change) in (1..).zip(&entry.changes) {
             let range = outline.as_ref().and_then(|outline| outline.writes.get(change.write));
@@ -80,6 +87,7 @@ impl RowWriter {
         Ok(())
     }
 
+    /// Appends an entry to the open row, or begins a new row if it does not fit there.
     fn add_entry(&mut self, entry: EntryItem) {
         let row = match self.entries.take() {
             Some(((key, mut value), last))
@@ -98,6 +106,7 @@ impl RowWriter {
         self.entries = Some((row, entry));
     }
 
+    /// Adds a change to each list through which a query can look for it.
     fn add_to_lists(&mut self, change: &AppliedChange, revision: Revision) {
         let created = match change.origin {
             Origin::Created { .. } => self.created.insert(change.uid, revision),
@@ -120,13 +129,14 @@ impl RowWriter {
     }
 }
 
+/// The last row of each list of changes that was extended recently.
 #[derive(Default)]
 struct OpenLists {
     by_prefix: BTreeMap<Vec<u8>, OpenList>,
     /// The prefixes of the open rows that this batch has extended.
     extended: Vec<Vec<u8>>,
     closed: Vec<Row>,
-    /// Kept for its memory.
+    /// A buffer that `add` reuses, so that looking up a list allocates nothing.
     prefix: Vec<u8>,
 }
 
@@ -173,6 +183,8 @@ impl OpenLists {
         }
     }
 
+    /// Adds the closed and the extended rows to `batch`. All open rows may be forgotten afterwards,
+    /// because the next change of a list can begin a new row.
     fn end_batch(&mut self, batch: &mut Vec<Row>) {
         batch.append(&mut self.closed);
         for prefix in self.extended.drain(..) {

@@ -51,7 +51,8 @@ impl EventLoop {
     ) -> Result<(), ShimReply> {
         let (container, _) = self.running(id)?;
         let outcome = self.engine.exec(&self.container_dir(id), &container.record, exec);
-        self.proceed(id, Purpose::Exec { session }, outcome);
+        let awaits_output = exec.awaits_output && !exec.tty;
+        self.proceed(id, Purpose::Exec { session, awaits_output }, outcome);
         Ok(())
     }
 
@@ -87,7 +88,7 @@ impl EventLoop {
     /// Kills all processes. The loop ends when their exits are recorded.
     pub(super) fn end(&mut self) {
         self.ending = true;
-        for child in self.children.values() {
+        for child in self.children.values().filter(|child| child.exit.is_none()) {
             self.engine.kill(&child.streams);
         }
         for (pid, pending) in &self.pending {
@@ -99,8 +100,9 @@ impl EventLoop {
 
     /// Kills the exec `child`, whose client has disconnected.
     pub(super) fn kill_exec(&mut self, child: u64) {
-        if let Some(TrackedChild { role: Role::Exec { container, .. }, streams, .. }) =
-            self.children.get(&child)
+        if let Some(TrackedChild {
+            role: Role::Exec { container, .. }, streams, exit: None, ..
+        }) = self.children.get(&child)
         {
             let outcome = self.engine.kill_exec(container, streams);
             self.proceed(&container.clone(), Purpose::KillExec, outcome);
@@ -162,10 +164,10 @@ impl EventLoop {
             (Purpose::Start { session, container }, Err(error)) => {
                 self.fail_start(id, session, container.started, error.to_string());
             }
-            (Purpose::Exec { session }, Ok(Progress::Started(child))) => {
-                self.exec_started(id, session, child);
+            (Purpose::Exec { session, awaits_output }, Ok(Progress::Started(child))) => {
+                self.exec_started(id, session, awaits_output, child);
             }
-            (Purpose::Exec { session } | Purpose::Update { session }, Err(error)) => {
+            (Purpose::Exec { session, .. } | Purpose::Update { session }, Err(error)) => {
                 // The runtime fails if the container has exited meanwhile.
                 let reply = self.running(id).err().unwrap_or(ShimReply::Failed(error.to_string()));
                 self.reply(session, &reply, SessionState::Closing);
@@ -209,10 +211,10 @@ impl EventLoop {
         self.adopt(Role::Container(container), child);
     }
 
-    fn exec_started(&mut self, id: &str, session: u64, child: ChildProcess) {
+    fn exec_started(&mut self, id: &str, session: u64, awaits_output: bool, child: ChildProcess) {
         let key = self.next;
         self.reply(session, &ShimReply::Done, SessionState::Exec { child: key });
-        self.adopt(Role::Exec { session, container: id.into() }, child);
+        self.adopt(Role::Exec { session, container: id.into(), awaits_output }, child);
         if !self.sessions.contains_key(&session) {
             self.kill_exec(key);
         }
@@ -238,7 +240,14 @@ impl EventLoop {
         }
 
         let pidfd = open_pidfd(pid);
-        let child = TrackedChild { role, streams, pidfd, to_stdin: Vec::new(), close_stdin: false };
+        let child = TrackedChild {
+            role,
+            streams,
+            pidfd,
+            to_stdin: Vec::new(),
+            close_stdin: false,
+            exit: None,
+        };
         self.children.insert(self.next, child);
         self.next += 1;
         if let Some(exit) = early_exit {
@@ -248,15 +257,42 @@ impl EventLoop {
 
     /// Handles the exit of a container's first process, of an exec or of an orphan.
     fn finish(&mut self, pid: i32, exit: Exit) {
-        let Some((&key, child)) = self.children.iter().find(|(_, child)| child.streams.pid == pid)
-        else {
+        let mut running = self.children.iter_mut().filter(|(_, child)| child.exit.is_none());
+        let Some((&key, child)) = running.find(|(_, child)| child.streams.pid == pid) else {
             self.early_exits.insert(pid, exit);
             return;
         };
+        if matches!(child.role, Role::Exec { awaits_output: true, .. }) {
+            child.exit = Some(exit);
+            child.pidfd = None;
+            return;
+        }
         if matches!(child.role, Role::Container(_)) && self.engine.oci().is_none() {
             // Kill the remaining processes, as a PID namespace would.
             self.engine.kill(&child.streams);
         }
+        self.release(key, exit);
+    }
+
+    /// Ends each exec that has exited, once its output is closed or nobody waits for it.
+    pub(super) fn finish_exited_execs(&mut self) {
+        let mut finished = Vec::new();
+        for (key, child) in &self.children {
+            let (Some(exit), Role::Exec { session, .. }) = (child.exit, &child.role) else {
+                continue;
+            };
+            let is_closed = child.streams.stdout.is_none() && child.streams.stderr.is_none();
+            if is_closed || self.ending || !self.sessions.contains_key(session) {
+                finished.push((*key, exit));
+            }
+        }
+        for (key, exit) in finished {
+            self.release(key, exit);
+        }
+    }
+
+    /// Passes on the last output and the exit of a child, and stops tracking it.
+    fn release(&mut self, key: u64, exit: Exit) {
         self.drain(key, false);
         self.drain(key, true);
 

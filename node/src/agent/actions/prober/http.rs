@@ -72,7 +72,8 @@ pub(super) async fn get(
     Err(url.error(Cause::Redirects))
 }
 
-/// The pod's headers replace the defaults, and an empty value removes one.
+/// Returns the request's headers. Those of the pod replace the defaults, and an empty value removes
+/// a default.
 fn headers(get: &HttpGet, agent: &str) -> Result<HeaderMap, hyper::http::Error> {
     let mut headers = HeaderMap::new();
     for header in &get.http_headers {
