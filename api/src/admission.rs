@@ -4,12 +4,14 @@
 //! only the object. Plug-ins that depend on the user are in the API server.
 pub mod attributes;
 pub mod authorizer;
+pub mod bind_review;
 pub mod cloud_node;
 pub mod configuration;
 pub mod default_ingress_class;
 pub mod default_storage_class;
 pub mod default_toleration_seconds;
 pub mod deny_service_external_ips;
+pub mod exemptions;
 pub mod expression;
 #[cfg(test)]
 mod fake_cluster;

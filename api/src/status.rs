@@ -1,7 +1,9 @@
 //! Kubernetes' `Status`, the error response of the API. Reasons and codes are those of
 //! `metav1.StatusReason`; clients depend on them.
+mod order;
 mod reason;
 
+pub use order::ordered_json;
 pub use reason::{CauseReason, Reason};
 use serde_json::{Value, json};
 

@@ -474,8 +474,8 @@ async fn filter(
     }
 
     // This is noted early, so that the metrics of a refused request also name its kind.
-    context.kind_served = resolve::kind_in(state, &state.member().view(), &target)
-        .is_some_and(|kind| is_served(&kind, &target));
+    let early_kind = resolve::kind_in(state, &state.member().view(), &target);
+    context.kind_served = early_kind.as_ref().is_some_and(|kind| is_served(kind, &target));
 
     // 1. Authorize the handler. Reading the past needs a further permission.
     let fields = attributes::required_fields(query.get("fieldSelector"));
@@ -506,7 +506,11 @@ async fn filter(
 
     // 3. Find the kind, which under `/asof/` is that of the past view. The possible formats and
     //    paths depend on it.
-    let kind = resolve::kind(state, &target, past.as_deref()).await?;
+    let kind = match early_kind {
+        // Only a custom kind can have changed while the request waited.
+        Some(kind) if past.is_none() && !kind.custom() => kind,
+        _ => resolve::kind(state, &target, past.as_deref()).await?,
+    };
     context.kind_served = is_served(&kind, &target);
     let format = resolve::response_format(&http, &query, &kind, &target, context.verb)?;
     resolve::check_path(&kind, &target, context.verb)?;

@@ -339,5 +339,6 @@ fn warnings_of_kind(kind: &Kind, old: Option<&Value>, new: &Value) -> Warnings {
     let mut warnings = (kinds::strategy(kind).warnings)(new);
     warnings.extend(kinds::core::pod::warnings::on_write(kind, old, new));
     warnings.extend(unimplemented::warnings(kind, new));
+    warnings.extend(api::admission::exemptions::warning(&kind.resource, new));
     warnings
 }

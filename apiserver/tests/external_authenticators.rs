@@ -124,7 +124,7 @@ async fn an_issuer_authenticates_its_tokens() {
         indented(&authority)
     );
     let server = server(AuthenticationConfig {
-        others: config::issuers(&text, b"").expect("read"),
+        others: config::issuers(&text).expect("read"),
         ..AuthenticationConfig::default()
     })
     .await;
@@ -195,7 +195,7 @@ async fn expressions_map_and_validate_claims() {
             {"expression": format!("!('JTI=stolen' in {revoked})")},
         ],
     }]});
-    let others = config::issuers(&file.to_string(), b"").expect("read");
+    let others = config::issuers(&file.to_string()).expect("read");
     let server = server(AuthenticationConfig { others, ..AuthenticationConfig::default() }).await;
 
     let good = json!({
@@ -261,7 +261,7 @@ async fn a_webhook_authenticates_its_tokens() {
     let read = |path: &str| {
         if path == "/ca.pem" { Ok(authority.clone()) } else { Err(format!("no {path}")) }
     };
-    let hook = config::webhook(&file, b"", &read).expect("read");
+    let hook = config::webhook(&file, &read).expect("read");
     let server =
         server(AuthenticationConfig { others: vec![hook], ..AuthenticationConfig::default() })
             .await;
@@ -303,20 +303,19 @@ fn invalid_configuration_is_reported() {
         (mappings("extra: [{key: rutter.dev/agent, valueExpression: claims.a}]"), "is reserved"),
         (mappings("extra: [{key: team, valueExpression: claims.a}]"), "domain-prefixed"),
         (
-            file(&format!("{{{issuer}, claimMappings: {{username: {{claim: sub, prefix: ''}}}}}}")),
+            file(
+                "{issuer: {url: 'https://a', audiences: [x], certificateAuthority: none}, \
+                 claimMappings: {username: {claim: sub, prefix: ''}}}",
+            ),
             "no certificate authority",
         ),
     ];
     for (text, message) in table {
-        let why = config::issuers(&text, b"").err().unwrap_or_else(|| panic!("{text} was taken"));
+        let why = config::issuers(&text).err().unwrap_or_else(|| panic!("{text} was taken"));
         assert!(why.to_string().contains(message), "{why}");
     }
     assert!(
-        config::webhook(
-            "clusters: [{cluster: {server: 'http://a'}}]",
-            b"",
-            &|_| Err(String::new())
-        )
-        .is_err()
+        config::webhook("clusters: [{cluster: {server: 'http://a'}}]", &|_| Err(String::new()))
+            .is_err()
     );
 }

@@ -254,7 +254,7 @@ fn invalid_bodies() -> Vec<Row> {
             r#"{"spec":{"replicas":-3}}"#,
             422,
             concat!(
-                r#""group":"autoscaling","kind":"Scale","name":"d"},"kind":"Status","#,
+                r#""status":"Failure","#,
                 r#""message":"Scale.autoscaling \"d\" is invalid: spec.replicas: Invalid "#,
                 r#"value: -3: must be greater than or equal to 0""#,
             ),
@@ -469,7 +469,7 @@ fn indentation_and_timeouts() -> Vec<Row> {
             "",
             "",
             404,
-            "{\n  \"apiVersion\": \"v1\",\n  \"code\": 404,\n",
+            "{\n  \"kind\": \"Status\",\n  \"apiVersion\": \"v1\",\n",
         ),
         row(
             "GET",

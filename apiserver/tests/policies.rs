@@ -159,7 +159,9 @@ async fn the_author_of_a_policy_must_be_allowed_to_read_its_parameters() {
     let policy = |kind: &str| {
         json!({
             "paramKind": {"apiVersion": "v1", "kind": kind},
-            "matchConstraints": {"resourceRules": [everything()]},
+            "matchConstraints": {
+                "resourceRules": [with(everything(), &json!({"resources": ["configmaps"]}))],
+            },
             "validations": [{"expression": "true"}],
         })
     };

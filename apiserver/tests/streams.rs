@@ -235,11 +235,11 @@ fn expected(received: &[(&str, &str)]) -> BTreeMap<String, String> {
 async fn commands_run_over_spdy() {
     let api = server().await;
     let success = r#"{"metadata":{},"status":"Success"}"#;
-    let failure = json!({"metadata": {}, "status": "Failure", "reason": "NonZeroExitCode",
-        "message": "command terminated with non-zero exit code: exit status 7",
-        "details": {"causes": [{"reason": "ExitCode", "message": "7"}]}})
-    .to_string();
-    let failure = failure.as_str();
+    let failure = concat!(
+        r#"{"metadata":{},"status":"Failure","#,
+        r#""message":"command terminated with non-zero exit code: exit status 7","#,
+        r#""reason":"NonZeroExitCode","details":{"causes":[{"reason":"ExitCode","message":"7"}]}}"#,
+    );
     let plain = "command terminated with non-zero exit code: exit status 7";
     let size = r#"{"Width":80,"Height":24}"#;
     type Row<'a> = (&'a str, &'a str, &'a [&'a str], &'a [(&'a str, &'a str)]);

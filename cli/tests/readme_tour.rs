@@ -291,7 +291,7 @@ fn an_image_from_a_private_registry() {
 }
 
 #[test]
-fn a_container_that_cannot_start_fails_its_pod_and_is_not_reported_as_created() {
+fn a_container_that_cannot_start_fails_its_pod_and_is_not_reported_as_started() {
     let cluster = Cluster::start(14503, &["--members", "1"]);
     cluster.kubectl(&[
         "run",
@@ -313,5 +313,5 @@ fn a_container_that_cannot_start_fails_its_pod_and_is_not_reported_as_created() 
     let failed = |reasons: &String| reasons.split(' ').any(|reason| reason == "Failed");
     let reasons =
         eventually("the failure is an event", || Some(cluster.kubectl(&ask)).filter(failed));
-    assert!(!reasons.contains("Created"), "{reasons}");
+    assert!(!reasons.contains("Started"), "{reasons}");
 }

@@ -50,7 +50,7 @@ fn identity(members: &Machines, name: &str) -> Value {
 }
 
 #[test]
-fn an_old_directory_continues_in_format_2() {
+fn an_old_directory_continues_and_its_format_can_be_raised() {
     let mut members = Machines::new(18_610, &[]);
     unpack(&members, "format-1");
     let old_hash = |members: &Machines| {
@@ -63,8 +63,6 @@ fn an_old_directory_continues_in_format_2() {
     members.join("m2", "m1");
     members.join("m3", "m1");
     members.create("m1", "large", 1, 10_000);
-    let repeated = members.rutter("m2", &["member", "upgrade"]);
-    assert_eq!(repeated, json!({"format": 2, "previousFormat": 2}));
     assert_eq!(identity(&members, "m2")["format"], 2);
     let spliced = bytes_of_updates(&members, "spliced");
     assert!(spliced < 8 * 10_000 * 2 / 3, "{spliced} bytes");
@@ -82,6 +80,15 @@ fn an_old_directory_continues_in_format_2() {
     members.begin("m1", &[]);
     members.agree("m1", 3);
     assert_eq!(status(&members)["format"], 2);
+
+    eventually("all members are healthy, and the format is raised", || {
+        members.try_rutter("m2", &["member", "upgrade"]).status.success().then_some(())
+    });
+    let repeated = members.rutter("m2", &["member", "upgrade"]);
+    assert_eq!(repeated, json!({"format": 3, "previousFormat": 3}));
+    eventually("the directory names the format", || {
+        (identity(&members, "m2")["format"] == 3).then_some(())
+    });
 }
 
 /// The member was killed with SIGKILL, some writes after a checkpoint. The files beside its

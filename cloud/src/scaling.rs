@@ -7,13 +7,14 @@ use crate::limits::{NODE_PROVISION_MAX, SCALING_PAUSES, SCALING_STEP_MAX};
 use api::cloud::{
     self, GROUP_LABEL, InstanceRecord, InstanceState, REFUSAL_ANNOTATION, UNINITIALIZED_TAINT,
 };
+use api::controller_memory::LAST_ADDED;
 use api::event_recorder::KubernetesEvent;
 use api::typed::core_v1::{ConfigMap, Node, Pod, Taint};
 use api::typed::{ConditionStatus, PodPhase};
 use controllers::cloud::drain::{self, COMPONENT, Obstacle};
 use controllers::framework::events;
 use controllers::framework::previews::suppose_replaced;
-use controllers::framework::writes::{create, remove, replace};
+use controllers::framework::writes::{create, remove, replace, replace_with_memory};
 use model::command::Write;
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
@@ -29,9 +30,6 @@ use store::apply::preview;
 use store::context::Context;
 use store::view::{ResourceSubset, View};
 
-/// The annotation of the ConfigMap that each command for new nodes changes. So two such commands
-/// conflict, and cannot exceed a group's limit together.
-const LAST_ADDED: &str = "cloud.rutter.dev/last-added";
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 /// The taints that a node has while it starts.
 const STARTUP_TAINTS: [&str; 4] = [
@@ -280,10 +278,11 @@ impl Scaler {
         let Some(settings) = cloud::settings(view).filter(|_| !names.is_empty()) else {
             return self.explain_no_node(context, &placed);
         };
-        let mut config_map = settings.value();
+        let mut config_map = api::controller_memory::load(view, &settings);
         ConfigMap::FIELD.metadata().annotations().insert(&mut config_map, LAST_ADDED, &*names[0]);
         writes.extend(
-            replace(&settings, &config_map).unwrap_or_else(|error| error.warning(view, now)),
+            replace_with_memory(view, &settings, config_map)
+                .unwrap_or_else(|error| Vec::from_iter(error.warning(view, now))),
         );
         Decision::one(writes, format!("pods fit on no node; adding {}", names.join(", ")))
     }

@@ -23,7 +23,7 @@ async fn a_member_that_cannot_read_the_format_stops_and_a_later_version_goes_on(
     while members[2].status().health == Health::Healthy {
         rt::sleep(Duration::from_millis(20)).await;
     }
-    let reason = "the cluster has format 3, but this program reads only format 2".to_owned();
+    let reason = "the cluster has format 4, but this program reads only format 3".to_owned();
     assert_eq!(members[2].status().health, Health::Outdated(reason.clone()));
     network.kill(3).await;
 

@@ -161,7 +161,8 @@ mod tests {
         assert_ne!(keep("10.0.0.1:6443", 0), renewed, "it is not valid yet");
         let moved = keep("10.0.0.2:0", 21);
         assert!(moved.contains("server: https://10.0.0.2:6443"), "the API is elsewhere");
-        let (certificate, _) = certificate(&moved).expect("a certificate");
+        let (certificate, key) = certificate(&moved).expect("a certificate");
+        assert!(key.starts_with("-----BEGIN EC PRIVATE KEY-----"), "fabric8 reads only this form");
         let user = apiserver::authentication::x509::user(&pem(&certificate)).expect("a user");
         assert!(user.in_group(ADMINISTRATORS) && !user.in_group("system:masters"));
         // A file from an earlier version, valid for years, is kept too.

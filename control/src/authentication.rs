@@ -13,10 +13,6 @@ use pki::authority::Authority;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The CA bundles of Debian, Fedora and Alpine.
-const ROOTS: [&str; 3] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
-
 /// The signer of service account tokens, identical on all members.
 pub(crate) fn signer(authority: &Authority) -> Arc<Signer> {
     Arc::new(Signer::from_seed(&authority.token_seed()))
@@ -63,7 +59,7 @@ pub(crate) fn others(config: &Config) -> Result<Vec<Arc<dyn Authenticator>>, Con
     let read = |path: &Path| std::fs::read_to_string(path);
     if let Some(path) = &config.issuers {
         let text = read(path).map_err(|error| wrong(path, error))?;
-        all.extend(config::issuers(&text, &roots()?).map_err(|error| wrong(path, error))?);
+        all.extend(config::issuers(&text).map_err(|error| wrong(path, error))?);
     }
     if let Some(path) = &config.webhook {
         let text = read(path).map_err(|error| wrong(path, error))?;
@@ -71,22 +67,11 @@ pub(crate) fn others(config: &Config) -> Result<Vec<Arc<dyn Authenticator>>, Con
         let base = path.parent().unwrap_or(Path::new("."));
         let beside =
             |name: &str| read(&base.join(name)).map_err(|error| format!("{name}: {error}"));
-        all.push(config::webhook(&text, &roots()?, &beside).map_err(|error| wrong(path, error))?);
+        all.push(config::webhook(&text, &beside).map_err(|error| wrong(path, error))?);
     }
     Ok(all)
 }
 
 fn wrong(path: &Path, cause: impl Into<Cause>) -> ControlError {
     ControlError::Trust(PathError::new(path, cause))
-}
-
-/// Returns the machine's CA bundle, or nothing if none of the usual files exists.
-fn roots() -> Result<Vec<u8>, ControlError> {
-    for path in ROOTS.iter().map(Path::new) {
-        match std::fs::read(path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-            result => return result.map_err(|error| wrong(path, error)),
-        }
-    }
-    Ok(Vec::new())
 }

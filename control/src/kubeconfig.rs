@@ -11,7 +11,7 @@ pub const MEMBERS: &str = "rutter.dev/members";
 pub fn kubeconfig(cluster: &str, server: &str, user: &str, identity: &Identity) -> String {
     let authority = STANDARD.encode(&identity.authority_pem);
     let certificate = STANDARD.encode(&identity.certificate_pem);
-    let key = STANDARD.encode(&identity.key_pem);
+    let key = STANDARD.encode(identity.portable_key_pem());
     format!(
         "apiVersion: v1\nkind: Config\nclusters:\n- name: {cluster}\n  cluster:\n    server: \
          {server}\n    \

@@ -172,6 +172,17 @@ pub const JOINS_MAX: usize = 1_024;
 /// Logs, execs and port-forwards on one session, shared fairly between namespaces. The session's
 /// other streams stay free for Raft, and for streams that are closing.
 pub const POD_STREAMS_MAX: usize = link::limits::MEMBER_STREAMS_MAX as usize * 3 / 4;
+/// Followed logs on one connection with a node, besides its `POD_STREAMS_MAX`. That is about seven
+/// containers for each of 110 pods.
+pub const FOLLOWED_LOGS_MAX: usize = link::limits::STREAMS_TO_NODE_MAX as usize * 3 / 4;
+/// A stream from a pod is backlogged if its client has not caught up with it for this long.
+pub const STREAM_BACKLOG_AFTER: Duration = Duration::from_secs(10);
+/// The backlogged streams of a member, shared fairly between namespaces. Each can hold a full QUIC
+/// window, so together they hold 512 MiB.
+pub const BACKLOGGED_STREAMS_MAX: usize = 2_048;
+/// Requests to connect for streams that a member has under way. Another member relays each, so they
+/// must stay far below `POD_STREAMS_MAX` when a collector starts on all nodes at once.
+pub(crate) const CONNECT_REQUESTS_MAX: usize = 64;
 /// Default lifetimes of join tokens in milliseconds. A member's is shorter, because it grants
 /// control of the cluster.
 pub const NODE_TOKEN_MS: u64 = 24 * 3_600 * 1_000;

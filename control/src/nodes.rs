@@ -33,6 +33,7 @@ mod sessions;
 mod shared;
 mod stream_connections;
 mod stream_relay;
+mod stream_slots;
 mod tokens;
 mod usage;
 mod watches;
@@ -44,9 +45,9 @@ use crate::authority::CurrentAuthority;
 use crate::authority::record::Record;
 use crate::leader::while_leading;
 use crate::limits::{
-    FIRST_SYNCS_MAX, HELLO_TIMEOUT, MACHINE_SESSIONS_MAX, MAJORITY_GRACE, MAJORITY_GRACE_ELECTIONS,
-    NODE_QUEUE_BYTES_MAX, NODE_QUEUE_MAX, POD_STREAMS_MAX, SESSION_END_KEPT, SESSIONS_MAX,
-    VERSION_BYTES_MAX, WELCOME_READ_MAX,
+    BACKLOGGED_STREAMS_MAX, CONNECT_REQUESTS_MAX, FIRST_SYNCS_MAX, HELLO_TIMEOUT,
+    MACHINE_SESSIONS_MAX, MAJORITY_GRACE, MAJORITY_GRACE_ELECTIONS, NODE_QUEUE_BYTES_MAX,
+    NODE_QUEUE_MAX, SESSION_END_KEPT, SESSIONS_MAX, VERSION_BYTES_MAX, WELCOME_READ_MAX,
 };
 use crate::member_protocol::NodeSession;
 use crate::peers::Peers;
@@ -82,6 +83,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stream_connections::StreamConnections;
+use stream_slots::StreamSlots;
 use tokio::sync::{Semaphore, mpsc};
 use usage::UsageTable;
 use writes::ReportWriter;
@@ -103,7 +105,10 @@ pub struct Nodes {
     /// Counts the sessions of each machine: the map and each session hold one clone of the `Arc`.
     machines: Arc<parking_lot::Mutex<std::collections::BTreeMap<Machine, Arc<()>>>>,
     /// The streams to pods that other members relay for this one, by namespace.
-    relayed: Slots<String>,
+    relayed: StreamSlots,
+    /// The streams whose clients have fallen behind, by namespace.
+    backlogged: Slots<String>,
+    connect_requests: Arc<tokio::sync::Semaphore>,
     stream_connections: Arc<StreamConnections>,
     shared: Arc<SharedFeed>,
     first_syncs: Arc<Semaphore>,
@@ -128,7 +133,9 @@ impl Nodes {
             presence: Arc::new(Presence::new(MAJORITY_GRACE)),
             started: rt::now(),
             machines: Arc::default(),
-            relayed: Slots::new(POD_STREAMS_MAX),
+            relayed: StreamSlots::few(),
+            backlogged: Slots::new(BACKLOGGED_STREAMS_MAX),
+            connect_requests: Arc::new(tokio::sync::Semaphore::new(CONNECT_REQUESTS_MAX)),
             stream_connections: Arc::default(),
             shared: Arc::default(),
             first_syncs: Arc::new(Semaphore::new(FIRST_SYNCS_MAX)),
@@ -344,6 +351,7 @@ impl Nodes {
             session.clone(),
             self.member.now(),
             version.clone(),
+            &features,
             outbox.clone(),
         ));
         let number = self.table.insert(node, connected.clone());

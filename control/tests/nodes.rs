@@ -3,7 +3,7 @@
 use apiserver::interfaces::metrics_source::MetricsSource as _;
 use apiserver::interfaces::nodes::Nodes as _;
 use consensus::Member;
-use control::limits::{NODE_GRACE, NODE_POLL, NODE_QUEUE_MAX, POD_STREAMS_MAX};
+use control::limits::{FOLLOWED_LOGS_MAX, NODE_GRACE, NODE_POLL, NODE_QUEUE_MAX, POD_STREAMS_MAX};
 use control::nodes::Nodes;
 use control::stop::Stop;
 use link::error::LinkError;
@@ -469,6 +469,34 @@ async fn the_streams_of_one_namespace_do_not_block_another() {
         "the oldest stream is reset although its client does not read"
     );
     assert!(first[0].read_u8().await.is_err());
+
+    // Followed logs have their own slots, of which a tenant gets only its share.
+    let follow = |namespace: &str| {
+        let namespace = namespace.into();
+        let what = StreamKind::Logs {
+            container: "c".into(),
+            follow: true,
+            previous: false,
+            timestamps: false,
+            tail_lines: None,
+            since_seconds: None,
+            since_time: None,
+            limit_bytes: None,
+        };
+        nodes.open("n1", PodStream { namespace, pod: "p".into(), uid: String::new(), what })
+    };
+    let mut collected = Vec::new();
+    for _ in 0..330 {
+        collected.push(follow("first").await.expect("opens"));
+    }
+    let mut hostile = Vec::new();
+    while let Ok(stream) = follow("hostile").await {
+        hostile.push(stream);
+    }
+    assert_eq!(hostile.len(), FOLLOWED_LOGS_MAX - collected.len());
+    for stream in collected.iter_mut().chain(&mut first[1..]) {
+        stream.write_u8(0).await.expect("the stream is still open");
+    }
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ use std::path::Path;
 use std::time::Duration;
 use testing::eventually_async;
 
-fn config(name: &str, dir: &Path, begin: StartMode) -> Config {
+pub fn config(name: &str, dir: &Path, begin: StartMode) -> Config {
     Config {
         name: name.into(),
         dir: dir.join(name),
@@ -52,14 +52,14 @@ async fn ask(running: &RunningMember, verb: &str, change: bool, body: Value) -> 
     }
 }
 
-async fn token(running: &RunningMember, role: &str) -> String {
+pub async fn token(running: &RunningMember, role: &str) -> String {
     ask(running, "token", true, json!({"role": role})).await["token"]
         .as_str()
         .expect("a token")
         .to_owned()
 }
 
-async fn join(name: &str, dir: &Path, at: &RunningMember) -> RunningMember {
+pub async fn join(name: &str, dir: &Path, at: &RunningMember) -> RunningMember {
     let begin = StartMode::Join {
         addresses: vec![at.link().to_string()],
         token: token(at, "member").await,
@@ -513,7 +513,7 @@ async fn a_new_cluster_has_format_2_and_refuses_a_program_of_format_1() {
     let first = start(&config("m1", dir.path(), StartMode::Found)).await.expect("founds");
     let view = first.member().view();
     assert_eq!(view.cluster_object("self").map(|object| object.revision.0), Some(1));
-    assert_eq!(view.cluster().format, model::cluster::Format::V2);
+    assert_eq!(view.cluster().format, model::cluster::Format::MAX);
 
     // The request arrives on a session that the member opens to itself.
     let request = json!({"join": {
@@ -523,7 +523,7 @@ async fn a_new_cluster_has_format_2_and_refuses_a_program_of_format_1() {
     let link = first.link().to_string();
     let response = first.operator().peers.ask(&link, &request, Duration::from_secs(60)).await;
     let refusal = &json!(response.expect("answers"))["refused"]["why"];
-    assert!(refusal.to_string().contains("format 2, but this program reads only format 1"));
+    assert!(refusal.to_string().contains("format 3, but this program reads only format 1"));
     assert_eq!(first.member().members().len(), 1);
     first.stop().await;
 }

@@ -14,10 +14,11 @@ use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::objects::ObjectError;
 use crate::framework::writes::{
-    begin_deletion_without, create, drop_finalizer, has_finalizer, replace,
+    begin_deletion_without, create, drop_finalizer, has_finalizer, replace, replace_with_memory,
 };
 use crate::limits::ATTACH_RETRY_MILLIS;
 use crate::pod_gc::out_of_service;
+use api::controller_memory::LAST_ATTACHED;
 use api::event_recorder::{KubernetesEvent, reference};
 use api::kinds::core::persistent_volume::{bound_claim, is_for_one_node};
 use api::kinds::core::pod::references::volume_claims;
@@ -42,9 +43,6 @@ const FINALIZER: &str = "rutter.dev/volume-in-use";
 /// An annotation of a VolumeAttachment with the unique name of the storage, and a label with the
 /// hash of that name. The volume's name would not do: two PersistentVolumes may name one storage.
 const STORAGE: &str = "rutter.dev/storage";
-/// The annotation of a volume for one writer with the node and the revision of its last attachment.
-/// Each attachment changes it, so a late command conflicts with a newer one.
-const LAST_ATTACHED: &str = "rutter.dev/last-attached";
 
 /// A key is a PersistentVolume, which may have been deleted.
 pub(crate) const CONTROLLER: Controller =
@@ -190,13 +188,13 @@ fn attach(
         let mut writes = vec![create(VolumeAttachment::RESOURCE, &attachment)?];
 
         // Attachments to two nodes have different names, so their creates do not conflict. Both
-        // commands also change the volume, and so at most one of them succeeds.
+        // commands also change the volume's memory, and so at most one of them succeeds.
         if exclusive {
-            let mut value = volume.value.clone();
+            let mut value = api::controller_memory::load(view, &volume.object);
             let mark = format!("{node}@{}", view.revision());
             let annotations = PersistentVolume::FIELD.metadata().annotations();
             annotations.insert(&mut value, LAST_ATTACHED, mark);
-            writes.extend(replace(&volume.object, &value)?);
+            writes.extend(replace_with_memory(view, &volume.object, value)?);
         }
         decision.push(writes, "attach");
         if exclusive {

@@ -10,9 +10,11 @@ use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::fields;
 use crate::framework::namespaces;
-use crate::framework::objects::{ObjectError, refusal};
+use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
+use crate::framework::quota;
 use crate::framework::writes::{begin_deletion, create, replace};
+use crate::limits::QUOTA_RETRY_MILLIS;
 use api::event_recorder::KubernetesEvent;
 use api::kind::Kind;
 use api::kinds::batch::cron_job::schedule::{self, CronSchedule};
@@ -280,11 +282,15 @@ impl CronJobSync<'_> {
             return Ok(());
         }
         let name = format!("{}-{}", self.object.key.name, due.0 / 60_000);
-        if let Some(error) = refusal(self.context, Job::RESOURCE, namespace, &name) {
-            self.record_once(true, "FailedCreate", &format!("Error creating job: {error}"));
-            return Ok(());
-        }
         if self.view.get(Job::RESOURCE, namespace, &name).is_none() {
+            if let Some(error) =
+                quota::refusal_of_counted(self.context, Job::RESOURCE, namespace, &name)
+            {
+                self.record_once(true, "FailedCreate", &format!("Error creating job: {error}"));
+                let retry = Millis(self.now.0.saturating_add(QUOTA_RETRY_MILLIS));
+                self.wake_at = Some(self.wake_at.map_or(retry, |next| next.min(retry)));
+                return Ok(());
+            }
             // This command changes the CronJob, so no other Job gets its uid from this version.
             let identity = Identity::new(
                 Uid::derive(&[&self.object.hash.to_le_bytes(), name.as_bytes()].concat()),

@@ -20,7 +20,7 @@ use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::controller_revisions::History;
 use crate::framework::namespaces;
-use crate::framework::objects::ObjectError;
+use crate::framework::objects::{ObjectError, refused_pod_deletion};
 use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
     without_owners,
@@ -326,6 +326,9 @@ impl DaemonSetSync<'_> {
 
     /// Deletes as many of the planned pods as one command allows, and records Events about them.
     fn delete(&mut self, plan: &PodChanges) -> Result<(), ObjectError> {
+        if refused_pod_deletion(self.context).is_some() {
+            return Ok(());
+        }
         let mut names = Vec::new();
         for pod in plan.delete.iter().take(BURST_DAEMONS) {
             if self.bytes >= COMMAND_BYTES {
@@ -371,6 +374,8 @@ impl DaemonSetSync<'_> {
         let prefix = format!("{}-", self.object.key.name);
         let mut names: Vec<String> = Vec::new();
         let mut number = 0;
+        // The message, and the milliseconds until the retry.
+        let mut rejection = None;
         let mut count = plan.create.len().min(pods_max(context, BURST_DAEMONS));
 
         for (node, failures) in &plan.create {
@@ -395,7 +400,7 @@ impl DaemonSetSync<'_> {
             ) {
                 Ok(pod) => pod,
                 Err(error) => {
-                    self.retry_later(&error, ADMISSION_RETRY_MILLIS);
+                    rejection = Some((error, ADMISSION_RETRY_MILLIS));
                     break;
                 }
             };
@@ -406,10 +411,8 @@ impl DaemonSetSync<'_> {
                 let error;
                 (count, error) = allowed_count(context, Pod::RESOURCE, &pod, count);
                 if let Some(error) = error {
-                    self.retry_later(
-                        &format!("pods {prefix:?} is forbidden: {error}"),
-                        QUOTA_RETRY_MILLIS,
-                    );
+                    let message = format!("pods {prefix:?} is forbidden: {error}");
+                    rejection = Some((message, QUOTA_RETRY_MILLIS));
                 }
                 if count == 0 {
                     break;
@@ -419,7 +422,7 @@ impl DaemonSetSync<'_> {
             match create(Pod::RESOURCE, &pod) {
                 Ok(write) => self.put(Some(write)),
                 Err(error) => {
-                    self.retry_later(&error.to_string(), ADMISSION_RETRY_MILLIS);
+                    rejection = Some((error.to_string(), ADMISSION_RETRY_MILLIS));
                     break;
                 }
             };
@@ -427,6 +430,9 @@ impl DaemonSetSync<'_> {
         }
 
         self.record_pod_events("SuccessfulCreate", "Created pod", &names);
+        if let Some((message, millis)) = rejection {
+            self.retry_later(&message, millis);
+        }
         if !names.is_empty() {
             self.notes.push(format!("create {} of {}", names.len(), plan.create.len()));
         }

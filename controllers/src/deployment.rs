@@ -15,15 +15,16 @@ mod status;
 
 use crate::framework::controller::Controller;
 use crate::framework::namespaces;
-use crate::framework::objects::{ObjectError, refusal};
+use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::{
     controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
 };
 use crate::framework::pods::PodSummary;
 use crate::framework::pods::hashed_name;
+use crate::framework::quota;
 use crate::framework::writes::{begin_deletion, create, replace};
 use crate::framework::{events, selectors};
-use crate::limits::REVISION_HISTORY;
+use crate::limits::{QUOTA_RETRY_MILLIS, REVISION_HISTORY};
 use api::event_recorder::KubernetesEvent;
 use api::selector::LabelSelector;
 use api::typed::UpdateStrategyType;
@@ -220,8 +221,12 @@ impl DeploymentSync<'_> {
         {
             self.mark_newest(new);
         }
+        let is_refused = self.refusal.is_some();
         let wake_at = self.write_all(new, created, rescaled || paused)?;
         let mut decision = Decision { wake_at, ..Decision::one(self.writes, self.note) };
+        if is_refused {
+            decision.wake(Millis(self.now.0.saturating_add(QUOTA_RETRY_MILLIS)));
+        }
         decision.push(self.pruning, "prune the history");
         Ok(decision)
     }
@@ -283,7 +288,9 @@ impl DeploymentSync<'_> {
 
         // If a webhook has refused this set, proposing it again would hold back the whole command.
         // Without it, the status can show the refusal.
-        if let Some(error) = refusal(self.context, ReplicaSet::RESOURCE, namespace, &name) {
+        if let Some(error) =
+            quota::refusal_of_counted(self.context, ReplicaSet::RESOURCE, namespace, &name)
+        {
             let message = format!("Failed to create new replica set {name:?}: {error}");
             let event = KubernetesEvent {
                 component: "deployment-controller",
@@ -319,7 +326,9 @@ impl DeploymentSync<'_> {
         history::set_revision_of_deployment(&mut self.value, revision);
 
         self.writes.push(create(ReplicaSet::RESOURCE, &new)?);
-        self.record_scaling(&name, 0, replicas);
+        if replicas > 0 {
+            self.record_scaling(&name, 0, replicas);
+        }
         self.note = format!("new {name} of {replicas}");
         Ok(Some(name))
     }

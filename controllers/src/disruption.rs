@@ -133,6 +133,10 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     BudgetSync { view, object, budget, pods, now, writes: Vec::new() }.decide()
 }
 
+/// The message of the Event `UnmanagedPods`.
+const UNMANAGED: &str = "Some selected pods have no controller, so the expected number of pods is \
+    too low. To count them, set spec.minAvailable to a whole number";
+
 /// One decision about one budget.
 struct BudgetSync<'a> {
     view: &'a View,
@@ -267,7 +271,15 @@ impl BudgetSync<'_> {
         }
     }
 
-    /// Records an Event if the count failed or no pod matches. Called when the status changes.
+    /// Whether the budget counts the replicas of controllers, and selects a pod without one.
+    fn misses_unmanaged_pods(&self) -> bool {
+        let spec = self.budget.spec();
+        let counts_replicas =
+            spec.max_unavailable().is_set() || spec.min_available().json().is_string();
+        counts_replicas && self.pods.iter().any(|pod| pod.object.facet.controller().is_none())
+    }
+
+    /// Records an Event if the count is in doubt or no pod matches. Called when the status changes.
     fn record_event(&mut self, value: &Value) {
         let failed = conditions::find(value, ALLOWED)
             .map(meta_v1::Condition::new)
@@ -282,6 +294,7 @@ impl BudgetSync<'_> {
                 (true, "CalculateExpectedPodCountFailed", message.as_str())
             }
             None if self.pods.is_empty() => (false, "NoPods", "No matching pods found"),
+            None if self.misses_unmanaged_pods() => (true, "UnmanagedPods", UNMANAGED),
             None => return,
         };
         let report = KubernetesEvent { component: "controllermanager", warning, reason, message };

@@ -3,9 +3,10 @@
 use crate::framework::controller::Controller;
 use crate::framework::objects::admit;
 use crate::framework::owner_references::{controller_key, controller_reference};
+use crate::framework::quota::Created;
 use crate::framework::writes::create;
 use crate::framework::{events, fields};
-use crate::limits::ADMISSION_RETRY_MILLIS;
+use crate::limits::QUOTA_RETRY_MILLIS;
 use api::event_recorder::KubernetesEvent;
 use api::typed::core_v1::{Namespace, PersistentVolumeClaimTemplate, Pod};
 use api::volume_binding::check_owner;
@@ -59,12 +60,23 @@ fn decide(context: Context<'_>, key: &Key) -> Decision {
     let value = pod.value();
     let mut decision = Decision::idle();
     let mut writes = Vec::new();
+    let mut created = Created::default();
     for volume in Pod::new(&value).spec().volumes() {
         let Some(template) = volume.ephemeral().volume_claim_template().present() else { continue };
-        match ensure_claim(context, pod, &format!("{}-{}", key.name, volume.name()), template) {
+        if created.is_exhausted() {
+            decision.wake(Millis(now.0.saturating_add(QUOTA_RETRY_MILLIS)));
+            break;
+        }
+        match ensure_claim(
+            context,
+            pod,
+            &format!("{}-{}", key.name, volume.name()),
+            template,
+            &mut created,
+        ) {
             Ok(write) => writes.extend(write),
             Err(error) => {
-                decision.wake(Millis(now.0.saturating_add(ADMISSION_RETRY_MILLIS)));
+                decision.wake(Millis(now.0.saturating_add(QUOTA_RETRY_MILLIS)));
                 let event = KubernetesEvent {
                     component: CONTROLLER.name,
                     warning: true,
@@ -88,6 +100,7 @@ fn ensure_claim(
     pod: &Object,
     name: &str,
     template: PersistentVolumeClaimTemplate<'_>,
+    created: &mut Created,
 ) -> Result<Option<Write>, String> {
     if let Some(claim) = context.view.get(CLAIMS, &pod.key.namespace, name) {
         return check_owner(pod, claim).map(|()| None);
@@ -102,6 +115,9 @@ fn ensure_claim(
     let metadata = PersistentVolumeClaimTemplate::FIELD.metadata();
     fields::copy(metadata.labels(), template.json(), &mut claim);
     fields::copy(metadata.annotations(), template.json(), &mut claim);
-    admit(context, CLAIMS, name, &mut claim)?;
-    create(CLAIMS, &claim).map(Some).map_err(|error| error.to_string())
+    admit(context, CLAIMS, name, &mut claim)
+        .and_then(|()| create(CLAIMS, &claim).map_err(|error| error.to_string()))
+        .and_then(|write| created.admit(context, write))
+        .map(Some)
+        .map_err(|error| format!("create PVC {name}: {error}"))
 }

@@ -2,8 +2,8 @@
 //! pods, and by custom and external metrics.
 //!
 //! A controller reads only the log, so scaling takes two commands. The leader records a measurement
-//! in the autoscaler ([`Query`]), and this controller decides on it. A measurement is recorded only
-//! if it changes the decision or differs clearly from the last one.
+//! in the autoscaler's memory ([`Query`]), and this controller decides on it. A measurement is
+//! recorded only if it changes the decision or differs clearly from the last one.
 mod behavior;
 mod measurement;
 mod metric;
@@ -14,6 +14,7 @@ mod target;
 
 use crate::framework::controller::Controller;
 use crate::framework::objects::ObjectError;
+use api::controller_memory;
 use api::kinds::apiextensions::custom_resource_definition::outline::{self, DEFINITIONS};
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
 use api::typed::apiregistration_v1::APIService;
@@ -30,7 +31,7 @@ pub(crate) const CONTROLLER: Controller =
     Controller { name: "horizontal_pod_autoscaler", keys, all, decide };
 
 /// Returns the autoscalers that the event affects. Changes of pods queue none: the leader turns
-/// their usage into a measurement, which changes the autoscaler itself.
+/// their usage into a measurement, which changes the autoscaler's memory.
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let key = &event.object.key;
@@ -59,6 +60,10 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
                 .collect()
         }
         RESOURCE => vec![key.clone()],
+        controller_memory::RESOURCE => {
+            let owner = controller_memory::owner(object);
+            Vec::from_iter(owner.filter(|owner| &*owner.resource == RESOURCE))
+        }
         // A definition or an APIService can change whether a target's kind has a scale.
         DEFINITIONS => {
             let version = HorizontalPodAutoscaler::FIELD.spec().scale_target_ref().api_version();
@@ -93,5 +98,5 @@ fn all(view: &View) -> Vec<Key> {
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let Some(object) = reconcile::active(view, key) else { return Ok(Decision::idle()) };
-    reconcile::decide(view, object, object.value(), now)
+    reconcile::decide(view, object, controller_memory::load(view, object), now)
 }

@@ -167,7 +167,7 @@ fn new_events(Context { view, now, .. }: Context<'_>, ingress: &ServedIngress<'_
         reason,
         message,
     });
-    let new = events.filter(|event| view.get_key(&event.key(&ingress.value)).is_none());
+    let new = events.filter(|event| !event.is_recorded(view, &ingress.value));
     new.filter_map(|event| events::write(view, &ingress.value, event, now)).collect()
 }
 

@@ -18,6 +18,7 @@
 mod admission_policy_status;
 mod api_service;
 mod attach_detach;
+mod bind_review;
 mod bootstrap;
 mod certificate_cleaner;
 pub mod cloud;
@@ -40,6 +41,7 @@ pub mod horizontal_pod_autoscaler;
 mod ingress;
 mod job;
 pub mod limits;
+mod memory;
 mod namespace;
 mod node_ipam;
 mod node_lease;
@@ -105,6 +107,8 @@ pub fn all() -> &'static [Controller] {
         certificate_cleaner::CONTROLLER,
         token_cleaner::CONTROLLER,
         event_ttl::CONTROLLER,
+        memory::CONTROLLER,
+        bind_review::CONTROLLER,
         cloud::node::CONTROLLER,
         cloud::drain::CONTROLLER,
         cloud::load_balancer::CONTROLLER,

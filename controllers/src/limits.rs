@@ -157,3 +157,10 @@ pub const BALANCER_PAUSE_MAX: std::time::Duration = std::time::Duration::from_se
 /// The length of the generated end of the name of a pod, and of its token volume, as with
 /// `generateName`.
 pub const SUFFIX_BYTES: usize = 5;
+
+/// Earlier Events of one object and millisecond that a decision counts, to list its own after them.
+pub const EVENTS_OF_A_MILLISECOND_MAX: usize = 1_000;
+
+/// Charges of single objects to single quotas after which a decision creates no more. Each encodes
+/// its quota, and a tenant can have thousands of quotas.
+pub const QUOTA_CHARGES_MAX: usize = 2_048;

@@ -53,7 +53,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             vec![allocator()]
         }
         (ConfigMap::RESOURCE, _) if (&*key.namespace, &*key.name) == EXHAUSTED => all(view),
-        // An expired Event is recorded again. Its name is that of its object, a dot and a hash.
+        // An expired Event is recorded again. Its name is that of its object, a dot and digits.
         (Event::RESOURCE, EventType::Deleted) if exhausted(view).is_some() => key
             .name
             .rsplit_once('.')

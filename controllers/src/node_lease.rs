@@ -1,10 +1,13 @@
-//! Creates the Lease of each node, for tools that expect it.
+//! Creates the Lease of each node, for tools that expect it, and with it the Event
+//! `RegisteredNode`.
 //!
 //! The Lease has a holder but no timestamps. Liveness comes from the node's session, which is not
 //! in the log, and a stale `renewTime` would make the node look dead.
 use crate::framework::controller::Controller;
+use crate::framework::events;
 use crate::framework::objects::ObjectError;
 use crate::framework::writes::create;
+use api::event_recorder::{KubernetesEvent, reference};
 use api::typed::coordination_v1::Lease;
 use api::typed::core_v1::{Namespace, Node};
 use model::decision::Decision;
@@ -34,7 +37,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(Node::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     let namespace = view
         .get(Namespace::RESOURCE, "", NAMESPACE)
         .filter(|namespace| namespace.facet.deleting.is_none());
@@ -50,5 +53,16 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Obje
     let lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
         "metadata": {"name": &*key.name, "namespace": NAMESPACE, "ownerReferences": [owner]},
         "spec": {"holderIdentity": &*key.name}});
-    Ok(Decision::one(vec![create(Lease::RESOURCE, &lease)?], ""))
+    let mut writes = vec![create(Lease::RESOURCE, &lease)?];
+
+    let message = &format!("Node {0} event: Registered Node {0} in Controller", key.name);
+    let event = KubernetesEvent {
+        component: "node-controller",
+        warning: false,
+        reason: "RegisteredNode",
+        message,
+    };
+    let about = reference(Node::API_VERSION, Node::KIND, node);
+    writes.extend(events::write_once(view, &about, event, now));
+    Ok(Decision::one(writes, ""))
 }

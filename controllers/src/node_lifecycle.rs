@@ -339,7 +339,7 @@ fn evict(view: &View, pod: &Arc<Object>, value: &Value, now: Millis, decision: &
 }
 
 /// Marks a pod as not ready while its node is not ready. Afterwards restores `Ready` from
-/// `ContainersReady`.
+/// `ContainersReady` and the readiness gates.
 ///
 /// A lost node may be unable to report on its pods, and Services would go on sending them traffic.
 fn mark_ready(
@@ -374,7 +374,9 @@ fn mark_ready(
         event = events::write(view, &value, report, now);
     } else if node_ready && marked {
         // The mark has left `ContainersReady` as the node last reported it.
-        let status = if is_true(&value, CONTAINERS_READY) { "True" } else { "False" };
+        let gates = Pod::new(&value).spec().readiness_gates().iter();
+        let are_open = gates.map(|gate| gate.condition_type()).all(|kind| is_true(&value, kind));
+        let status = if are_open && is_true(&value, CONTAINERS_READY) { "True" } else { "False" };
         put(
             &mut value,
             StatusCondition { kind: POD_READY, status, reason: "", message: "" },

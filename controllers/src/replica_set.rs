@@ -10,8 +10,8 @@
 use crate::framework::admission::questions::{pods_max, reviews_pods};
 use crate::framework::controller::Controller;
 use crate::framework::namespaces;
-use crate::framework::objects::ObjectError;
 use crate::framework::objects::without_zeros;
+use crate::framework::objects::{ObjectError, refused_pod_deletion};
 use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
     without_owners,
@@ -146,6 +146,7 @@ impl SetKind {
             now,
             writes: Writes::default(),
             rejection: None,
+            refused_deletion: None,
         }
         .decide()
     }
@@ -191,6 +192,8 @@ struct ReplicaSetSync<'a> {
     writes: Writes,
     /// The message with which admission or a quota rejected a pod.
     rejection: Option<String>,
+    /// Why admission keeps a surplus pod.
+    refused_deletion: Option<String>,
 }
 
 impl ReplicaSetSync<'_> {
@@ -222,9 +225,10 @@ impl ReplicaSetSync<'_> {
         // new as long as its status has no `observedGeneration`.
         let deleting = self.object.facet.deleting.is_some();
         if !deleting && self.set().status().observed_generation().is_none() {
-            self.adopt(&mut pods)?;
-            if self.writes.is_full() {
-                // Write no status yet: `observedGeneration` would end the initial adoption.
+            self.adopt()?;
+            if !self.writes.list.is_empty() {
+                // Write no status yet: `observedGeneration` would end the initial adoption. Scaling
+                // waits too, because a command cannot both adopt and delete a pod.
                 return Ok(Decision::one(self.writes.list, "adopt a batch of pods"));
             }
         }
@@ -270,12 +274,10 @@ impl ReplicaSetSync<'_> {
     }
 
     /// Adopts all matching orphans for a new set. Later orphans are adopted under their own keys.
-    fn adopt(&mut self, pods: &mut Vec<PodSummary>) -> Result<(), ObjectError> {
+    fn adopt(&mut self) -> Result<(), ObjectError> {
         for pod in orphans(self.view, Pod::RESOURCE, &self.object.key.namespace, &self.selector) {
-            let seen = PodSummary::read(pod);
-            if !seen.finished() {
+            if !PodSummary::read(pod).finished() {
                 self.writes.put(replace(pod, &with_owner(pod, self.sets.owner(self.object)))?);
-                pods.push(seen);
             }
             if self.writes.is_full() {
                 return Ok(());
@@ -362,6 +364,17 @@ impl ReplicaSetSync<'_> {
     /// Sets `ReplicaFailure` and records an Event once if a pod was rejected. Otherwise removes the
     /// condition.
     fn set_replica_failure(&mut self, value: &mut Value) {
+        // The framework records the Event of a refused deletion.
+        if let Some(message) = &self.refused_deletion {
+            let failure = StatusCondition {
+                kind: REPLICA_FAILURE,
+                status: "True",
+                reason: "FailedDelete",
+                message,
+            };
+            put(value, failure, self.now, false);
+            return;
+        }
         let conditions = ReplicaSet::new(value).status().conditions();
         let Some(message) = &self.rejection else {
             let others =
@@ -402,6 +415,10 @@ impl ReplicaSetSync<'_> {
         active: &[PodSummary],
         count: usize,
     ) -> Result<BTreeSet<String>, ObjectError> {
+        self.refused_deletion = refused_pod_deletion(self.context).map(|refused| refused.message);
+        if self.refused_deletion.is_some() {
+            return Ok(BTreeSet::new());
+        }
         let mut names = Vec::with_capacity(count);
         for pod in deletion_order(active, self.now).into_iter().take(count) {
             self.writes.put(begin_deletion(&pod.object, "", self.now)?);

@@ -17,14 +17,15 @@ use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::controller_revisions::History;
 use crate::framework::namespaces;
-use crate::framework::objects::ObjectError;
+use crate::framework::objects::{ObjectError, refused_pod_deletion};
 use crate::framework::owner_references::{
     adoptable, controlled, controller_key, orphans, with_owner, without_owners,
 };
 use crate::framework::pods::PodSummary;
-use crate::framework::writes::{begin_deletion, create, remove, replace};
+use crate::framework::quota::Created;
+use crate::framework::writes::{begin_deletion, create, remove, replace, replace_with_memory};
 use crate::framework::{events, failure_backoff, retry_rejected, selectors};
-use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_PODS, COMMAND_BYTES};
+use crate::limits::{BURST_PODS, COMMAND_BYTES, QUOTA_RETRY_MILLIS};
 use api::event_recorder::KubernetesEvent;
 use api::selector::LabelSelector;
 use api::typed::apps_v1::{ControllerRevision, StatefulSet};
@@ -100,7 +101,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
     if &*key.resource == Pod::RESOURCE {
         return adopt_one(view, object);
     }
-    let value = object.value();
+    let value = api::controller_memory::load(view, object);
     let Some(selector) = selectors::read(StatefulSet::new(&value).spec().selector()) else {
         return Ok(Decision::idle());
     };
@@ -144,6 +145,8 @@ struct StatefulSetSync<'a> {
     written: BTreeSet<Key>,
     /// About how many bytes `writes` take.
     bytes: usize,
+    /// The quotas, charged for the new pods and claims.
+    created: Created,
     notes: Vec<String>,
     /// When to retry a rejected or failed pod.
     retry_at: Option<Millis>,
@@ -177,6 +180,7 @@ impl<'a> StatefulSetSync<'a> {
             writes: Vec::new(),
             written: BTreeSet::new(),
             bytes: 0,
+            created: Created::default(),
             notes: Vec::new(),
             retry_at: None,
             cannot_create: namespaces::is_terminating(view, &object.key.namespace),
@@ -201,7 +205,9 @@ impl<'a> StatefulSetSync<'a> {
 
     /// Whether the command has reached its size limit. The next decision does the rest.
     fn is_full(&self) -> bool {
-        self.bytes >= COMMAND_BYTES || self.writes.len() >= 2 * pods_max(self.context, BURST_PODS)
+        self.bytes >= COMMAND_BYTES
+            || self.writes.len() >= 2 * pods_max(self.context, BURST_PODS)
+            || self.created.is_exhausted()
     }
 
     /// Returns one command with the changes of the set's pods, claims, revisions and status.
@@ -333,13 +339,6 @@ impl<'a> StatefulSetSync<'a> {
                     }
                     continue;
                 }
-                let message = format!(
-                    "pod {} has {}; recreating it",
-                    pod.object.key.name,
-                    pod.phase.as_str()
-                );
-                // `true` makes the Event a Warning.
-                self.record_event(true, "RecreatingFailedPod", &message);
                 self.delete(&pod)?;
                 if self.ordered || self.is_full() {
                     return Ok(false);
@@ -382,8 +381,10 @@ impl<'a> StatefulSetSync<'a> {
     fn repair(&mut self, ordinal: u64, pod: &PodSummary) -> Result<(), ObjectError> {
         self.create_claims(ordinal, &pod.object.key.name);
         self.update_claim_owners(ordinal, pod)?;
-        if let Some(repaired) = identity::repaired(&pod.object, ordinal) {
-            self.put(replace(&pod.object, &repaired)?);
+        if let Some(repaired) = identity::repaired(&pod.object, ordinal)
+            && self.put(replace(&pod.object, &repaired)?)
+        {
+            self.record_success("Update", &pod.object.key.name);
         }
         Ok(())
     }
@@ -401,15 +402,23 @@ impl<'a> StatefulSetSync<'a> {
             if self.cannot_create || self.is_full() {
                 return false;
             }
-            match self.claims.create(self.context, self.object, at, name) {
+            let set = &self.object.key.name;
+            let claim = self.claims.create(self.context, self.object, at, name);
+            match claim.and_then(|write| self.created.admit(self.context, write)) {
                 Ok(write) => {
                     if self.put(Some(write)) {
-                        let message = format!("created claim {name} of pod {pod}");
-                        self.record_event(false, "SuccessfulCreate", &message);
+                        let message =
+                            format!("Create Claim {name} Pod {pod} in StatefulSet {set} success");
+                        self.record_event("SuccessfulCreate", &message);
                     }
                 }
                 Err(error) => {
-                    self.retry_later(pod, &error);
+                    let claim = format!("Claim {name} for Pod {pod} in StatefulSet {set}");
+                    self.warn_once(
+                        "FailedCreate",
+                        &format!("Create {claim} failed error: {error}"),
+                    );
+                    self.retry_later(pod, &format!("failed to create PVC {name}: {error}"));
                     return false;
                 }
             }
@@ -468,9 +477,13 @@ impl<'a> StatefulSetSync<'a> {
         if !self.create_claims(ordinal, &name) {
             return;
         }
+        let write = match self.created.admit(self.context, write) {
+            Ok(write) => write,
+            Err(error) => return self.retry_later(&name, &error),
+        };
         if self.put(Some(write)) {
             failed::record(&mut self.value, ordinal, 0);
-            self.record_event(false, "SuccessfulCreate", &format!("created pod {name}"));
+            self.record_success("Create", &name);
             self.notes.push(format!("create {name}"));
         }
     }
@@ -579,9 +592,12 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     fn delete(&mut self, pod: &PodSummary) -> Result<(), ObjectError> {
+        if refused_pod_deletion(self.context).is_some() {
+            return Ok(());
+        }
         let name = &pod.object.key.name;
         if self.put(begin_deletion(&pod.object, "", self.now)?) {
-            self.record_event(false, "SuccessfulDelete", &format!("deleted pod {name}"));
+            self.record_success("Delete", name);
             self.notes.push(format!("delete {name}"));
         }
         Ok(())
@@ -589,7 +605,16 @@ impl<'a> StatefulSetSync<'a> {
 
     /// Records a `FailedCreate` Event only once, because every change causes a retry.
     fn record_failure(&mut self, name: &str, error: &str) {
-        self.warn_once("FailedCreate", &format!("cannot create pod {name}: {error}"));
+        let set = &self.object.key.name;
+        let message = format!("Create Pod {name} in StatefulSet {set} failed error: {error}");
+        self.warn_once("FailedCreate", &message);
+    }
+
+    /// Records the Event about a write of a pod. `verb` is capitalized.
+    fn record_success(&mut self, verb: &str, pod: &str) {
+        let message =
+            format!("{verb} Pod {pod} in StatefulSet {} successful", self.object.key.name);
+        self.record_event(&format!("Successful{verb}"), &message);
     }
 
     fn warn_once(&mut self, reason: &str, message: &str) {
@@ -597,15 +622,15 @@ impl<'a> StatefulSetSync<'a> {
         self.put(events::write_once(self.view, &self.value, report, self.now));
     }
 
-    /// Records a rejection by admission and schedules a retry.
+    /// Records a rejection by admission or a quota, and schedules a retry.
     fn retry_later(&mut self, name: &str, error: &str) {
-        self.retry_at = Some(Millis(self.now.0.saturating_add(ADMISSION_RETRY_MILLIS)));
+        self.retry_at = Some(Millis(self.now.0.saturating_add(QUOTA_RETRY_MILLIS)));
         self.cannot_create = true;
         self.record_failure(name, error);
     }
 
-    fn record_event(&mut self, warning: bool, reason: &str, message: &str) {
-        let report = KubernetesEvent { component: COMPONENT, warning, reason, message };
+    fn record_event(&mut self, reason: &str, message: &str) {
+        let report = KubernetesEvent { component: COMPONENT, warning: false, reason, message };
         let write = events::write(self.view, &self.value, report, self.now);
         self.put(write);
     }
@@ -631,7 +656,9 @@ impl<'a> StatefulSetSync<'a> {
         };
         let mut value = self.value.clone();
         status::put(&mut value, counts, history, self.rolls());
-        self.put(replace(self.object, &value)?);
+        for write in replace_with_memory(self.view, self.object, value)? {
+            self.put(Some(write));
+        }
         Ok(())
     }
 

@@ -466,3 +466,10 @@ fn edited_annotations_cannot_break_the_bounds() {
     });
     assert_eq!(web.replicas(), 3);
 }
+
+#[test]
+fn an_autoscaler_that_measures_and_scales_gets_no_annotations() {
+    let mut web = Scaled::new(2, json!({}));
+    assert_eq!(web.after(&[100, 100]), 4);
+    assert_eq!(web.value()["metadata"]["annotations"], Value::Null);
+}

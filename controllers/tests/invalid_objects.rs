@@ -11,6 +11,8 @@ fn assert_refused_once(cluster: &mut Cluster, expected: &str) {
     cluster.settle();
     let mut warnings = cluster.list("events", "default");
     warnings.retain(|event| event["type"] == "Warning");
+    // A StatefulSet reports a refused claim a second time, as the failure of its pod.
+    warnings.retain(|event| !text(event, "/message").contains("failed to create PVC"));
     let [warning] = &warnings[..] else { panic!("one Warning about {expected}: {warnings:?}") };
     assert_eq!(text(warning, "/reason"), "FailedCreate");
     assert!(text(warning, "/message").contains(expected), "{expected}: {warning}");

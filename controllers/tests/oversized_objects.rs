@@ -43,7 +43,8 @@ fn an_oversized_replica_set_is_reported_once_on_its_deployment() {
 
     let web = cluster.get(DEPLOYMENTS, "default", "web").expect("the Deployment");
     assert_reports(&only_warning(&cluster), "FailedEncode", &web, "create the ReplicaSet");
-    assert_eq!(cluster.list("events", "default").len(), 1, "no scaling is reported");
+    let events = cluster.list("events", "default");
+    assert!(events.iter().all(|event| event["reason"] != "ScalingReplicaSet"), "{events:?}");
 
     let revision = cluster.view().revision();
     cluster.advance(120);

@@ -1,7 +1,7 @@
 //! Tests of ResourceQuota usage, and of controllers that exceed a quota.
 
 use crate::cluster::daemons::event_messages;
-use crate::cluster::{Cluster, condition, deployment, pod, replica_set};
+use crate::cluster::{Cluster, condition, deployment, jobs, pod, replica_set, stateful_set};
 use serde_json::{Value, json};
 
 const QUOTAS: &str = "resourcequotas";
@@ -86,7 +86,7 @@ fn objects_that_controllers_create_are_charged_to_the_quota() {
     cluster.settle();
     assert_eq!(cluster.list(SETS, "default").len(), 0);
     assert!(
-        event_messages(&cluster, "FailedCreate")[0]
+        event_messages(&cluster, "ReplicaSetCreateError")[0]
             .contains("exceeded quota: q, requested: count/replicasets.apps=1")
     );
     cluster.update(QUOTAS, "default", "q", |quota| {
@@ -107,5 +107,23 @@ fn a_deployment_shows_the_failure_of_its_replica_set_while_it_lasts() {
         cluster.settle();
         let web = cluster.get("deployments.apps", "default", "web").expect("the Deployment");
         assert_eq!(condition(&web, "ReplicaFailure"), expected);
+    }
+}
+
+#[test]
+fn a_job_and_a_parallel_stateful_set_get_the_pods_that_fit() {
+    let mut set = stateful_set("data", 5);
+    set["spec"]["podManagementPolicy"] = "Parallel".into();
+    let job = jobs::job(json!({"parallelism": 5}));
+    for (resource, workload) in [(jobs::JOBS, job), ("statefulsets.apps", set)] {
+        let mut cluster = Cluster::new(1);
+        cluster.create(QUOTAS, quota(json!({"pods": "2"})));
+        cluster.create(resource, workload);
+        cluster.settle();
+        assert_eq!(cluster.active("default").len(), 2, "{resource}");
+        assert_eq!(event_messages(&cluster, "FailedCreate").len(), 1, "{resource}");
+        cluster.update(QUOTAS, "default", "q", |quota| quota["spec"]["hard"]["pods"] = "4".into());
+        cluster.advance(11);
+        assert_eq!(cluster.active("default").len(), 4, "{resource}");
     }
 }

@@ -385,10 +385,7 @@ fn a_failed_pod_is_recreated() {
     assert_ne!(uid(&cluster, "db-1"), old);
     assert_eq!(pods(&cluster), "db-0:one db-1:one db-2:one");
     assert!(
-        cluster
-            .list("events", "default")
-            .iter()
-            .any(|event| event["reason"] == "RecreatingFailedPod")
+        cluster.list("events", "default").iter().any(|event| event["reason"] == "SuccessfulDelete")
     );
     // Repeated failures increase the delay.
     for wait in [1, 2] {

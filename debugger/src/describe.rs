@@ -21,8 +21,15 @@ use store::history::query::{CommandHeader, RecordedChange};
 /// Stands for a value of a Secret.
 pub const HIDDEN: &str = "(hidden)";
 /// The resources whose changes are left out unless they are asked for.
-pub const NOISE: &[&str] =
-    &[Event::RESOURCE, Lease::RESOURCE, PORTS, HOST_CLAIMS, model::cluster::RESOURCE];
+pub const NOISE: &[&str] = &[
+    Event::RESOURCE,
+    Lease::RESOURCE,
+    PORTS,
+    HOST_CLAIMS,
+    model::cluster::RESOURCE,
+    api::controller_memory::RESOURCE,
+    api::admission::bind_review::RESOURCE,
+];
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Which fields are shown.

@@ -12,6 +12,13 @@ pub const PULL_WAIT_MAX: Duration = Duration::from_secs(300);
 /// The first and the longest back-off after any other failed action, report or network update.
 pub const MAKE_WAIT_FIRST: Duration = Duration::from_secs(1);
 pub const MAKE_WAIT_MAX: Duration = Duration::from_secs(60);
+/// The longest back-off after a sandbox could not be created, as in the kubelet. Nothing tells the
+/// agent when the daemon of a network plug-in has become ready.
+pub const SANDBOX_WAIT_MAX: Duration = Duration::from_secs(10);
+/// The bytes of termination messages that the containers of a pod share equally, as in the kubelet.
+pub const POD_TERMINATION_MESSAGE_BYTES: usize = 12 * 1_024;
+/// The priority of the class `system-node-critical`.
+pub const NODE_CRITICAL_PRIORITY: i64 = 2_000_001_000;
 /// The time between two searches for orphans while pods may be waiting for the result.
 pub(crate) const ORPHAN_SEARCH_SOON: Duration = Duration::from_secs(1);
 /// The default termination grace period.
@@ -205,7 +212,7 @@ pub const SERVICE_AFFINITY_PAIRS: usize = 32;
 pub const SERVICE_PORTS_EVERY: Duration = Duration::from_secs(30);
 /// Concurrent streams from members. A session allows a few more, so that the agent can send a
 /// refusal.
-pub const STREAMS_MAX: usize = 240;
+pub const STREAMS_MAX: usize = link::limits::STREAMS_TO_NODE_MAX as usize - 16;
 /// The timeout for receiving a stream's header, and for sending a refusal.
 pub const STREAM_HEAD_WAIT: Duration = Duration::from_secs(10);
 /// A stream on which no byte moves for this long is ended (kubelet's
@@ -230,6 +237,9 @@ pub const LOG_OPEN_FILES_MAX: usize = 3;
 /// The intervals at which a followed log is polled for new lines, and its container for its state.
 pub const LOG_FOLLOW_EVERY: Duration = Duration::from_millis(100);
 pub const LOG_STATE_EVERY: Duration = Duration::from_secs(1);
+/// A followed log is read this often even if its file seems unchanged, because a runtime may still
+/// write to a file that was rotated.
+pub const LOG_REREAD_EVERY: Duration = Duration::from_secs(5);
 /// Bytes of a partial log line that are buffered. A longer line is sent in pieces.
 pub const LOG_JOIN_MAX: usize = 1024 * 1024;
 /// The keys in the record of one private image. Each credential has two (kubelet: 100 Secrets).

@@ -94,6 +94,15 @@ pub struct RuntimeInfo {
     pub limitations: Vec<String>,
 }
 
+impl RuntimeInfo {
+    /// Returns the Node's `containerRuntimeVersion`. Programs look there for `containerd://`, so a
+    /// CRI runtime appears under its own name.
+    pub(crate) fn name_and_version(&self) -> String {
+        let name = if self.name == "cri" { &self.scheme } else { &self.name };
+        format!("{name}://{}", self.version)
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImageInfo {
     /// The `imageID` of the container status.
@@ -320,6 +329,30 @@ pub struct Mount {
     /// The source is a block device that the container may open (`volumeDevices`).
     #[serde(default)]
     pub device: bool,
+}
+
+impl Mount {
+    /// Returns the target as an absolute path without `.` and `..`.
+    #[must_use]
+    pub fn clean_target(&self) -> PathBuf {
+        let mut path = PathBuf::from("/");
+        for name in self.target.split('/') {
+            match name {
+                "" | "." => {}
+                ".." => {
+                    path.pop();
+                }
+                name => path.push(name),
+            }
+        }
+        path
+    }
+
+    /// Returns the number of components of the target. A mount must precede the deeper ones.
+    #[must_use]
+    pub fn depth(&self) -> usize {
+        self.clean_target().iter().count()
+    }
 }
 
 /// What one device plug-in adds to a container.

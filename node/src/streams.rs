@@ -4,6 +4,7 @@ mod copy;
 mod log_files;
 mod log_follow;
 mod log_text;
+mod log_watch;
 mod member_dialer;
 mod pod_socket;
 mod target;
@@ -18,6 +19,7 @@ use copy::Payload;
 use futures::future::{BoxFuture, Either, select};
 use link::error::LinkError;
 use link::session::{Receiver, Sender, Session};
+use log_watch::LogWatches;
 use messages::{NodeStream, PodStream, StreamKind, StreamReply};
 use model::revision::Millis;
 use std::sync::Arc;
@@ -49,20 +51,22 @@ pub fn serve(session: Session, services: Arc<StreamServices>) -> BoxFuture<'stat
 
 async fn accept_streams(session: Session, services: Arc<StreamServices>) {
     let permits = Arc::new(Semaphore::new(STREAMS_MAX));
+    let watches = LogWatches::new(services.runtime.clone());
     // An error is the end of the session, which its owner reports.
     while let Ok((mut sender, receiver)) = session.accept().await {
         let permit = permits.clone().try_acquire_owned();
         let services = services.clone();
         let session = session.clone();
+        let watches = watches.clone();
         rt::spawn("stream", async move {
             let Ok(_permit) = permit else {
                 let message = format!(
-                    "too many streams: this node serves at most {STREAMS_MAX}; retry later"
+                    "too many streams: a connection has at most {STREAMS_MAX}; retry later"
                 );
                 return send_last_reply(&mut sender, &StreamReply::Refused { code: 503, message })
                     .await;
             };
-            let answer = std::pin::pin!(serve_stream(sender, receiver, services));
+            let answer = std::pin::pin!(serve_stream(sender, receiver, services, watches));
             // Release the stream's resources when its session closes.
             if let Either::Right(_) = select(answer, std::pin::pin!(session.closed())).await {
                 tracing::debug!("stream cancelled because its session closed");
@@ -73,7 +77,12 @@ async fn accept_streams(session: Session, services: Arc<StreamServices>) {
 
 /// Serves one stream: reads its header, opens what it asks for, replies, and then sends the data.
 /// The reply waits for the opening, so that the member can still give its client a proper error.
-async fn serve_stream(mut sender: Sender, mut receiver: Receiver, services: Arc<StreamServices>) {
+async fn serve_stream(
+    mut sender: Sender,
+    mut receiver: Receiver,
+    services: Arc<StreamServices>,
+    watches: LogWatches,
+) {
     // The wait is limited, because the stream already takes one of the node's `STREAMS_MAX`.
     let head = rt::timeout(STREAM_HEAD_WAIT, receiver.json::<NodeStream>()).await;
     let head = match head {
@@ -109,7 +118,7 @@ async fn serve_stream(mut sender: Sender, mut receiver: Receiver, services: Arc<
         Err(refused) => send_last_reply(&mut sender, &refused).await,
         Ok(OpenedStream::Log(log)) => {
             if sender.json(&StreamReply::Ready).await.is_ok() {
-                log_follow::send(*log, sender, receiver, services.runtime.clone()).await;
+                log_follow::send(*log, sender, receiver, &watches).await;
             }
         }
         Ok(OpenedStream::Page(page)) => {

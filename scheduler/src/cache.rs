@@ -4,6 +4,7 @@
 //! The cache must always equal one that is built from its view alone, which `Cache::verify` checks.
 //! Otherwise a new leader or a replay would make other decisions. So a decision undoes its
 //! assumptions, and a bind enters the cache only through a later view.
+pub(crate) mod bind_rules;
 pub(crate) mod events;
 pub(crate) mod queue;
 
@@ -16,6 +17,7 @@ use crate::pod::{PodInfo, pod_id};
 use crate::profile::configuration::{CONFIG_MAP, Configuration};
 use api::selector::LabelSelector;
 use api::typed::core_v1::{Namespace, Node, Pod, Service};
+use bind_rules::BindRules;
 use model::command::{Change, Condition};
 use model::decision::Decision;
 use model::object::key::Key;
@@ -38,6 +40,7 @@ pub struct Cache {
     expected: BTreeMap<Revision, Body>,
     pub(crate) pods: BTreeMap<Id, Arc<PodInfo>>,
     pub(crate) configuration: Configuration,
+    pub(crate) bind_rules: BindRules,
     pub(crate) cluster: Cluster,
     pub(crate) queue: Queue,
     pub(crate) batch: Batch,
@@ -85,6 +88,7 @@ impl Cache {
             self.configuration = Configuration::read(source);
             self.batch.profiles_changed();
         }
+        self.bind_rules.follow(view);
         let current =
             view.part(&[Namespace::RESOURCE, Service::RESOURCE, Node::RESOURCE, Pod::RESOURCE]);
         for (old, new) in std::mem::take(&mut self.seen).diff(&current) {

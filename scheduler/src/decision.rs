@@ -12,6 +12,7 @@
 mod commands;
 mod planner;
 mod pod_group;
+mod reviews;
 mod writes;
 
 use crate::cache::Cache;
@@ -20,9 +21,10 @@ use crate::cluster::node::{NodeInfo, Presence};
 use crate::explanation::Explanation;
 use crate::id::Id;
 use crate::limits::{NODE_VISITS_MAX, SINGLE_POD_PARTS, TRIAL_PODS_MAX, VISIT_BYTES};
-use crate::pod::{PodInfo, obstacle};
+use crate::pod::{PodInfo, obstacle, pod_id};
 use crate::preemption::Plan;
 use crate::profile::configuration::Configuration;
+use api::admission::bind_review::{self, BindReview};
 use commands::{Commands, Placement, Progress};
 use model::command::Write;
 use model::decision::Decision;
@@ -57,6 +59,7 @@ enum GroupState {
 /// One pass over the queue.
 pub(crate) struct Pass<'a> {
     configuration: &'a Configuration,
+    pods: &'a BTreeMap<Id, Arc<PodInfo>>,
     queue: &'a Queue,
     planner: Planner<'a>,
     commands: Commands<'a>,
@@ -66,7 +69,7 @@ pub(crate) struct Pass<'a> {
 impl<'a> Pass<'a> {
     /// Prepares a pass. `cache` must match the context's view.
     pub(crate) fn new(context: Context<'a>, cache: &'a mut Cache, search: Search) -> Self {
-        let Cache { configuration, cluster, queue, batch, .. } = cache;
+        let Cache { configuration, cluster, pods, queue, batch, bind_rules, .. } = cache;
         let planner = Planner::new(
             context,
             configuration,
@@ -75,9 +78,10 @@ impl<'a> Pass<'a> {
         );
         Self {
             configuration,
+            pods,
             queue,
             planner,
-            commands: Commands::new(context, queue.pod_count),
+            commands: Commands::new(context, bind_rules, queue.pod_count),
             groups: BTreeMap::new(),
         }
     }
@@ -146,6 +150,9 @@ impl<'a> Pass<'a> {
         self.planner.explained = Some(pod.id);
         self.run();
         if self.planner.explanation.is_none() {
+            if let Some(message) = self.commands.reviews.obstacle(pod) {
+                return Explanation { message, ..Explanation::default() };
+            }
             self.schedule(pod);
         }
         if self.planner.explanation.is_none() {
@@ -166,6 +173,10 @@ impl<'a> Pass<'a> {
     /// A *class* has the pods that no filter and no score can distinguish. A *lane* is a sequence
     /// of equal pods in the queue, which can be skipped together.
     fn run(&mut self) {
+        for pod in self.reserve_reviewed() {
+            self.end_review(pod);
+        }
+
         let mut cursor = self.queue.cursor(self.configuration.profiles.keys());
         // The visits that each class adds with its next pod.
         let mut counted: BTreeMap<Id, usize> = BTreeMap::new();
@@ -174,6 +185,9 @@ impl<'a> Pass<'a> {
         // overtake it.
         let mut postponed = None;
         while let Some(pod) = cursor.next() {
+            if self.commands.reviews.open.contains_key(&pod.id) {
+                continue;
+            }
             let would_overtake = postponed.is_some_and(|priority| pod.priority() < priority);
             if self.commands.is_full() || would_overtake {
                 return self.commands.continue_later();
@@ -225,6 +239,70 @@ impl<'a> Pass<'a> {
         }
     }
 
+    /// Keeps the places of the pending pods whose binds have a review, and returns these pods.
+    /// Deletes the reviews of all other pods.
+    fn reserve_reviewed(&mut self) -> Vec<&'a Arc<PodInfo>> {
+        let mut reserved = Vec::new();
+        for object in self.commands.context.view.list(bind_review::RESOURCE, None) {
+            let review = BindReview::read(object);
+            let pod = review.as_ref().and_then(|review| self.pods.get(&pod_id(&review.pod)));
+            let pod = pod.filter(|pod| pod.node.is_none() && self.planner.serves(pod));
+            match pod.zip(review) {
+                Some((pod, review)) if bind_review::is_about(object, &pod.object) => {
+                    self.planner.reserve(pod, Id::of_text(&*review.node));
+                    self.commands.reviews.open.insert(pod.id, (object, review));
+                    reserved.push(pod);
+                }
+                _ if self.commands.is_full() => self.commands.continue_later(),
+                _ => self.commands.drop_review(object),
+            }
+        }
+        reserved
+    }
+
+    /// Schedules a pod whose bind admission has allowed. A gang waits for all its answers.
+    fn end_review(&mut self, pod: &'a Arc<PodInfo>) {
+        let mut together = vec![pod];
+        let mut gang = None;
+        if let Some(key) = &pod.group {
+            if matches!(self.groups.get(key), Some(GroupState::Gang)) {
+                return;
+            }
+            let group = self.commands.context.view.get_key(key);
+            if !self.groups.contains_key(key)
+                && Gang::of(key, group, self.queue, &self.planner).is_some()
+            {
+                let open = &self.commands.reviews.open;
+                together =
+                    self.queue.members(key).filter(|pod| open.contains_key(&pod.id)).collect();
+                gang = Some(key);
+            }
+        }
+        if self.commands.is_full() {
+            return self.commands.continue_later();
+        }
+        if together.iter().any(|pod| self.commands.reviews.is_unanswered(pod)) {
+            return self.groups.extend(gang.map(|key| (key, GroupState::Gang)));
+        }
+
+        for pod in &together {
+            self.planner.release(pod);
+        }
+        let earlier = self.commands.decision.commands.len();
+        self.schedule(pod);
+
+        // A bind deletes its review, and the review for another node replaces it.
+        let commands = self.commands.decision.commands[earlier..].iter();
+        let writes = commands.flat_map(|command| &command.writes);
+        let written: BTreeSet<Key> = writes.map(|write| write.key.clone()).collect();
+        for pod in together {
+            let (review, _) = self.commands.reviews.open[&pod.id];
+            if !written.contains(&review.key) {
+                self.commands.drop_review(review);
+            }
+        }
+    }
+
     /// Schedules one pod. The first pod of a PodGroup decides whether the group is placed together,
     /// as a gang, or pod by pod.
     fn schedule(&mut self, pod: &'a Arc<PodInfo>) -> Progress {
@@ -267,6 +345,10 @@ impl<'a> Pass<'a> {
             return Progress::Idle;
         }
 
+        if self.commands.pauses(pod) || self.commands.reviews.are_full_for(pod) {
+            return Progress::Idle;
+        }
+
         // An attempt reserves volumes for the pod. This copy frees them again if they cannot be
         // written.
         let taken = (!pod.claims.is_empty()).then(|| self.planner.taken.clone());
@@ -281,6 +363,14 @@ impl<'a> Pass<'a> {
             }
             Attempt::Fits { node, volumes } if !volumes.ready => {
                 self.wait_for_volumes(pod, &node, volumes.writes)
+            }
+            Attempt::Fits { node, .. } if !self.commands.reviews.allow(pod, &node) => {
+                let review = self.commands.reviews.begin(pod, &node);
+                self.commands
+                    .decision
+                    .push(vec![review], writes::note("review", Some(node.name())));
+                self.planner.assume(pod, node.id, Presence::Assumed);
+                Progress::Wrote
             }
             // The pod and its claims are bound in one command. The pod is then assumed on the node,
             // so that the following pods cannot take the same space.
@@ -319,12 +409,9 @@ impl<'a> Pass<'a> {
         if writes.is_empty() && pod.pending.nominated == Some(node.id) {
             return self.commands.refuse(pod, &message, true);
         }
-        writes.extend(writes::unschedulable(
-            self.commands.context,
-            pod,
-            &message,
-            Some(node.name()),
-        ));
+        // Provisioning is no failure, so the pod gets its condition without the Warning Event.
+        let report = writes::unschedulable(self.commands.context, pod, &message, Some(node.name()));
+        writes.extend(report.into_iter().filter(|write| write.key == pod.object.key));
         self.commands.decision.push(writes, writes::note("nominated", Some(node.name())));
         self.planner.assume(pod, node.id, Presence::Nominated);
         Progress::Wrote

@@ -69,3 +69,15 @@ pub const SCORE_MAX: i64 = 100;
 /// The requests that `NodeResourcesFit` scores for a container without them (upstream:
 /// `DefaultMilliCPURequest`).
 pub const SCORED_REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "200Mi")];
+
+/// Binds of one namespace that wait for admission. It is half of the keys that may wait for
+/// webhooks there, so that the namespace's controllers can still ask.
+pub const REVIEWS_PER_NAMESPACE_MAX: usize = 32;
+/// Binds that wait for admission, beyond which a namespace may have only one. Each decision reads
+/// them all.
+pub const REVIEWS_MAX: usize = 512;
+/// The shortest pause after a refused bind, in milliseconds. A condition has whole seconds, so at
+/// least one second remains.
+pub const REFUSED_BIND_MILLIS_MIN: u64 = 2_000;
+/// The longest such pause, which is that of controllers.
+pub const REFUSED_BIND_MILLIS_MAX: u64 = 30_000;

@@ -13,6 +13,7 @@ pub(crate) mod template;
 pub(crate) mod terms;
 
 use crate::id::Id;
+use api::admission::bind_review::REFUSED;
 use api::kinds::core::pod::conditions::POD_SCHEDULED;
 use api::kinds::core::pod::references::volume_claims;
 use api::kinds::scheduling::pod_group;
@@ -68,9 +69,11 @@ pub(crate) struct PendingState {
     pub(crate) node_affinity: Box<[u8]>,
     pub(crate) nominated: Option<Id>,
     pub(crate) unschedulable: Option<Box<UnschedulableCondition>>,
+    /// The same condition, if it says that admission has refused the last bind.
+    pub(crate) refused_bind: Option<Box<UnschedulableCondition>>,
 }
 
-/// The condition `PodScheduled` with the reason `Unschedulable`.
+/// The condition `PodScheduled` while it is false.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct UnschedulableCondition {
     pub(crate) message: String,
@@ -142,9 +145,10 @@ impl PodInfo {
     }
 
     /// The node id at which ties are broken. It spreads equal pods, and a replay selects the same
-    /// node.
+    /// node. It changes with each refused bind, because admission may allow another node.
     pub(crate) fn seed(&self) -> Id {
-        Id::of_text(self.object.uid.0.to_le_bytes())
+        let refused_at = self.pending.refused_bind.as_ref().map_or(0, |refusal| refusal.probed.0);
+        Id::of_text((self.object.uid.0 ^ u128::from(refused_at)).to_le_bytes())
     }
 }
 
@@ -159,6 +163,8 @@ impl PendingState {
         let equivalence =
             Id::of([&pod.cohort.bytes(), excerpt.node_affinity, kind.as_bytes(), owner.as_bytes()]);
         let nominated = nominated_node_name(&pod.object);
+        let refused_bind =
+            condition(excerpt.status, POD_SCHEDULED, ConditionStatus::False, REFUSED);
         let condition =
             condition(excerpt.status, POD_SCHEDULED, ConditionStatus::False, "Unschedulable");
 
@@ -180,7 +186,7 @@ impl PendingState {
             owner.as_bytes(),
             excerpt.group,
             nominated.unwrap_or("").as_bytes(),
-            condition.unwrap_or(b""),
+            condition.or(refused_bind).unwrap_or(b""),
         ];
 
         Self {
@@ -191,6 +197,7 @@ impl PendingState {
             node_affinity: excerpt.node_affinity.into(),
             nominated: nominated.map(Id::of_text),
             unschedulable: condition.map(UnschedulableCondition::read).map(Box::new),
+            refused_bind: refused_bind.map(UnschedulableCondition::read).map(Box::new),
         }
     }
 }

@@ -176,6 +176,18 @@ pub struct StaleService {
     pub seconds: u64,
 }
 
+/// What a running container has found at one moment after the faults.
+#[derive(Clone, Debug, Default)]
+pub struct PodCare {
+    /// The pod's `namespace/name`.
+    pub pod: String,
+    /// How long the container had run.
+    pub age: Duration,
+    pub has_valid_token: bool,
+    pub has_current_files: bool,
+    pub was_probed: bool,
+}
+
 /// All that the invariants know about one run.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
@@ -212,6 +224,7 @@ pub struct Evidence {
     pub versions: versions::Versions,
     /// Statements about timers after the fault `wrong-clocks`, each with its truth.
     pub timers: Vec<(&'static str, bool)>,
+    pub pod_care: Vec<PodCare>,
     /// The number of workload requests that got a response.
     pub answered: u64,
     pub unanswered: u64,

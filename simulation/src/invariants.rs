@@ -50,6 +50,7 @@ mod objects_valid;
 mod outage_evicts_nothing;
 mod pod_bound_once;
 mod pod_group;
+mod pod_looked_after;
 mod pod_stays_ended;
 mod predecessor_stopped;
 mod preemption;
@@ -304,6 +305,7 @@ pub const ALL: &[Invariant] = &[
         "a damaged backup repairs itself, or says that the members cannot help"
     ),
     invariant!(node_view_monotonic, "no node receives an older view than it had"),
+    invariant!(pod_looked_after, "tokens, volumes and probes work until a pod's containers end"),
     invariant!(pod_group, "a gang is bound together or not at all, and a gated pod is not bound"),
     invariant!(
         node_termination,

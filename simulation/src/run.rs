@@ -13,7 +13,7 @@
 //! `run_world` drives the executor until the script has ended, and collects the evidence. The
 //! script reports no violation itself. It only records what has happened, and `run_scenario` gives
 //! that to the invariants afterwards. So a check cannot change the run that it judges.
-use super::evidence::{ApiWatches, Evidence, ServiceEvidence, Transition, idle_period};
+use super::evidence::{ApiWatches, Evidence, PodCare, ServiceEvidence, Transition, idle_period};
 use super::evidence::{commands, counters};
 use super::faults::{self, FaultTarget, permanent};
 use super::harness::Harness;
@@ -23,7 +23,7 @@ use super::harness::{convergence, service};
 use super::scenario::Scenario;
 use super::scenario::expectations;
 use super::workloads::log_watch::LogWatcher;
-use super::workloads::{Counts, WorkloadClient, log, timers};
+use super::workloads::{Counts, WorkloadClient, log, slow_deletions, timers};
 use super::{invariants, workloads};
 use crate::adapters::cloud::{IDLE_SECONDS, SimulatedCloud};
 use crate::adapters::disk::Files;
@@ -118,6 +118,7 @@ struct RecoveryResult {
     convergence_error: Option<String>,
     idle_writes: Vec<String>,
     timers: Vec<(&'static str, bool)>,
+    pod_care: Vec<PodCare>,
     service: ServiceEvidence,
 }
 
@@ -189,7 +190,7 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
     });
 
     // Collect the evidence. Calls into the members need the world, because they use `rt`.
-    let RecoveryResult { recovery, convergence_error, idle_writes, timers, service } =
+    let RecoveryResult { recovery, convergence_error, idle_writes, timers, pod_care, service } =
         std::mem::take(&mut *found.lock());
     let livelock = match last {
         Step::Livelock(task) => Some(task.to_owned()),
@@ -236,6 +237,7 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
         convergence_error,
         idle_writes,
         timers,
+        pod_care,
         service,
         versions: harness.versions(),
         sessions: harness.session_evidence(),
@@ -297,6 +299,10 @@ async fn run_phases(
     }
     let timers =
         if has_timers { timers::observe(harness, &mut worker, end).await } else { Vec::new() };
+    let pod_care = match scenario.has_workload(slow_deletions::WORKLOAD.name) {
+        true => slow_deletions::observe(harness, &mut worker).await,
+        false => Vec::new(),
+    };
     // `wrote` says whether the cluster has accepted a write after the faults.
     let (wrote, mut converged) = if scenario.size.members_only() {
         recover_members(harness, worker).await
@@ -333,6 +339,7 @@ async fn run_phases(
         convergence_error: converged.err(),
         idle_writes,
         timers,
+        pod_care,
         service,
     }
 }

@@ -35,6 +35,7 @@ mod recording;
 mod rollouts;
 mod second_opinions;
 pub(crate) mod secrets;
+pub(crate) mod slow_deletions;
 mod stateful_sets;
 pub(crate) mod timers;
 pub(crate) mod transactions;
@@ -54,7 +55,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 36] = [
+pub const ALL: [&Workload; 37] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -91,13 +92,14 @@ pub const ALL: [&Workload; 36] = [
     &recording::WORKLOAD,
     &hostile_templates::WORKLOAD,
     &second_opinions::WORKLOAD,
+    &slow_deletions::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.
 pub const ALWAYS: &str = "rollouts";
 
 /// The workloads that only a scenario file adds to a cluster with nodes.
-pub(crate) const NEVER_DRAWN: [&str; 7] = [
+pub(crate) const NEVER_DRAWN: [&str; 8] = [
     log::WORKLOAD.name,
     forecasts::WORKLOAD.name,
     bindings::WORKLOAD.name,
@@ -105,6 +107,7 @@ pub(crate) const NEVER_DRAWN: [&str; 7] = [
     incidents::WORKLOAD.name,
     recording::WORKLOAD.name,
     hostile_templates::WORKLOAD.name,
+    slow_deletions::WORKLOAD.name,
 ];
 
 /// Looks up a workload by its name.

@@ -5,7 +5,7 @@
 //! indexes. Those must depend only on the current objects, because a state that is restored from a
 //! snapshot must equal one that was replayed. Outcomes expire by the log's time, so all members
 //! agree on which command is a retry.
-use crate::view::{INDEXED_FIELDS, ResourceObjects, View, label_hash, map_key, selector_hash};
+use crate::view::{INDEXED_FIELDS, ResourceObjects, View, label_hash, lookup_hash, map_key};
 use model::command::{CommandId, Refusal};
 use model::limits::{OUTCOMES_KEPT, OUTCOMES_KEPT_MS, OUTCOMES_MAX};
 use model::object::facet::Owner;
@@ -227,23 +227,23 @@ fn index_fields(kind: &mut ResourceObjects, at: &str, old: Option<&Object>, new:
     }
 }
 
-/// Like `index_fields`, for labels and selectors.
+/// Like `index_fields`, for labels, selectors and the digests of Events.
 fn index_labels(
     kind: &mut ResourceObjects,
     at: &Arc<str>,
     old: Option<&Object>,
     new: Option<&Object>,
 ) {
-    let [old_selector, new_selector] = [old, new].map(|object| selector_hash(object?));
-    if old_selector == new_selector
+    let [old_lookup, new_lookup] = [old, new].map(|object| lookup_hash(object?));
+    if old_lookup == new_lookup
         && old.map(|old| &old.facet.labels) == new.map(|new| &new.facet.labels)
     {
         return;
     }
 
     let [mut old, mut new] = [old, new].map(|object| object.map(label_hashes).unwrap_or_default());
-    old.extend(old_selector);
-    new.extend(new_selector);
+    old.extend(old_lookup);
+    new.extend(new_lookup);
 
     for hash in old.difference(&new) {
         kind.labels.remove(&(*hash, at.clone()));

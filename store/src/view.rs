@@ -11,6 +11,7 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use model::cluster::{self, Cluster};
 use model::object::key::Key;
+use model::object::reader::EVENT_DIGEST_BYTES;
 use model::object::{Object, Uid, raw};
 use model::recording::{self, Recording};
 use model::revision::{Millis, Revision};
@@ -89,7 +90,7 @@ pub(crate) struct ResourceObjects {
     /// One index for each of `INDEXED_FIELDS`. A key is the field's value, NUL, and the object's
     /// map key.
     pub(crate) fields: [OrdMap<Arc<str>, ()>; INDEXED_FIELDS.len()],
-    /// For each label of each object, and for its `selector_hash`: the `label_hash`, and the
+    /// For each label of each object, and for its `lookup_hash`: the `label_hash`, and the
     /// object's map key.
     pub(crate) labels: OrdMap<(u32, Arc<str>), ()>,
     /// The number of objects in each namespace that has any.
@@ -116,8 +117,21 @@ fn required_label_hash(namespace: &str, key: &str, value: &str) -> u32 {
     !label_hash(namespace, key, value)
 }
 
+/// The resource whose objects are also found by the digest at the end of their names.
+const EVENTS: &str = "events";
+
+/// Returns the position that an object has in the index of labels apart from those of its labels.
+pub(crate) fn lookup_hash(object: &Object) -> Option<u32> {
+    let Key { resource, namespace, name } = &object.key;
+    if &**resource != EVENTS {
+        return selector_hash(object);
+    }
+    let digest = name.get(name.len().checked_sub(EVENT_DIGEST_BYTES)?..)?;
+    Some(label_hash(namespace, "", digest))
+}
+
 /// Returns the position of the object's selector, by the first label that it requires.
-pub(crate) fn selector_hash(object: &Object) -> Option<u32> {
+fn selector_hash(object: &Object) -> Option<u32> {
     if !SELECTING.contains(&&*object.key.resource) {
         return None;
     }
@@ -416,6 +430,17 @@ impl model::object::reader::ObjectReader for View {
 
     fn list(&self, resource: &str, namespace: Option<&str>) -> Vec<Arc<Object>> {
         self.list(resource, namespace).cloned().collect()
+    }
+
+    fn event_by_digest(&self, namespace: &str, digest: &str) -> Option<Arc<Object>> {
+        let kind = self.kinds.get(EVENTS)?;
+        // The search stays in the namespace, because another tenant can choose equal hashes.
+        let hash = label_hash(namespace, "", digest);
+        let start = (hash, Arc::from(map_key(namespace, "")));
+        let end = (hash, Arc::from(format!("{namespace}\u{1}")));
+        let ((_, at), ()) =
+            kind.labels.range(start..end).find(|((_, at), ())| at.ends_with(digest))?;
+        kind.objects.get(at).cloned()
     }
 }
 

@@ -34,11 +34,19 @@ SUITES = {
     "access": [PYTHON, str(HERE / "kube-apiserver/access.py")],
     "behaviour": [PYTHON, str(HERE / "kube-apiserver/behaviour.py")],
     "lost-nodes": [PYTHON, str(HERE / "kube-apiserver/lost_nodes.py")],
+    "traces": [PYTHON, str(HERE / "kube-apiserver/traces.py")],
     "aggregated": [PYTHON, str(HERE / "kube-apiserver/aggregated.py")],
     "record": [PYTHON, str(HERE / "kube-apiserver/recording.py")],
     "test-command": [sys.executable, str(HERE / "test-command/run.py")],
     "cel": [PYTHON, str(HERE / "cel/run.py")],
     "kubelet": [str(HERE.parent / "scripts/isolated"), PYTHON, str(HERE / "kubelet/run.py")],
+    "certificates": [
+        str(HERE.parent / "scripts/isolated"),
+        PYTHON,
+        str(HERE / "certificates/run.py"),
+    ],
+    "languages": [str(HERE.parent / "scripts/isolated"), PYTHON, str(HERE / "languages/run.py")],
+    "pods": [PYTHON, str(HERE / "kubelet/compare.py")],
     "application": [sys.executable, str(HERE / "application/run.py")],
     "console": [str(HERE.parent / "scripts/console"), "test"],
 }
@@ -66,7 +74,12 @@ def run(name, kubeconfig, known):
         "PYTHONUNBUFFERED": "1",
         "PYTHONDONTWRITEBYTECODE": "1",
     }
-    timeout = LONG_TIMEOUT if name in ("console", "record", "lost-nodes") else SUITE_TIMEOUT
+    timeout = (
+        LONG_TIMEOUT
+        if name
+        in ("console", "certificates", "languages", "record", "traces", "lost-nodes", "pods")
+        else SUITE_TIMEOUT
+    )
     line = ["timeout", str(timeout), *SUITES[name]]
     process = subprocess.Popen(
         line,

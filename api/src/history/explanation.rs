@@ -11,7 +11,6 @@ pub(super) const KIND: HistoryKind = HistoryKind {
 };
 
 fn schema() -> Value {
-    let field = |kind: &str, description: &str| json!({"type": kind, "description": description});
     json!({
         "type": "object",
         "description": "Explains the state of an object, follows its causes back to a person, and \
@@ -34,15 +33,162 @@ fn schema() -> Value {
                     ),
                 },
             },
-            "status": {
-                "type": "object",
-                "description": "The answer. `findings` describes the state. `causes` is the chain \
-                    of changes that led to it, each Recorded, Proved or Probable. `suspects` are \
-                    clients' changes that may have caused a problem. `verdict` is Healthy, \
-                    Confirmed, Tie, External or Unknown. `episode` says since when. \
-                    `repair.commands` says what to run. `omissions` says what is left out.",
-                "x-kubernetes-preserve-unknown-fields": true,
-            },
+            "status": status(),
         },
     })
+}
+
+/// The schema of `debugger::why::answer::Explanation`. A test of that crate keeps the two equal.
+fn status() -> Value {
+    let verdict = "Confirmed: the evidence leaves one cause. Tie: no evidence tells the tied \
+                   suspects apart. External: the source is outside the log.";
+    let fields = json!({
+        "healthy": field("boolean", "False if a finding is a problem."),
+        "verdict": choice(&["Healthy", "Confirmed", "Tie", "External", "Unknown"], verdict),
+        "episode": episode(),
+        "findings": findings("The state of the object, and of the objects that it waits for."),
+        "others": findings("Further unhealthy objects, which this answer does not explain."),
+        "container": object("The container whose output may tell more.", json!({
+            "namespace": field("string", "The namespace of the pod."),
+            "pod": field("string", "The name of the pod."),
+            "name": field("string", "The name of the container."),
+            "previous": field("boolean", "Whether the run before the current one has failed."),
+        })),
+        "scheduling": scheduling(),
+        "causes": causes(),
+        "lastGood": last_good(),
+        "suspects": suspects(),
+        "checked": texts("What the search has examined."),
+        "warnings": texts("Undos that would not last, fights over a field, and unread inputs."),
+        "needs": needs(),
+        "omissions": texts("What the answer lacks, and why."),
+        "repair": object("What to do next.", json!({
+            "text": field("string", "The words that introduce the commands."),
+            "commands": texts("Commands for a POSIX shell, in order."),
+        })),
+    });
+    object("The answer. A field that does not apply is null or empty.", fields)
+}
+
+fn episode() -> Value {
+    let fields = json!({
+        "since": object("When the problem began.", moment()),
+        "until": object("When the problem ended.", moment()),
+        "example": field("integer", "A revision at which the problem can be explained."),
+        "count": field("integer", "The number of recent episodes of this kind."),
+        "endedBy": object("The change that ended the problem.", change()),
+        "text": field("string", "The episode as a sentence."),
+    });
+    object("The present problem, or the last one of a healthy object.", fields)
+}
+
+fn findings(description: &str) -> Value {
+    let fields = json!({
+        "object": field("string", "KIND/NAME, such as deployment/web."),
+        "namespace": field("string", "The namespace of the object."),
+        "text": field("string", "A sentence that starts with the object."),
+    });
+    list(description, fields)
+}
+
+fn scheduling() -> Value {
+    let mut scores = field("object", "The weighted score of each plug-in, by its name.");
+    scores["additionalProperties"] = json!({"type": "integer"});
+    let node = json!({
+        "name": field("string", "The name of the node."),
+        "refusedBy": field("string", "The first plug-in that refused the node."),
+        "reasons": texts("Why that plug-in refused the node."),
+        "scores": scores,
+        "total": field("integer", "The sum of the scores."),
+    });
+    let fields = json!({
+        "revision": field("integer", "The revision at which the decision was made again."),
+        "node": field("string", "The node to which the pod is bound."),
+        "nominatedNode": field("string", "The node that the pod waits for."),
+        "victims": texts("The pods that must leave the nominated node, as NAMESPACE/NAME."),
+        "message": field("string", "Why the pod is not placed."),
+        "remedies": texts("Alternative changes. Each removes the obstacles on one node."),
+        "nodes": list("The chosen node, the other feasible ones, and the refused ones.", node),
+    });
+    object("The scheduler's result. The caller must be allowed to read all nodes.", fields)
+}
+
+fn causes() -> Value {
+    let mut fields = change();
+    fields["certainty"] = choice(
+        &["Recorded", "Proved", "Probable"],
+        "Recorded: the log says so. Proved: the controller decides the same again, and not \
+         without this change. Probable: the change has only made the controller run.",
+    );
+    list("A chain of changes. Each is the reason for the one before it.", fields)
+}
+
+fn last_good() -> Value {
+    let mut fields = moment();
+    fields["pod"] = field("string", "The name of that pod.");
+    object("When a pod of the same workload last started and stayed ready.", fields)
+}
+
+fn suspects() -> Value {
+    let mut fields = change();
+    fields["confirmed"] = field("boolean", "A trial shows it, or no other input differs.");
+    fields["tied"] = field("boolean", "No evidence tells it from the other tied suspects.");
+    fields["reason"] = field("string", "The evidence, in sentences.");
+    fields["command"] = field("string", "The command that takes it back, if that would help.");
+    list("Clients' changes that are still in effect, and may have caused the problem.", fields)
+}
+
+fn needs() -> Value {
+    let roles =
+        ["Configuration", "Service", "Dependency", "Backend", "Policy", "Storage", "Access"];
+    let role = "A Service selects the workload's pods, a Dependency is a Service that they call, \
+                and a Backend is the workload behind a Dependency.";
+    let fields = json!({
+        "resource": field("string", "The plural and the group, such as deployments.apps."),
+        "namespace": field("string", "The namespace of the object."),
+        "name": field("string", "The name of the object."),
+        "object": field("string", "KIND/NAME, such as deployment/api."),
+        "role": choice(&roles, role),
+    });
+    list("The objects that the examined workload needs.", fields)
+}
+
+/// The fields that describe one change.
+fn change() -> Value {
+    let mut fields = moment();
+    fields["user"] = field("string", "The author of the change.");
+    fields["program"] = field("string", "The author's client, unless it is a part of Rutter.");
+    fields["object"] = field("string", "KIND/NAME of the changed object.");
+    fields["namespace"] = field("string", "The namespace of the changed object.");
+    fields["text"] = field("string", "A sentence such as `bob changed configmap/web`.");
+    fields["fields"] = texts("The first changed fields, such as `data.MODE: good -> fast`.");
+    fields
+}
+
+fn moment() -> Value {
+    json!({
+        "revision": field("integer", "The revision in the log."),
+        "time": field("integer", "The time of that revision, in milliseconds since the epoch."),
+    })
+}
+
+fn field(kind: &str, description: &str) -> Value {
+    json!({"type": kind, "description": description})
+}
+
+fn choice(values: &[&str], description: &str) -> Value {
+    json!({"type": "string", "enum": values, "description": description})
+}
+
+fn texts(description: &str) -> Value {
+    json!({"type": "array", "description": description, "items": {"type": "string"}})
+}
+
+fn object(description: &str, fields: Value) -> Value {
+    json!({"type": "object", "description": description, "properties": fields})
+}
+
+fn list(description: &str, fields: Value) -> Value {
+    let items = json!({"type": "object", "properties": fields});
+    json!({"type": "array", "description": description, "items": items})
 }

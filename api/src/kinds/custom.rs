@@ -30,7 +30,7 @@ pub const STRATEGY: Strategy = Strategy {
         _ => Vec::new(),
     },
     subresources: &[SubresourceStrategy {
-        validate_update,
+        validate_update: validate_status,
         metadata: &[],
         ..SubresourceStrategy::STATUS
     }],
@@ -54,6 +54,21 @@ fn default(kind: &Kind, object: &mut Value) {
 fn validate(kind: &Kind, old: Option<&Value>, new: &Value, errors: &mut FieldErrors) {
     let Schema::Custom(schema) = &kind.schema else { return };
     schema.check(new, old, errors);
+    validate_embedded(schema, old, new, errors);
+}
+
+fn validate_status(kind: &Kind, old: &Value, new: &Value, errors: &mut FieldErrors) {
+    let Schema::Custom(schema) = &kind.schema else { return };
+    schema.check_status(new, old, errors);
+    validate_embedded(schema, Some(old), new, errors);
+}
+
+fn validate_embedded(
+    schema: &Structural,
+    old: Option<&Value>,
+    new: &Value,
+    errors: &mut FieldErrors,
+) {
     let embedded = schema.embedded(new);
     if old.is_none_or(|old| schema.embedded(old) != embedded) {
         for (path, resource) in embedded {

@@ -79,7 +79,12 @@ impl Structural {
     /// Validates `value`. Parts that are unchanged from `old` are skipped (validation ratcheting,
     /// KEP-4008).
     pub fn check(&self, value: &Value, old: Option<&Value>, errors: &mut FieldErrors) {
-        check::root(self.root(), value, old, errors);
+        check::validate(self.root(), value, old, "", errors);
+    }
+
+    /// As `check`, for a write of the subresource `status`.
+    pub fn check_status(&self, value: &Value, old: &Value, errors: &mut FieldErrors) {
+        check::validate_status(self.root(), value, old, errors);
     }
 
     /// Evaluates the rules of `x-kubernetes-validations`, unless `errors` show that `value` lacks

@@ -113,9 +113,6 @@ impl Manager {
         }
         if !self.applies {
             text += &format!(" using {}", self.api_version);
-            if !self.time.is_empty() {
-                text += &format!(" at {}", self.time);
-            }
         }
         text
     }

@@ -137,8 +137,7 @@ fn apply_removes_omitted_fields_unless_another_manager_owns_them() {
         .expect_err("another manager owns h");
     assert_eq!(
         refused.message,
-        "Apply failed with 1 conflict: conflict with \"kubectl-edit\" using v1 at \
-         2026-11-25T00:00:00Z: .data.h"
+        "Apply failed with 1 conflict: conflict with \"kubectl-edit\" using v1: .data.h"
     );
 }
 

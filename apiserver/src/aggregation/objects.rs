@@ -260,7 +260,7 @@ pub(super) async fn write(
     code.is_success().then_some(()).ok_or_else(refused)
 }
 
-/// Writes the status and the annotations of an object of the log, if they differ. After a conflict,
+/// Writes the status of an object of the log, if they differ. After a conflict,
 /// the next pass tries again.
 pub(super) async fn update_status(
     server: &ApiServer,

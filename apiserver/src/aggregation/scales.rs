@@ -2,12 +2,15 @@
 use super::calls;
 use super::objects::{self, Collection};
 use crate::server::ApiServer;
+use api::controller_memory;
 use api::kinds::autoscaling::horizontal_pod_autoscaler::remote_scale::RemoteScale;
 use api::status::Status;
 use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
 use api::typed::meta_v1::OwnerReference;
 use api::unstructured::{at, set, text};
 use hyper::Method;
+use model::command::{Command, CommandId};
+use model::object::Object;
 use serde_json::Value;
 use store::view::View;
 
@@ -22,7 +25,7 @@ pub(super) async fn sync(server: &ApiServer, view: &View, collections: &[Collect
             |one: &&Collection| one.namespaced && one.has_kind_of(OwnerReference::new(&target));
         let Some(collection) = collections.iter().find(has_it) else { continue };
 
-        let mut new = object.value();
+        let mut new = controller_memory::load(view, object);
         let autoscaler = HorizontalPodAutoscaler::new(&new);
         let failed = |status: Status| RemoteScale {
             error: Some(status.message.clone()),
@@ -30,8 +33,28 @@ pub(super) async fn sync(server: &ApiServer, view: &View, collections: &[Collect
         };
         let scale = exchange(server, collection, autoscaler).await.unwrap_or_else(failed);
         RemoteScale { generation: autoscaler.metadata().generation(), ..scale }.write(&mut new);
-        objects::update_status(server, CONTROLLER, "/apis/autoscaling/v2", object, &new).await;
+        if let Err(status) = record(server, view, object, new).await {
+            tracing::debug!(error = status.message, "cannot record a target's scale; will retry");
+        }
     }
+}
+
+/// Writes the autoscaler's memory, which no request can reach. After a conflict, the next pass
+/// tries again.
+async fn record(server: &ApiServer, view: &View, old: &Object, new: Value) -> Result<(), Status> {
+    let writes = controller_memory::store(view, old, new)?;
+    if writes.is_empty() {
+        return Ok(());
+    }
+    let command = Command {
+        id: CommandId(rt::unique()),
+        actor: format!("system:serviceaccount:kube-system:{CONTROLLER}").into(),
+        read: view.revision(),
+        writes,
+        ..Command::default()
+    };
+    let outcome = server.state().member().submit(command).await;
+    outcome.map(drop).map_err(|error| Status::unavailable(error.to_string()))
 }
 
 /// Sends the controller's decision, unless the replicas have changed since it was made.

@@ -16,15 +16,12 @@ use std::sync::Arc;
 /// Maximum number of issuers, as in Kubernetes.
 const ISSUERS_MAX: usize = 64;
 
-/// Builds the authenticators of an AuthenticationConfiguration. `roots` (PEM) is used for issuers
-/// without a CA of their own.
+/// Builds the authenticators of an AuthenticationConfiguration. The machine's CAs verify an issuer
+/// that has none of its own.
 ///
 /// # Errors
 /// A one-line description of the invalid field.
-pub fn issuers(
-    text: &str,
-    roots: &[u8],
-) -> Result<Vec<Arc<dyn Authenticator>>, AuthenticatorError> {
+pub fn issuers(text: &str) -> Result<Vec<Arc<dyn Authenticator>>, AuthenticatorError> {
     let config = yaml(text)?;
     if config["kind"] != "AuthenticationConfiguration" {
         return Err(Invalid("kind must be AuthenticationConfiguration".into()));
@@ -44,8 +41,7 @@ pub fn issuers(
             .as_str()
             .filter(|pem| !pem.is_empty())
             .map(str::as_bytes);
-        let client =
-            HttpsClient::new(own.unwrap_or(roots), None).map_err(|error| wrong(error.into()))?;
+        let client = HttpsClient::new(own, None).map_err(|error| wrong(error.into()))?;
         all.push(Arc::new(Oidc::new(issuer, client)));
     }
     Ok(all)
@@ -116,7 +112,6 @@ pub(crate) fn issuer(jwt: &Value) -> Result<IssuerConfig, AuthenticatorError> {
 /// A one-line description of the invalid field.
 pub fn webhook<E: Into<Box<dyn std::error::Error + Send + Sync>>>(
     text: &str,
-    roots: &[u8],
     read: &dyn Fn(&str) -> Result<String, E>,
 ) -> Result<Arc<dyn Authenticator>, AuthenticatorError> {
     let config = yaml(text)?;
@@ -140,11 +135,13 @@ pub fn webhook<E: Into<Box<dyn std::error::Error + Send + Sync>>>(
         }
         of[field].as_str().map(|path| read(path).map(String::into_bytes)).transpose()
     };
-    let authority = pem(&cluster, "certificate-authority")?.unwrap_or_else(|| roots.to_vec());
+    let authority = pem(&cluster, "certificate-authority")?;
     let own = pem(&user, "client-certificate")?.zip(pem(&user, "client-key")?);
     let own = own.as_ref().map(|(certificate, key)| (certificate.as_slice(), key.as_slice()));
-    let client =
-        HttpsClient::new(&authority, own.map(|(certificate, key)| Identity { certificate, key }))?;
+    let client = HttpsClient::new(
+        authority.as_deref(),
+        own.map(|(certificate, key)| Identity { certificate, key }),
+    )?;
     let bearer = user["token"].as_str().unwrap_or_default().to_owned();
     Ok(Arc::new(Webhook::new(server.to_owned(), client, bearer)))
 }

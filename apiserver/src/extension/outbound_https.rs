@@ -28,12 +28,16 @@ pub enum FetchError {
 }
 
 impl HttpsClient {
-    /// Creates a client that trusts the CA certificates in `authorities` (PEM).
+    /// Creates a client that trusts the CA certificates in `authorities` (PEM), or else those of
+    /// the machine.
     ///
     /// # Errors
     /// If a certificate or the key is invalid.
-    pub fn new(authorities: &[u8], identity: Option<Identity<'_>>) -> Result<Self, TlsError> {
-        let tls = Tls::new(Trust::Authorities(authorities), identity)?;
+    pub fn new(
+        authorities: Option<&[u8]>,
+        identity: Option<Identity<'_>>,
+    ) -> Result<Self, TlsError> {
+        let tls = Tls::new(authorities.map_or(Trust::Machine, Trust::Authorities), identity)?;
         let client = https::Client::new(tls.with_protocol("http/1.1"));
         Ok(Self { client, answers: Budget::new(OUTBOUND_ANSWERS_BYTES_MAX) })
     }

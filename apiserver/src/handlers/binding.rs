@@ -6,7 +6,7 @@ use crate::request::options::write_options;
 use crate::resource::{MODIFIED, ResourceRequest, decode, metadata, object};
 use crate::write::submit::submit;
 use api::admission::pod_topology_labels;
-use api::kinds::core::pod::conditions::mark_scheduled;
+use api::kinds::core::pod::binding::assign;
 use api::status::{Reason, Status};
 use api::writes::WriteError;
 use model::command::Refusal;
@@ -68,7 +68,7 @@ pub async fn bind(request: &ResourceRequest) -> Result<Response, Status> {
         if !version.is_empty() && crate::request::options::revision(version)? != current.revision {
             return Err(conflict(MODIFIED));
         }
-        assign(&mut pod, &binding, &node);
+        assign(&mut pod, &binding, &node, rt::wall());
         if let Some(node) = view.get("nodes", "", &node) {
             pod_topology_labels::copy_from_node(&mut pod, node);
         }
@@ -110,22 +110,4 @@ fn target_node(binding: &Value) -> Result<String, Status> {
         1 => Err(Status::new(500, Reason::Unspecified, errors.concat())),
         _ => Err(Status::new(500, Reason::Unspecified, format!("[{}]", errors.join(", ")))),
     }
-}
-
-fn assign(pod: &mut Value, binding: &Value, node: &str) {
-    pod["spec"]["nodeName"] = node.into();
-    for field in ["annotations", "labels"] {
-        for (key, value) in
-            binding["metadata"].get(field).and_then(Value::as_object).into_iter().flatten()
-        {
-            // Existing labels are not overwritten.
-            if field == "annotations" || pod["metadata"][field][key].is_null() {
-                pod["metadata"][field][key] = value.clone();
-            }
-        }
-    }
-    if !pod["status"].is_object() {
-        pod["status"] = json!({"phase": "Pending"});
-    }
-    mark_scheduled(pod, rt::wall());
 }

@@ -163,6 +163,9 @@ impl Response {
 
     #[must_use]
     pub fn value(code: u16, value: &Value) -> Self {
+        if value["kind"] == "Status" && value["apiVersion"] == "v1" {
+            return Self::json(code, Bytes::from(api::status::ordered_json(value) + "\n"));
+        }
         Self::json(code, json_line(value))
     }
 

@@ -170,7 +170,7 @@ fn exit_status(text: &[u8]) -> Value {
 /// text.
 pub(super) fn exit_payload(status: &Value, json: bool) -> Bytes {
     if json {
-        return status.to_string().into();
+        return api::status::ordered_json(status).into();
     }
     if status["status"] == "Success" {
         return Bytes::new();

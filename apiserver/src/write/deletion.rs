@@ -24,6 +24,7 @@ use model::object::Object;
 use model::revision::Millis;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
+use std::time::Duration;
 use store::view::View;
 
 const FOREGROUND: &str = "foregroundDeletion";
@@ -180,23 +181,46 @@ pub async fn plan(
     }
 
     // Otherwise mark it. An object that is marked already keeps its deadline, unless this request
-    // has a shorter grace period, as with `kubectl delete --now` for a terminating pod.
-    let shortens_grace = old["metadata"]["deletionGracePeriodSeconds"]
-        .as_u64()
-        .is_some_and(|before| grace_seconds < before);
-    if metadata::text(&old, "deletionTimestamp").is_empty() || shortens_grace {
-        let now = request.state.member().now();
-        meta.insert(
-            "deletionTimestamp".into(),
-            Millis(now.0 + grace_seconds * 1_000).rfc3339().into(),
-        );
-        meta.insert("deletionGracePeriodSeconds".into(), grace_seconds.into());
+    // names a shorter grace period, as with `kubectl delete --now` for a terminating pod.
+    let now = request.state.member().now();
+    if let Some(deadline) = Millis::parse(metadata::text(&old, "deletionTimestamp")) {
+        let seconds = old["metadata"]["deletionGracePeriodSeconds"].as_u64().unwrap_or(0);
+        if grace_seconds < seconds && (options.grace_seconds.is_some() || grace_seconds == 0) {
+            GracePeriod { deadline, seconds }.shortened(grace_seconds, now).write(meta);
+        }
+    } else {
+        let deadline = now + Duration::from_secs(grace_seconds);
+        GracePeriod { deadline, seconds: grace_seconds }.write(meta);
         if meta.contains_key("generation") {
             metadata::increment_generation(&old, &mut new);
         }
         (strategy.mark_terminating)(&mut new, now);
     }
     Ok(if new == old { DeleteOutcome::Unchanged } else { DeleteOutcome::Marked(new) })
+}
+
+/// The time that a marked object has left.
+struct GracePeriod {
+    deadline: Millis,
+    seconds: u64,
+}
+
+impl GracePeriod {
+    /// Returns a period of fewer `seconds` with the same beginning. If that is over already, it
+    /// ends `now` and keeps one second, because zero would say that the node has stopped the pod.
+    fn shortened(self, seconds: u64, now: Millis) -> Self {
+        let deadline = self.deadline - Duration::from_secs(self.seconds - seconds);
+        if deadline < now {
+            return Self { deadline: now.min(self.deadline), seconds: seconds.min(1) };
+        }
+        Self { deadline, seconds }
+    }
+
+    /// Puts the period into an object's metadata.
+    fn write(self, meta: &mut Map<String, Value>) {
+        meta.insert("deletionTimestamp".into(), self.deadline.rfc3339().into());
+        meta.insert("deletionGracePeriodSeconds".into(), self.seconds.into());
+    }
 }
 
 fn has_propagation_finalizer(meta: &Map<String, Value>) -> bool {
@@ -257,4 +281,19 @@ pub(super) async fn respond(
         "details": details,
     });
     object::respond_unconverted(request.format, 200, &status)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shorter_grace_period_never_moves_the_deadline_later() {
+        for (seconds, now, expected) in [(90, 50, (90, 90)), (20, 50, (50, 1)), (0, 200, (100, 0))]
+        {
+            let first = GracePeriod { deadline: Millis(100_000), seconds: 100 };
+            let second = first.shortened(seconds, Millis(now * 1_000));
+            assert_eq!((second.deadline.0 / 1_000, second.seconds), expected);
+        }
+    }
 }

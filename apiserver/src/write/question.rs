@@ -14,10 +14,12 @@ use crate::request::context::RequestOrigin;
 use crate::request::info::RequestInfo;
 use crate::resource::{ResourceRequest, conversion, metadata};
 use crate::state::ServerState;
+use api::admission::bind_review::{self, BINDING, BindReview};
 use api::admission::question::{Question, Review};
 use api::admission::request::Operation;
 use api::status::Status;
 use api::typed::AnyObject;
+use api::typed::core_v1::Node;
 use api::user::UserInfo;
 use api::{kinds, validation};
 use model::answers::Action;
@@ -33,10 +35,54 @@ pub(crate) async fn review(
     view: &View,
     question: &Question,
 ) -> Result<Review, Status> {
+    if question.action == Action::Bind {
+        return Box::pin(review_bind(state, view, question)).await;
+    }
     match question.old.as_ref().filter(|old| encryption::applies_to(&old.key.resource)) {
         Some(old) => Box::pin(review_secret(state, view, question, old)).await,
         None => review_plain(state, view, question).await,
     }
+}
+
+/// Runs admission on the Binding in a review of the scheduler, and returns the review with the
+/// admitted Binding.
+async fn review_bind(
+    state: &Arc<ServerState>,
+    view: &View,
+    question: &Question,
+) -> Result<Review, Status> {
+    let malformed = || Status::internal("the review of a bind is malformed");
+    let wanted = question.old.as_deref().and_then(BindReview::read).ok_or_else(malformed)?;
+    let about_pod = Question { key: wanted.pod.clone(), ..question.clone() };
+    let request = request(state, view, &about_pod, &Value::Null).ok_or_else(malformed)?;
+    let chain =
+        AdmissionChain::for_question(Attempt::new(&request, view, Operation::Create, false, None));
+
+    let mut review = question.new_value();
+    let decided = review[BINDING].clone();
+    let binding = &mut review[BINDING];
+    let reviewing = Box::pin(async {
+        let changed_by = chain.mutate_after_plugins(binding).await?;
+        chain.validate_after_plugins(binding).await?;
+        Ok(changed_by)
+    });
+    let changed_by = crate::filters::timeout::within(REQUEST_MAX, reviewing).await?;
+
+    // The scheduler has kept a place only for this pod on this node.
+    let names = ["/metadata/name", "/target/name"];
+    if names.iter().any(|name| binding.pointer(name) != decided.pointer(name)) {
+        let authors = changed_by.join(", ");
+        return Err(Status::bad_request(format!(
+            "admission by {authors} has changed the Binding's pod or node; it may only add labels \
+             and annotations"
+        )));
+    }
+    // If the pod or the node was deleted, the scheduler drops the review.
+    let node = view.get(Node::RESOURCE, "", &wanted.node);
+    if let Some((pod, node)) = view.get_key(&wanted.pod).zip(node) {
+        bind_review::bind(pod, node, binding, view.time())?;
+    }
+    Ok(Review { object: Some(review), changed_by })
 }
 
 /// Reviews the change of a Secret. Webhooks and policies see the open Secret. The answer enters the
@@ -95,7 +141,7 @@ async fn review_plain(
     };
 
     let operation = match question.action {
-        Action::Create => Operation::Create,
+        Action::Create | Action::Bind => Operation::Create,
         Action::Update | Action::Scale => Operation::Update,
         Action::Delete => Operation::Delete,
     };
@@ -215,7 +261,11 @@ fn request(
         resource: kind.plural.to_string(),
         namespace: key.namespace.to_string(),
         name: key.name.to_string(),
-        subresource: if *action == Action::Scale { "scale".into() } else { String::new() },
+        subresource: match action {
+            Action::Scale => "scale".into(),
+            Action::Bind => "binding".into(),
+            Action::Create | Action::Update | Action::Delete => String::new(),
+        },
         ..RequestInfo::default()
     };
 

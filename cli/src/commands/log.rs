@@ -126,8 +126,10 @@ async fn hint_at_cluster_changes(
     let Ok(listed) = listing.read::<Change>(server, HINT_CHANGES_MAX).await else { return };
 
     let mut changed = listed.items.iter().map(|change| &change.difference);
+    // Neither another namespace nor the address that a new Service allocates can break this one.
+    let harmless = [Namespace::RESOURCE, "ipaddresses.networking.k8s.io"];
     if let Some(last) =
-        changed.find(|one| one.namespace.is_none() && one.resource != Namespace::RESOURCE)
+        changed.find(|change| change.namespace.is_none() && !harmless.contains(&&*change.resource))
     {
         let object = escape(&last.object);
         eprintln!("objects without a namespace changed too, such as {object}; -A adds them");

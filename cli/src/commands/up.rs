@@ -29,6 +29,7 @@ use crate::flags::retention::RetentionFlags;
 use crate::operator;
 use ::cloud::local::state::CloudDir;
 use api::format::shell;
+use futures::future::{Either, select};
 use layout::{Layout, POLL, is_fork};
 use lock::lock;
 use members::READY_WAIT;
@@ -41,6 +42,7 @@ use serde_json::json;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use tokio::net::TcpListener;
 
 #[derive(Debug, clap::Args)]
@@ -71,6 +73,10 @@ pub(crate) struct Up {
     pub(crate) runtime_handlers: Vec<HandlerFlag>,
     #[command(flatten)]
     network: NetworkFlags,
+    /// The nodes share one machine, so they never write routes to each other. The flag exists
+    /// because the instructions for a CNI plug-in name it.
+    #[arg(long = "pod-routes", value_name = "MODE", value_parser = ["none"], hide = true)]
+    _pod_routes: Option<String>,
     #[command(flatten)]
     pub(crate) images: ImageFlags,
     #[command(flatten)]
@@ -192,7 +198,12 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     let ready = nodes::await_ready(&target, nodes, &mut children, &report).await?;
     report("up", next_steps(&environment, up, nodes, &ready));
     systemd::notify_ready();
-    supervisor::supervise(children, &layout, &report).await
+
+    let supervise = pin!(supervisor::supervise(children, &layout, &report));
+    match select(supervise, pin!(nodes::explain_missing_network(&target, &report))).await {
+        Either::Left((result, _)) => result,
+        Either::Right(((), supervise)) => supervise.await,
+    }
 }
 
 fn check_flags(up: &Up) -> Result<(), Failure> {

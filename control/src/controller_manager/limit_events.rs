@@ -62,8 +62,7 @@ fn write(view: &View, about: &Key, message: &str) -> Option<Write> {
     }
 
     let key = free?;
-    let mut value = report.value(&about, None, view.time());
-    Event::FIELD.metadata().name().set(&mut value, &*key.name);
+    let value = report.value(&about, &key.name, view.time());
     // `events::write` has accepted the same Event under another name.
     api::writes::create(Event::RESOURCE, &value).ok()
 }

@@ -73,7 +73,7 @@ pub(super) async fn drain(table: &SessionTable, presence: &Presence) {
 }
 
 fn is_idle(node: &ConnectedNode, quiet: Duration) -> bool {
-    node.streams.taken() == 0 && rt::now().since(*node.last_report.lock()) >= quiet
+    node.streams.are_all_free() && rt::now().since(*node.last_report.lock()) >= quiet
 }
 
 /// Returns the other members that have accepted sessions for at least `age`.

@@ -1,11 +1,12 @@
 //! Tracks which nodes have a session with this member, and when the others disconnected.
-use crate::limits::{POD_STREAMS_MAX, PRESENCE_NODES_MAX, SESSION_END_KEPT};
+use super::stream_slots::StreamSlots;
+use crate::limits::{PRESENCE_NODES_MAX, SESSION_END_KEPT};
 use crate::member_protocol::PresenceChange;
 use bytes::Bytes;
 use link::session::Session;
+use messages::Features;
 use model::revision::Millis;
 use parking_lot::Mutex;
-use rt::fair::Slots;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -44,7 +45,7 @@ pub(super) struct ConnectedNode {
     pub(super) since: Millis,
     pub(super) version: String,
     /// The streams to its pods, by namespace.
-    pub(super) streams: Slots<String>,
+    pub(super) streams: StreamSlots,
     pub(super) outbox: mpsc::Sender<Bytes>,
     pub(super) last_report: Mutex<rt::Instant>,
     /// When the node was last asked to move.
@@ -56,10 +57,12 @@ impl ConnectedNode {
         session: Session,
         since: Millis,
         version: String,
+        features: &Features,
         outbox: mpsc::Sender<Bytes>,
     ) -> Self {
         let began = rt::now();
-        let streams = Slots::new(POD_STREAMS_MAX);
+        let takes_many = features.contains(Features::MANY_STREAMS);
+        let streams = if takes_many { StreamSlots::many() } else { StreamSlots::few() };
         let last_report = Mutex::new(began);
         Self { session, began, since, version, streams, outbox, last_report, asked: None.into() }
     }

@@ -4,13 +4,13 @@
 //! These connections are not the nodes' sessions: they carry no objects and no reports, and they do
 //! not count as a heartbeat.
 use super::guard::{self, NodeGuard};
-use crate::limits::{NODE_POLL, POD_STREAMS_MAX, STREAM_CONNECTION_IDLE, STREAM_CONNECTION_RETRY};
+use super::stream_slots::StreamSlots;
+use crate::limits::{NODE_POLL, STREAM_CONNECTION_IDLE, STREAM_CONNECTION_RETRY};
 use consensus::Member;
 use link::error::LinkError;
 use link::session::{Sender, Session};
 use messages::StreamReply;
 use parking_lot::Mutex;
-use rt::fair::Slots;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use store::view::View;
@@ -30,7 +30,7 @@ pub(super) struct StreamConnections {
 pub(super) struct StreamConnection {
     pub(super) session: Session,
     /// The streams to the node's pods, by namespace.
-    pub(super) streams: Slots<String>,
+    pub(super) streams: StreamSlots,
     guard: NodeGuard,
     last_used: Mutex<rt::Instant>,
 }
@@ -49,7 +49,8 @@ impl StreamConnections {
     ) -> Result<LinkError, LinkError> {
         let connection = Arc::new(StreamConnection {
             session: session.clone(),
-            streams: Slots::new(POD_STREAMS_MAX),
+            // Every agent that opens such a connection has the feature.
+            streams: StreamSlots::many(),
             guard: NodeGuard::new(member, session, node)?,
             last_used: Mutex::new(rt::now()),
         });
@@ -119,7 +120,7 @@ impl StreamConnection {
 
     fn is_idle(&self) -> bool {
         let mut last_used = self.last_used.lock();
-        if self.streams.taken() > 0 {
+        if !self.streams.are_all_free() {
             *last_used = rt::now();
         }
         rt::now().since(*last_used) >= STREAM_CONNECTION_IDLE

@@ -6,12 +6,12 @@
 //! Opening a stream is retried, but an exec must never run twice. So `OpenError` tells whether the
 //! node may have received a request, and an exec that may have arrived is not sent again.
 use crate::limits::{
-    MOVE_WAIT, POD_STREAM_START_MAX, POD_STREAMS_MAX, REQUEST_TIMEOUT, SESSION_GAP_MAX,
-    SESSION_WAIT_MAX, SESSION_WAIT_POLL, STREAM_CONNECTION_CHECK_MAX,
+    MOVE_WAIT, POD_STREAM_START_MAX, REQUEST_TIMEOUT, SESSION_GAP_MAX, SESSION_WAIT_MAX,
+    SESSION_WAIT_POLL, STREAM_BACKLOG_AFTER, STREAM_CONNECTION_CHECK_MAX,
 };
 use crate::member_protocol::{MemberRequest, Reach};
 use crate::nodes::Nodes;
-use crate::nodes::evictable_stream::EvictableStream;
+use crate::nodes::evictable_stream::{Backlog, EvictableStream};
 use crate::nodes::stream_connections::StreamConnection;
 use api::status::{Reason, Status};
 use api::typed::core_v1::Node;
@@ -25,7 +25,7 @@ use link::error::LinkError;
 use link::session::{Receiver, Sender, Session};
 use messages::PodStream;
 use messages::{NodeStream, StreamKind, StreamReply};
-use rt::fair::{Slot, Slots};
+use rt::fair::Slot;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -57,8 +57,14 @@ impl apiserver::interfaces::nodes::Nodes for Nodes {
         let nodes = self.clone();
         let node = node.to_owned();
         async move {
+            let backlog = Backlog {
+                slots: nodes.backlogged.clone(),
+                namespace: stream.namespace.clone(),
+                grace: STREAM_BACKLOG_AFTER,
+            };
             let (sender, receiver, slot) = nodes.open_ready(&node, NodeStream::Pod(stream)).await?;
-            Ok(Box::new(EvictableStream::new(sender, receiver, slot)) as Box<dyn Duplex>)
+            Ok(Box::new(EvictableStream::new(sender, receiver, slot, Some(backlog)))
+                as Box<dyn Duplex>)
         }
         .boxed()
     }
@@ -92,7 +98,8 @@ impl Nodes {
         let (code, message) = match self.send(node, &stream, &route.unwrap_or(Route::Direct)).await
         {
             Ok((sender, receiver, slot)) => {
-                let node = EvictableStream::new(sender, receiver, slot);
+                // The client's member limits the backlog.
+                let node = EvictableStream::new(sender, receiver, slot, None);
                 let copied = copy_both_ways(to_member, from_member, node).await;
                 return copied.map_err(|error| LinkError::Closed(error.to_string()));
             }
@@ -136,7 +143,7 @@ impl Nodes {
         let is_exec = matches!(stream.what, StreamKind::Exec { .. });
         let check = NodeStream::Check { namespace: Some(stream.namespace.clone()) };
 
-        let connecting = self.stream_connection(node, &check, route);
+        let connecting = self.stream_connection(node, head, &check, route);
         let result = match rt::race(connecting, self.fail_when_rerouted(node, route)).await? {
             Some(connection) => request_on(&connection, node, head).await,
             None if is_exec => {
@@ -166,6 +173,7 @@ impl Nodes {
     async fn stream_connection(
         &self,
         node: &str,
+        head: &NodeStream,
         check: &NodeStream,
         route: &Route,
     ) -> Result<Option<Arc<StreamConnection>>, OpenError> {
@@ -175,7 +183,12 @@ impl Nodes {
         let connections = &self.stream_connections;
         let newest = || connections.get(node, &self.member.view());
         if let Some(connection) = newest() {
-            let checking = request_on(&connection, node, check);
+            // The check takes the kind of slot that `head` will take. Otherwise a collector that
+            // starts all its logs at once would use up the slots of execs.
+            let slot = connection.streams.acquire(node, head).map_err(OpenError::Refused)?;
+            let checking = async {
+                await_reply(send_head(&connection.session, check, slot).await?, node, check).await
+            };
             match rt::timeout(STREAM_CONNECTION_CHECK_MAX, checking).await {
                 Some(Ok(_)) => return Ok(Some(connection)),
                 Some(Err(refusal @ OpenError::Refused(_))) => return Err(refusal),
@@ -195,6 +208,7 @@ impl Nodes {
     async fn ask_to_connect(&self, node: &str, route: &Route) -> Result<(), OpenError> {
         let own = self.member.members().into_iter().find(|entry| entry.info.id == self.member.id());
         let link = own.ok_or(OpenError::NotSent)?.info.link;
+        let _turn = self.connect_requests.acquire().await.expect("the semaphore is never closed");
         match self.request(node, &NodeStream::Connect { link }, route).await {
             Ok(_) => {}
             Err(OpenError::NotSent) => return Err(OpenError::NotSent),
@@ -255,7 +269,7 @@ impl Nodes {
         route: &Route,
     ) -> Result<OpenedStream, OpenError> {
         if let (Route::Relay { link, reach }, Some(peers)) = (route, &self.peers) {
-            let slot = acquire(&self.relayed, node, head).map_err(OpenError::Refused)?;
+            let slot = self.relayed.acquire(node, head).map_err(OpenError::Refused)?;
             let request = MemberRequest::NodeStream {
                 node: node.into(),
                 stream: head.clone(),
@@ -268,7 +282,7 @@ impl Nodes {
         }
 
         let connected = self.table.get(node).ok_or(OpenError::NotSent)?;
-        let slot = acquire(&connected.streams, node, head).map_err(OpenError::Refused)?;
+        let slot = connected.streams.acquire(node, head).map_err(OpenError::Refused)?;
 
         // The node is about to move, which would end the stream, so the stream waits for that.
         if self.table.holds_streams.load(Relaxed) || connected.was_asked_within(MOVE_WAIT) {
@@ -299,7 +313,7 @@ async fn request_on(
     node: &str,
     head: &NodeStream,
 ) -> Result<OpenedStream, OpenError> {
-    let slot = acquire(&connection.streams, node, head).map_err(OpenError::Refused)?;
+    let slot = connection.streams.acquire(node, head).map_err(OpenError::Refused)?;
     await_reply(send_head(&connection.session, head, slot).await?, node, head).await
 }
 
@@ -333,7 +347,7 @@ async fn await_reply(
         let message = format!("node {node} did not answer in {} seconds", wait.as_secs());
         return Err(OpenError::Refused(Status::unavailable(message)));
     };
-    let reply = reply.ok_or_else(|| OpenError::Refused(too_many_streams(node)))?;
+    let reply = reply.ok_or_else(|| OpenError::Refused(evicted(node)))?;
     Err(match reply.map_err(OpenError::Lost)? {
         Some(StreamReply::Ready) => return Ok((sender, receiver, slot)),
         Some(StreamReply::Refused { code: MISDIRECTED, .. }) => OpenError::NotSent,
@@ -361,22 +375,9 @@ async fn copy_both_ways(
     Ok(())
 }
 
-/// Takes a slot for the namespace of the stream's pod. All requests for metrics have one share.
-fn acquire(slots: &Slots<String>, node: &str, head: &NodeStream) -> Result<Slot<String>, Status> {
-    let holder = match head {
-        NodeStream::Pod(stream) => &stream.namespace,
-        NodeStream::Check { namespace } => namespace.as_deref().unwrap_or_default(),
-        // No namespace has these names.
-        NodeStream::Metrics { .. } => "/metrics",
-        NodeStream::Connect { .. } => "/connect",
-    };
-    slots.acquire_busy(holder.to_owned()).ok_or_else(|| too_many_streams(node))
-}
-
-fn too_many_streams(node: &str) -> Status {
+fn evicted(node: &str) -> Status {
     Status::unavailable(format!(
-        "this namespace has its share of the {POD_STREAMS_MAX} logs, execs and port-forwards that \
-         can be open towards node {node}; close some of them"
+        "this namespace has more than its share of the streams towards node {node}; close some"
     ))
 }
 

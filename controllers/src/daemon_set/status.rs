@@ -16,11 +16,12 @@ struct DaemonCounts {
     updated: i64,
 }
 
-/// Counts the nodes by the state of their pod. Only the first pod of each node counts.
+/// Counts the nodes by the state of their pod. Only the oldest pod of each node counts.
 fn count(nodes: &Nodes, strategy: &UpdateStrategy) -> DaemonCounts {
     let mut counts = DaemonCounts::default();
     for node in nodes.values().filter(|node| node.fit.is_some()) {
-        let first = node.pods.first();
+        // A bind queues no decision, so it must not change which pod counts.
+        let first = node.pods.iter().min_by_key(|pod| (pod.object.created, &pod.object.key));
         if !node.runs() {
             counts.misscheduled += i64::from(first.is_some());
             continue;

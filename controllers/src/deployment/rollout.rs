@@ -36,7 +36,8 @@ impl RolloutLimits {
         let default = Value::from("25%");
         let bound = |bound, rounding| resolve(bound, &default, desired, rounding);
         if recreate {
-            return Self { desired, surge: 0, unavailable: desired, recreate };
+            // Such a Deployment is available only with all its pods, as in Kubernetes.
+            return Self { desired, surge: 0, unavailable: 0, recreate };
         }
         let surge = bound(strategy.rolling_update().max_surge(), Rounding::Up);
         let mut unavailable =

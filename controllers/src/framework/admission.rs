@@ -11,11 +11,12 @@
 //!   compute the decision again without calling a webhook.
 mod accounts;
 pub(crate) mod questions;
+mod refusals;
 mod review;
 
-use crate::framework::{events, quota};
+use crate::framework::objects::refused_pod_deletion;
+use crate::framework::quota;
 use api::admission::configuration::{Configuration, RESOURCES};
-use api::event_recorder::KubernetesEvent;
 use model::answers::{Action, AdmissionNote, AdmittedWrite, RefusedWrite};
 use model::command::{Change, Write};
 use model::decision::Decision;
@@ -147,8 +148,8 @@ impl Admission {
         }
 
         // The Event has a command of its own, because the refused command may have been left out.
-        if let Some(refused) = first_refused {
-            let event = refusal_event(context, author.key, &refused);
+        if let Some(refused) = first_refused.or_else(|| refused_pod_deletion(context)) {
+            let event = refusals::event(context, author, &refused);
             let mut written = result.commands.iter().flat_map(|command| &command.writes);
             let event = event.filter(|event| written.all(|write| write.key != event.key));
             let event = event.into_iter().collect();
@@ -213,7 +214,7 @@ fn admitted_write(write: Write, action: Action, object: Option<&Body>) -> Write 
     let (Change::Put(decided), Some(admitted)) = (&write.change, object) else { return write };
     let body = match action {
         Action::Delete => return write,
-        Action::Create => admitted.clone(),
+        Action::Create | Action::Bind => admitted.clone(),
         Action::Update | Action::Scale => {
             let mut value = questions::decode(admitted);
             questions::take_status(&mut value);
@@ -228,7 +229,8 @@ fn admitted_write(write: Write, action: Action, object: Option<&Body>) -> Write 
 }
 
 /// Returns the controller's note, with the record of the answers if the decision had any. Refused
-/// creates and the first refused deletion are in each record, because controllers act on them.
+/// creates and binds and the first refused deletion are in each record, because controllers act on
+/// them.
 fn note(
     Context { now, answers, .. }: Context<'_>,
     note: String,
@@ -242,27 +244,11 @@ fn note(
     let Some(began) = answers.began else { return note };
 
     let of = |wanted| answers.refused.iter().filter(move |((_, action), _)| *action == wanted);
-    let read = of(Action::Create).chain(of(Action::Delete).take(1));
+    let read = of(Action::Create).chain(of(Action::Bind)).chain(of(Action::Delete).take(1));
     let mut all: Vec<_> =
         read.map(|((key, action), message)| RefusedWrite::new(key, *action, message)).collect();
     all.extend(refused.filter(|refused| !all.contains(refused)));
 
     let record = AdmissionNote { note, began: began.0, time: now.0, admitted, refused: all };
     serde_json::to_string(&record).expect("a note has only strings and numbers")
-}
-
-/// Returns the Event about the object at `key`, or about the refused object, unless it exists.
-fn refusal_event(context: Context<'_>, key: &Key, refused: &RefusedWrite) -> Option<Write> {
-    let Context { view, now, .. } = context;
-    let about = view.get_key(key).or_else(|| view.get_key(&refused.key()))?.value();
-    let (reason, doing) = match refused.action {
-        Action::Create => ("FailedCreate", "creating"),
-        Action::Update => ("FailedUpdate", "updating"),
-        Action::Scale => ("FailedRescale", "scaling"),
-        Action::Delete => ("FailedDelete", "deleting"),
-    };
-    let message = format!("Error {doing} {}: {}", refused.resource, refused.message);
-    let event =
-        KubernetesEvent { component: "admission", warning: true, reason, message: &message };
-    events::write_once(view, &about, event, now)
 }

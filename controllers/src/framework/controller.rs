@@ -12,7 +12,7 @@
 use crate::framework::admission::Admission;
 use crate::framework::admission::questions::{Author, OpenQuestion};
 use crate::framework::objects::ObjectError;
-use crate::framework::{allocations, quota, writes};
+use crate::framework::{allocations, events, quota, writes};
 use crate::limits::REFUSED_OBJECT_RETRY_MILLIS;
 use model::answers::Answers;
 use model::decision::Decision;
@@ -117,10 +117,11 @@ impl Controller {
     /// large, the decision only records a Warning Event, once, and is retried later.
     fn limited(&self, context: Context<'_>, key: &Key) -> Decision {
         let Context { view, now, .. } = context;
-        let decision = (self.decide)(context, key).unwrap_or_else(|error| Decision {
+        let mut decision = (self.decide)(context, key).unwrap_or_else(|error| Decision {
             wake_at: Some(Millis(now.0.saturating_add(REFUSED_OBJECT_RETRY_MILLIS))),
             ..Decision::one(error.warning(view, now).into_iter().collect(), error.to_string())
         });
+        events::number_in_order(view, &mut decision);
         writes::limit_commands(decision, now)
     }
 }

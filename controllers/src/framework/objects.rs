@@ -6,7 +6,7 @@ use api::event_recorder::{KubernetesEvent, reference};
 use api::typed::AnyObject;
 use api::typed::core_v1::Pod;
 use api::writes::WriteError;
-use model::answers::Action;
+use model::answers::{Action, RefusedWrite};
 use model::command::Write;
 use model::object::Object;
 use model::object::key::Key;
@@ -156,4 +156,15 @@ pub(crate) fn without_zeros(mut status: Value, optional: &[&str]) -> Value {
         fields.retain(|name, count| *count != 0 || !optional.contains(&name.as_str()));
     }
     status
+}
+
+/// Returns the first deletion that admission has refused, if it is that of a pod. A workload's
+/// controller then deletes no pod until the retry. Otherwise its whole command would be left out,
+/// and its status would go on counting pods that are no longer ready.
+pub(crate) fn refused_pod_deletion(context: Context<'_>) -> Option<RefusedWrite> {
+    // The log records only the first refused deletion, so a decision must not read a later one.
+    let mut refused = context.answers.refused.iter();
+    let ((key, action), message) = refused.find(|((_, action), _)| *action == Action::Delete)?;
+    (&*key.resource == api::typed::core_v1::Pod::RESOURCE)
+        .then(|| RefusedWrite::new(key, *action, message))
 }

@@ -4,7 +4,8 @@
 //! can forget it.
 use crate::framework::admission::questions::reviews_pods;
 use crate::framework::events;
-use crate::limits::QUOTA_RETRY_MILLIS;
+use crate::framework::objects::{refusal, without_generated_name};
+use crate::limits::{QUOTA_CHARGES_MAX, QUOTA_RETRY_MILLIS};
 use api::event_recorder::KubernetesEvent;
 use api::quota::{ChargedObject, RESOURCE, charge};
 use api::typed::AnyObject;
@@ -45,18 +46,63 @@ pub(crate) fn allowed_count(
     api::quota::capacity(&quotas, ChargedObject { resource, old: None, new: value }, wanted, &list)
 }
 
+/// Returns the message with which admission or a quota refuses a new object that quotas only count,
+/// such as a ReplicaSet. No event announces the end of a quota's refusal, so the caller must retry.
+pub(crate) fn refusal_of_counted(
+    context: Context<'_>,
+    resource: &str,
+    namespace: &str,
+    name: &str,
+) -> Option<String> {
+    if let Some(message) = refusal(context, resource, namespace, name) {
+        return Some(message.to_owned());
+    }
+    let counted = serde_json::json!({"metadata": {"namespace": namespace, "name": name}});
+    let (_, error) = allowed_count(context, resource, &counted, 1);
+    Some(format!("{resource} {name:?} is forbidden: {}", error?))
+}
+
 /// The quotas of some namespaces, charged for new objects one after the other.
 #[derive(Default)]
-pub(super) struct Created(BTreeMap<Arc<str>, Vec<Arc<Object>>>);
+pub(crate) struct Created {
+    quotas: BTreeMap<Arc<str>, Vec<Arc<Object>>>,
+    charges: usize,
+}
 
 impl Created {
+    /// Returns `create` if its object fits beside the earlier ones. A controller that creates many
+    /// objects calls this for each, or one object too many would refuse its whole command.
+    ///
+    /// # Errors
+    /// The message with which the API server would refuse the object.
+    pub(crate) fn admit(&mut self, context: Context<'_>, create: Write) -> Result<Write, String> {
+        let key = &create.key;
+        // Objects that webhooks may change are counted when their answers arrive.
+        if reviews_pods(context) || context.view.count(RESOURCE, Some(&key.namespace)) == 0 {
+            return Ok(create);
+        }
+        let new = value(created_body(&create).expect("the write creates a namespaced object"));
+        self.add(context.view, key, &new).map_err(|error| {
+            let message = format!("{} {:?} is forbidden: {error}", key.resource, key.name);
+            without_generated_name(AnyObject::new(&new), &message)
+        })?;
+        Ok(create)
+    }
+
+    /// Whether further objects should be left to the next decision.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.charges >= QUOTA_CHARGES_MAX
+    }
+
     /// Charges one more new object to the quotas of its namespace.
     ///
     /// # Errors
     /// The reason why this object does not fit beside the others.
     pub(super) fn add(&mut self, view: &View, key: &Key, new: &Value) -> Result<(), String> {
         let namespace = &key.namespace;
-        let quotas = self.0.entry(namespace.clone()).or_insert_with(|| quotas(view, namespace));
+        let quotas =
+            self.quotas.entry(namespace.clone()).or_insert_with(|| quotas(view, namespace));
+        self.charges += quotas.len();
         let list = |resource: &str| view.list(resource, Some(namespace)).cloned().collect();
         let object = ChargedObject { resource: &key.resource, old: None, new };
 

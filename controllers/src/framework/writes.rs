@@ -21,6 +21,7 @@ use model::object::{Body, Object};
 use model::record::write_size;
 use model::revision::Millis;
 use serde_json::Value;
+use store::view::View;
 
 /// Creates an object under the namespace and name in `value`, which must be in its final form.
 ///
@@ -60,6 +61,19 @@ pub fn create(resource: &str, value: &Value) -> Result<Write, ObjectError> {
 pub fn replace(object: &Object, value: &Value) -> Result<Option<Write>, ObjectError> {
     api::writes::update_if_changed(object, value)
         .map_err(|error| ObjectError::of_update(object, AnyObject::new(value), error))
+}
+
+/// Like [`replace`], for a `value` that derives from `api::controller_memory::load`.
+///
+/// # Errors
+/// If the change makes the object invalid or too large.
+pub fn replace_with_memory(
+    view: &View,
+    object: &Object,
+    value: Value,
+) -> Result<Vec<Write>, ObjectError> {
+    api::controller_memory::store(view, object, value)
+        .map_err(|error| ObjectError::of_update(object, AnyObject::new(&object.value()), error))
 }
 
 /// Creates an object or replaces `old`, like `create` and `replace`. The object is `value` with one

@@ -1,6 +1,7 @@
 //! Applies an autoscaler's `spec.behavior`: tolerances, stabilization windows and scaling policies.
-//! Their history is stored in the autoscaler, so it survives a change of leader.
+//! Their history is in the autoscaler's memory, so it survives a change of leader.
 use super::metric::Tolerance;
+use api::controller_memory::SCALING_HISTORY;
 use api::quantity::thousandths;
 use api::typed::autoscaling_v2::{HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscaler};
 use model::revision::Millis;
@@ -8,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use store::view::View;
 
-const ANNOTATION: &str = "rutter.dev/scaling-history";
 /// Kubernetes' default tolerance: a deviation of 10% from the target causes no scaling.
 const TOLERANCE_THOUSANDTHS: u64 = 100;
 /// Kubernetes' default stabilization window for scaling down.
@@ -35,7 +35,7 @@ struct ScalingHistory {
 
 impl<'a> Behavior<'a> {
     pub(super) fn read(view: &View, autoscaler: HorizontalPodAutoscaler<'a>) -> Self {
-        let history = autoscaler.metadata().annotations().get(ANNOTATION).unwrap_or("");
+        let history = autoscaler.metadata().annotations().get(SCALING_HISTORY).unwrap_or("");
         let mut history: ScalingHistory = serde_json::from_str(history).unwrap_or_default();
         let recommended = history.recommendations.iter_mut().map(|(time, _)| time);
         for time in recommended.chain(history.scalings.iter_mut().map(|(time, ..)| time)) {
@@ -50,7 +50,7 @@ impl<'a> Behavior<'a> {
 
     pub(super) fn write(&self, autoscaler: &mut Value) {
         let annotations = HorizontalPodAutoscaler::FIELD.metadata().annotations();
-        annotations.insert(autoscaler, ANNOTATION, json!(self.history).to_string());
+        annotations.insert(autoscaler, SCALING_HISTORY, json!(self.history).to_string());
     }
 
     pub(super) fn tolerance(&self) -> Tolerance {

@@ -1,11 +1,10 @@
-//! A measurement of an autoscaler's pods, as it is stored in the autoscaler. It holds sums, so its
+//! A measurement of an autoscaler's pods, as the autoscaler's memory has it. It holds sums, so its
 //! size does not grow with the pods.
+use api::controller_memory::MEASUREMENT;
 use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
 use model::revision::Millis;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-
-const ANNOTATION: &str = "rutter.dev/measurement";
 
 /// The values of all metrics of an autoscaler at one time.
 #[derive(Serialize, Deserialize)]
@@ -53,11 +52,11 @@ impl Group {
 
 impl Measurement {
     pub(super) fn read(autoscaler: HorizontalPodAutoscaler<'_>) -> Option<Self> {
-        serde_json::from_str(autoscaler.metadata().annotations().get(ANNOTATION)?).ok()
+        serde_json::from_str(autoscaler.metadata().annotations().get(MEASUREMENT)?).ok()
     }
 
     pub(super) fn write(&self, autoscaler: &mut Value) {
         let annotations = HorizontalPodAutoscaler::FIELD.metadata().annotations();
-        annotations.insert(autoscaler, ANNOTATION, json!(self).to_string());
+        annotations.insert(autoscaler, MEASUREMENT, json!(self).to_string());
     }
 }

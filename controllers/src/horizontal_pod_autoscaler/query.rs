@@ -7,7 +7,7 @@ use super::reconcile;
 use super::target::Target;
 use crate::framework::pods::phase;
 use crate::framework::selectors::selected;
-use crate::framework::writes::replace;
+use crate::framework::writes::replace_with_memory;
 use crate::limits::METRICS_REQUESTS_MAX;
 use api::selector::LabelSelector;
 use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
@@ -48,7 +48,7 @@ impl Query {
     #[must_use]
     pub fn new(view: &View, key: &Key) -> Option<Self> {
         let object = reconcile::active(view, key)?;
-        let value = object.value();
+        let value = api::controller_memory::load(view, object);
         let target = Target::find(view, HorizontalPodAutoscaler::new(&value)).ok()?;
         let selector = target.selector()?;
         let counts = |pod: &&Arc<Object>| pod.facet.deleting.is_none() && !phase(pod).is_terminal();
@@ -108,8 +108,9 @@ impl Query {
         let shown: Value =
             metrics.map(|(metric, totals)| metric.status(totals.as_ref().ok())).collect();
         HorizontalPodAutoscaler::FIELD.status().current_metrics().set(&mut new, shown);
-        let write = match replace(&self.object, &new) {
-            Ok(write) => write?,
+        let writes = match replace_with_memory(&self.view, &self.object, new.clone()) {
+            Ok(writes) if writes.is_empty() => return None,
+            Ok(writes) => writes,
             Err(error) => {
                 let writes = vec![error.warning(&self.view, now)?];
                 return Some(ProposedCommand { writes, note: error.to_string() });
@@ -120,10 +121,7 @@ impl Query {
         let matters = self.has_moved(&measurement)
             || !reconcile::decide(&self.view, &self.object, new, now)
                 .is_ok_and(|decision| decision.commands.is_empty());
-        matters.then(|| ProposedCommand {
-            writes: vec![write],
-            note: describe(self.autoscaler(), &measurement),
-        })
+        matters.then(|| ProposedCommand { writes, note: describe(self.autoscaler(), &measurement) })
     }
 
     fn autoscaler(&self) -> HorizontalPodAutoscaler<'_> {

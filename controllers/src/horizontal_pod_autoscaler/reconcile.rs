@@ -11,7 +11,7 @@ use super::metric::{Metric, describe};
 use super::target::Target;
 use crate::framework::events;
 use crate::framework::objects::ObjectError;
-use crate::framework::writes::replace;
+use crate::framework::writes::replace_with_memory;
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{self, StatusCondition};
 use api::parts::{self, Choice, Part};
@@ -79,7 +79,9 @@ pub(super) fn decide(
         Err(error) => {
             let message =
                 format!("the HPA controller was unable to get the target's current scale: {error}");
-            sync.fail(ABLE, "FailedGetScale", &message);
+            if sync.set_failed(ABLE, "FailedGetScale", &message) {
+                sync.record_event(true, "FailedGetScale", &error);
+            }
         }
     }
 
@@ -87,12 +89,12 @@ pub(super) fn decide(
     let AutoscalerSync { mut new, behavior, mut writes, note, wake_at, .. } = sync;
     STATUS.observed_generation().set(&mut new, object.facet.generation);
     behavior.write(&mut new);
-    let write = if new == old { None } else { replace(object, &new)? };
-    match write {
-        Some(write) => writes.push(write),
+    let own = if new == old { Vec::new() } else { replace_with_memory(view, object, new)? };
+    if own.is_empty() {
         // A scaling without its history would escape the rate limits.
-        None => writes.clear(),
+        writes.clear();
     }
+    writes.extend(own);
     Ok(Decision { wake_at, ..Decision::one(writes, note) })
 }
 
@@ -252,7 +254,15 @@ impl AutoscalerSync<'_> {
                 "the HPA was unable to compute the replica count from {}: {error}",
                 metric.name()
             );
-            self.fail(ACTIVE, &format!("FailedGet{}Metric", metric.kind), &message);
+            let reason = format!("FailedGet{}Metric", metric.kind);
+            if self.set_failed(ACTIVE, &reason, &message) {
+                let cause = format!("failed to get {}: {error}", metric.name());
+                self.record_event(true, &reason, &cause);
+                let invalid = metrics.iter().filter(|(_, totals)| totals.is_err()).count();
+                let counts = format!("{invalid} invalid out of {}", metrics.len());
+                let summary = format!("invalid metrics ({counts}), first error is: {cause}");
+                self.record_event(true, "FailedComputeMetricsReplicas", &summary);
+            }
             return None;
         }
         let message = format!(
@@ -332,10 +342,15 @@ impl AutoscalerSync<'_> {
 
     /// Sets a condition to false, and records a warning if the failure is new.
     fn fail(&mut self, kind: &str, reason: &str, message: &str) {
-        self.set(kind, false, reason, message);
-        if self.old_condition(kind).is_none_or(|old| old.message() != message) {
+        if self.set_failed(kind, reason, message) {
             self.record_event(true, reason, message);
         }
+    }
+
+    /// Sets a condition to false, and returns whether the failure is new.
+    fn set_failed(&mut self, kind: &str, reason: &str, message: &str) -> bool {
+        self.set(kind, false, reason, message);
+        self.old_condition(kind).is_none_or(|old| old.message() != message)
     }
 
     fn record_event(&mut self, warning: bool, reason: &str, message: &str) {

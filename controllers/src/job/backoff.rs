@@ -1,9 +1,10 @@
 //! A Job's backoff after pod failures: 10 seconds, doubling up to 6 minutes, and reset by a
 //! success.
 //!
-//! Kubernetes keeps this state in memory. Here it is an annotation of the Job, and uses the log's
+//! Kubernetes keeps this state in its process. Here it is in the Job's memory, and uses the log's
 //! timestamps instead of a node's clock.
 use crate::limits::{JOB_WAIT_FIRST, JOB_WAIT_MAX};
+use api::controller_memory::JOB_BACKOFF;
 use api::typed::batch_v1::Job;
 use api::unstructured::annotation;
 use model::backoff::doubling;
@@ -11,19 +12,15 @@ use model::revision::Millis;
 use serde_json::Value;
 use store::view::View;
 
-/// The annotation of a Job with the number of pods that have failed since one succeeded, and the
-/// time at which the last failure was counted.
-const ANNOTATION: &str = "rutter.dev/job-back-off";
-
 fn read(job: Job<'_>) -> Option<(u32, Millis)> {
-    let (count, last) = annotation(job.json(), ANNOTATION).split_once(' ')?;
+    let (count, last) = annotation(job.json(), JOB_BACKOFF).split_once(' ')?;
     Some((count.parse().ok()?, Millis::parse(last)?))
 }
 
 /// Updates the backoff with the pods counted at `now`.
 pub(super) fn record(job: &mut Value, succeeded: usize, failed: usize, now: Millis) {
     if succeeded > 0 && read(Job::new(job)).is_some() {
-        Job::FIELD.metadata().annotations().remove_key(job, ANNOTATION);
+        Job::FIELD.metadata().annotations().remove_key(job, JOB_BACKOFF);
         if Job::new(job).metadata().annotations().is_empty() {
             Job::FIELD.metadata().annotations().remove(job);
         }
@@ -33,7 +30,7 @@ pub(super) fn record(job: &mut Value, succeeded: usize, failed: usize, now: Mill
         let count = before.saturating_add(u32::try_from(failed).unwrap_or(u32::MAX));
         Job::FIELD.metadata().annotations().insert(
             job,
-            ANNOTATION,
+            JOB_BACKOFF,
             format!("{count} {}", now.rfc3339_micro()),
         );
     }

@@ -4,7 +4,7 @@ use super::failure_policy::{FailureAction, action_for};
 use super::reconcile::JobSync;
 use super::spec::{managed_elsewhere, with_generated_selector};
 use super::{failure_policy, finish, running, success_policy};
-use crate::framework::objects::ObjectError;
+use crate::framework::objects::{ObjectError, refused_pod_deletion};
 use crate::framework::selectors;
 use crate::framework::writes::replace;
 use api::typed::batch_v1::Job;
@@ -71,6 +71,11 @@ pub(super) fn decide(context: Context<'_>, object: &Arc<Object>) -> Result<Decis
         return sync.finish("count the pods of a Job that is being deleted");
     }
 
+    // The remaining steps would repeat that deletion, and the counts would be left out with it.
+    if refused_pod_deletion(context).is_some() {
+        return sync.finish("admission has refused to delete a pod");
+    }
+
     // A result that is already decided stays, whatever the remaining pods do.
     if let Some((reason, message)) = finish::failing(sync.job()) {
         finish::fail(&mut sync, &reason, &message)?;
@@ -83,7 +88,7 @@ pub(super) fn decide(context: Context<'_>, object: &Arc<Object>) -> Result<Decis
 
     // Otherwise look for a result. The start time is set first, because the deadline counts from
     // it. If the Job qualifies for both results, the failure wins.
-    running::start(&mut sync);
+    let resumes = running::start(&mut sync);
     if let Some((reason, message)) = failure(&mut sync) {
         finish::fail(&mut sync, reason, message)?;
         return sync.finish(reason);
@@ -94,6 +99,9 @@ pub(super) fn decide(context: Context<'_>, object: &Arc<Object>) -> Result<Decis
     }
 
     let note = running::manage_pods(&mut sync)?;
+    if resumes {
+        sync.record_event(false, "Resumed", "Job resumed");
+    }
     sync.finish(note)
 }
 

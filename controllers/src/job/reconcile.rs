@@ -10,9 +10,9 @@ use crate::framework::fields::set_nonzero;
 use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::{controlled, without_owners};
 use crate::framework::writes::{
-    Writes, begin_deletion_without, drop_finalizer, replace, without_finalizer,
+    Writes, begin_deletion_without, drop_finalizer, replace, replace_with_memory, without_finalizer,
 };
-use crate::limits::ADMISSION_RETRY_MILLIS;
+use crate::limits::QUOTA_RETRY_MILLIS;
 use api::event_recorder::KubernetesEvent;
 use api::selector::LabelSelector;
 use api::typed::batch_v1::Job;
@@ -62,7 +62,7 @@ pub(super) struct JobSync<'a> {
 impl<'a> JobSync<'a> {
     pub(super) fn new(context: Context<'a>, object: &'a Arc<Object>) -> Self {
         let Context { view, now, .. } = context;
-        let next = object.value();
+        let next = api::controller_memory::load(view, object);
         let spec = JobSpec::read(Job::new(&next));
         let status = Job::new(&next).status();
         let count = |count: Option<i64>| usize::try_from(count.unwrap_or(0)).unwrap_or(0);
@@ -242,7 +242,7 @@ impl<'a> JobSync<'a> {
 
     /// Records a `FailedCreate` Event once, and schedules a retry.
     pub(super) fn retry_later(&mut self, error: &str) {
-        self.wake(Millis(self.now.0.saturating_add(ADMISSION_RETRY_MILLIS)));
+        self.wake(Millis(self.now.0.saturating_add(QUOTA_RETRY_MILLIS)));
         let message = format!("Error creating: {error}");
         let report = KubernetesEvent {
             component: COMPONENT,
@@ -281,7 +281,7 @@ impl<'a> JobSync<'a> {
         status.completed_indexes().set_or_remove(job, completed);
         status.failed_indexes().set_or_remove(job, failed);
 
-        self.writes.put(replace(self.object, &self.next)?);
+        self.writes.list.extend(replace_with_memory(self.view, self.object, self.next)?);
         Ok(Decision { wake_at: self.wake_at, ..Decision::one(self.writes.list, note) })
     }
 }

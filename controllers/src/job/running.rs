@@ -8,6 +8,7 @@ use super::reconcile::JobSync;
 use crate::framework::admission::questions::pods_max;
 use crate::framework::namespaces;
 use crate::framework::objects::ObjectError;
+use crate::framework::quota::Created;
 use crate::framework::writes::{Writes, replace};
 use crate::limits::BURST_PODS;
 use api::kinds::conditions::{StatusCondition, is_true, put};
@@ -17,10 +18,10 @@ use std::collections::BTreeSet;
 
 const SUSPENDED: &str = "Suspended";
 
-/// Sets `status.startTime` when the Job starts or resumes.
-pub(super) fn start(sync: &mut JobSync<'_>) {
+/// Sets `status.startTime` when the Job starts or resumes. Returns whether it resumes.
+pub(super) fn start(sync: &mut JobSync<'_>) -> bool {
     if sync.spec.suspended {
-        return;
+        return false;
     }
     let resumes = is_true(&sync.next, SUSPENDED);
     if resumes {
@@ -31,12 +32,12 @@ pub(super) fn start(sync: &mut JobSync<'_>) {
             message: "Job resumed",
         };
         put(&mut sync.next, wanted, sync.now, false);
-        sync.record_event(false, "Resumed", "Job resumed");
     }
     if resumes || sync.job().status().start_time().as_str().is_none_or(str::is_empty) {
         let now = sync.now.rfc3339();
         Job::FIELD.status().start_time().set(&mut sync.next, now);
     }
+    resumes
 }
 
 /// Returns when `activeDeadlineSeconds` expires. A suspended Job has no deadline.
@@ -61,11 +62,12 @@ pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> Result<String, ObjectError>
             reason: "JobSuspended",
             message: "Job suspended",
         };
+        let note = delete_surplus(sync, 0)?;
         if !is_true(&sync.next, SUSPENDED) {
             sync.record_event(false, "Suspended", "Job suspended");
         }
         put(&mut sync.next, wanted, sync.now, false);
-        return delete_surplus(sync, 0);
+        return Ok(note);
     }
 
     // No more pods run than completions are missing.
@@ -165,9 +167,11 @@ fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
     let mut indexes = free_indexes(sync, count).into_iter();
     let mut names: Vec<String> = Vec::new();
     let mut number: u64 = 0;
+    let mut created = Created::default();
+    let mut rejection = None;
     for _ in 0..count {
         let index = indexes.next();
-        if sync.is_full() || (sync.spec.indexed && index.is_none()) {
+        if sync.is_full() || created.is_exhausted() || (sync.spec.indexed && index.is_none()) {
             break;
         }
 
@@ -183,14 +187,15 @@ fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
 
         // The first rejection ends the batch, because the other pods have the same template.
         let template = sync.job().spec().template();
-        let (name, write) =
-            match new_pod::write(sync.context, sync.object, template, index, &mut number) {
-                Ok(created) => created,
-                Err(error) => {
-                    sync.retry_later(&error);
-                    break;
-                }
-            };
+        let pod = new_pod::write(sync.context, sync.object, template, index, &mut number)
+            .and_then(|(name, write)| Ok((name, created.admit(sync.context, write)?)));
+        let (name, write) = match pod {
+            Ok(pod) => pod,
+            Err(error) => {
+                rejection = Some(error);
+                break;
+            }
+        };
 
         // Two generated names can be equal, and a command may write a key only once. The replaced
         // pod loses its finalizer together with this create, so its failure count is never lost.
@@ -205,6 +210,9 @@ fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
 
     sync.created = names.len();
     sync.record_pod_events("SuccessfulCreate", "Created pod", &names);
+    if let Some(error) = rejection {
+        sync.retry_later(&error);
+    }
     names.len()
 }
 

@@ -229,8 +229,9 @@ fn provision(
             PersistentVolumeClaim::FIELD.metadata().annotations().insert(&mut value, name, text);
         }
         let message = format!(
-            "waiting for the external provisioner {provisioner:?} to create a volume; check that \
-             it runs"
+            "Waiting for a volume to be created either by the external provisioner \
+             '{provisioner}' or manually by the system administrator. If volume creation is \
+             delayed, please verify that the provisioner is running and correctly registered."
         );
         return Ok(report(
             context,

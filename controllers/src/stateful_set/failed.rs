@@ -1,15 +1,13 @@
 //! Counts consecutive pod failures for each ordinal. A failed pod must be deleted before its
-//! replacement is created, so an annotation of the set holds the count in between.
+//! replacement is created, so the set's memory holds the count in between.
+use api::controller_memory::FAILED_PODS;
 use api::typed::apps_v1::StatefulSet;
 use api::unstructured::annotation;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The annotation of the set with the failure count of each ordinal, as a JSON object.
-const ANNOTATION: &str = "rutter.dev/failed-pods";
-
 fn counts(set: StatefulSet<'_>) -> BTreeMap<u64, u32> {
-    serde_json::from_str(annotation(set.json(), ANNOTATION)).unwrap_or_default()
+    serde_json::from_str(annotation(set.json(), FAILED_PODS)).unwrap_or_default()
 }
 
 pub(super) fn count(set: StatefulSet<'_>, ordinal: u64) -> u32 {
@@ -25,11 +23,11 @@ pub(super) fn record(value: &mut Value, ordinal: u64, failures: u32) {
     }
     counts.retain(|_, count| *count > 0);
     if counts.is_empty() {
-        StatefulSet::FIELD.metadata().annotations().remove_key(value, ANNOTATION);
+        StatefulSet::FIELD.metadata().annotations().remove_key(value, FAILED_PODS);
     } else {
         StatefulSet::FIELD.metadata().annotations().insert(
             value,
-            ANNOTATION,
+            FAILED_PODS,
             serde_json::to_string(&counts).unwrap_or_default(),
         );
     }

@@ -9,6 +9,7 @@ pub mod work;
 
 use controllers::framework::admission::Admission;
 use controllers::framework::controller::Controller;
+use model::cluster::Format;
 use model::command::{Change, Command, Condition, Entry, Outcome, Write};
 use model::decision::Decision;
 use model::object::Object;
@@ -43,12 +44,18 @@ pub fn all() -> &'static [Controller] {
 impl Cluster {
     /// Returns a converged cluster with the standard namespaces and `nodes` ready nodes.
     pub fn new(nodes: usize) -> Self {
+        Self::with_format(nodes, Format::MAX)
+    }
+
+    /// Like `new`, for a cluster that an earlier version may have founded.
+    pub fn with_format(nodes: usize, format: Format) -> Self {
         let mut cluster = Self {
             model: lead(&View::default(), Millis(1_800_000_000_000)),
             pods_become_ready: true,
             lost: BTreeSet::new(),
             pending_max: usize::MAX,
         };
+        cluster.set_format(format);
         for name in ["default", "kube-system"] {
             if cluster.view().get("namespaces", "", name).is_none() {
                 cluster.create("namespaces", namespace(name));
@@ -59,6 +66,13 @@ impl Cluster {
         }
         cluster.settle();
         cluster
+    }
+
+    /// Writes the cluster's format, as `rutter member upgrade` does.
+    pub fn set_format(&mut self, format: Format) {
+        let view = self.view();
+        let cluster = model::cluster::Cluster { format, ..view.cluster() };
+        self.submit(vec![cluster.write(view.cluster_object(model::cluster::SELF))], "");
     }
 
     pub fn view(&self) -> View {

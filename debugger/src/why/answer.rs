@@ -220,3 +220,34 @@ pub struct Repair {
     /// For a POSIX shell, in order.
     pub commands: Vec<String>,
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    /// Returns a value that has every field of `schema`.
+    fn example(schema: &Value) -> Value {
+        match schema["type"].as_str() {
+            Some("object") => {
+                let fields = schema["properties"].as_object().into_iter().flatten();
+                fields.map(|(name, inner)| (name, example(inner))).collect()
+            }
+            Some("array") => json!([example(&schema["items"])]),
+            Some("integer") => json!(1),
+            Some("boolean") => json!(true),
+            _ => schema["enum"].get(0).cloned().unwrap_or(json!("text")),
+        }
+    }
+
+    #[test]
+    fn kubectl_explain_has_exactly_the_fields_of_an_answer() {
+        let kind = api::history::kinds().into_iter().find(|kind| &*kind.kind == "Explanation");
+        let api::kind::Schema::Custom(schema) = kind.expect("the kind exists").schema else {
+            panic!("the kind has no schema of its own");
+        };
+        let described = example(&schema.source()["properties"]["status"]);
+        let answer: super::Explanation =
+            serde_json::from_value(described.clone()).expect("the types agree");
+        assert_eq!(json!(answer), described);
+    }
+}

@@ -13,6 +13,8 @@ pub const INLINE_COST_MAX: u64 = 10_000;
 pub const SOURCE_BYTES_MAX: usize = 16 << 10;
 /// The cost of compiling all expressions of one object, as [`crate::Program::compile_cost`] has it.
 pub const COMPILE_COST_MAX: u64 = 5_000_000;
+/// The cost of compiling the distinct patterns of one schema. They then take at most 60 MB.
+pub const SCHEMA_PATTERNS_COST_MAX: u64 = 10_000_000;
 /// The estimated cost of one rule of a custom kind for all its values, and of a schema's rules.
 pub const RULE_ESTIMATE_MAX: u64 = 10_000_000;
 pub const SCHEMA_ESTIMATE_MAX: u64 = 100_000_000;
@@ -26,8 +28,8 @@ pub(crate) const ALLOCATION_COST_MAX: u64 = 1_000_000;
 pub(crate) const EVALUATION_DEPTH_MAX: usize = 500;
 /// The depth of the lists, maps and optionals that expressions build.
 pub(crate) const VALUE_DEPTH_MAX: u8 = 100;
-/// The memory of a compiled regular expression.
-pub(crate) const PATTERN_BYTES_MAX: usize = 1 << 20;
+/// The depth of a regular expression. Go allows 1,000, and does not count `(?:` as a level.
+pub(crate) const PATTERN_DEPTH_MAX: u32 = 2_000;
 /// The length of an error's message, which may quote a value.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 1_000;
 

@@ -207,7 +207,7 @@ fn set_terminal_phase(status: &mut Value) {
             if ContainerStatus::new(container).state().terminated().present().is_none() {
                 let terminated = json!({
                     "exitCode": 137, "reason": "ContainerStatusUnknown",
-                    "message": "The container could not be located when the pod was deleted",
+                    "message": "The container could not be located when the pod was terminated",
                 });
                 ContainerStatus::FIELD.state().set(container, json!({"terminated": terminated}));
             }

@@ -28,13 +28,11 @@ impl Client {
     /// Returns a client that uses no proxy.
     #[must_use]
     pub fn new(tls: Tls) -> Self {
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
         let direct = legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .build(HttpsConnector::from((tcp, tls.0.clone())));
+            .build(connector(&tls));
         Self { tls, proxies: None, direct }
     }
 
@@ -60,7 +58,7 @@ impl Client {
         if request.uri().scheme_str() == Some("http") && request.uri().port().is_none() {
             *request.uri_mut() = with_port(request.uri(), 80);
         }
-        let tunnel = Tunnel::new(proxy.uri().clone(), HttpConnector::new());
+        let tunnel = Tunnel::new(proxy.uri().clone(), connector(&self.tls));
         let tunnel = match proxy.basic_auth() {
             Some(value) => tunnel.with_auth(value.clone()),
             None => tunnel,
@@ -68,6 +66,13 @@ impl Client {
         let connector = HttpsConnector::from((tunnel, self.tls.0.clone()));
         legacy::Client::builder(TokioExecutor::new()).build(connector).request(request).await
     }
+}
+
+/// Connects to a server or a proxy, with TLS if its URL asks for that.
+fn connector(tls: &Tls) -> HttpsConnector<HttpConnector> {
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    HttpsConnector::from((tcp, tls.0.clone()))
 }
 
 fn with_port(uri: &Uri, port: u16) -> Uri {

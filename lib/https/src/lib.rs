@@ -4,7 +4,6 @@
 //! Sessions between members and nodes have their own settings, in `link`.
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 pub mod body;
-mod bundle;
 mod client;
 mod connection;
 mod ecdsa;
@@ -14,10 +13,10 @@ pub mod spdy;
 #[cfg(test)]
 mod tests;
 mod tls;
-mod unverified;
+mod verifier;
 
 pub use client::Client;
 pub use connection::{Protocol, Sender, Stream, connect, dial, root_cause};
 pub use ecdsa::PROVIDER;
 pub use proxy::Proxy;
-pub use tls::{Identity, Tls, TlsError, Trust};
+pub use tls::{Identity, Tls, TlsError, Trust, is_unknown_authority};

@@ -1,5 +1,4 @@
 //! The CA certificates of this machine, which may include private CAs.
-use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -38,14 +37,14 @@ fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-pub(crate) fn roots(bundles: &[PathBuf]) -> RootCertStore {
-    let mut roots = RootCertStore::empty();
+pub(crate) fn roots(bundles: &[PathBuf]) -> Vec<CertificateDer<'static>> {
+    let mut roots = Vec::new();
     for path in bundles {
         match std::fs::read(path) {
             Ok(pem) => {
                 // Skip old certificates in a bundle that cannot be parsed.
                 let found = CertificateDer::pem_reader_iter(&pem[..]).filter_map(Result::ok);
-                roots.add_parsable_certificates(found);
+                roots.extend(found);
             }
             Err(error) => {
                 tracing::warn!(

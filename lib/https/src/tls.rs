@@ -1,13 +1,10 @@
 //! The TLS settings of a client: the servers that it trusts, and its own certificate.
-use crate::bundle::BundleVerifier;
 use crate::machine;
-use crate::unverified::NoServerVerification;
+use crate::verifier::Verifier;
 use hyper_rustls::ConfigBuilderExt as _;
-use rustls::client::WebPkiServerVerifier;
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{CertificateError, ClientConfig};
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
@@ -20,7 +17,7 @@ use tokio_rustls::client::TlsStream;
 pub enum Trust<'a> {
     /// Those that one of these CAs (PEM) has signed, and these themselves.
     Authorities(&'a [u8]),
-    /// Those that a CA of this machine has signed, or a public CA if the machine has none.
+    /// As `Authorities`, with the CAs of this machine, or the public ones if it has none.
     Machine,
     /// All. Only for connections without secrets, or if the user has turned verification off.
     Anyone,
@@ -66,22 +63,23 @@ impl Tls {
         identity: Option<Identity<'_>>,
         bundles: impl FnOnce() -> Vec<PathBuf>,
     ) -> Result<Self, TlsError> {
-        let provider = crate::ecdsa::PROVIDER.clone();
-        let algorithms = provider.signature_verification_algorithms;
-        let builder = ClientConfig::builder_with_provider(provider.clone())
-            .with_safe_default_protocol_versions()?;
-        let builder = match trust {
-            Trust::Authorities(pem) => {
-                builder.dangerous().with_custom_certificate_verifier(verifier(pem, provider)?)
+        let verifier = match trust {
+            Trust::Authorities(pem) => Some(Verifier::Trusting(authorities(pem)?)),
+            Trust::Machine => {
+                let roots = machine::roots(&bundles());
+                if roots.is_empty() { None } else { Some(Verifier::Trusting(roots)) }
             }
-            Trust::Machine => match machine::roots(&bundles()) {
-                roots if roots.is_empty() => builder.with_webpki_roots(),
-                roots => builder.with_root_certificates(roots),
-            },
-            Trust::Anyone => builder
-                .dangerous()
-                .with_custom_certificate_verifier(Arc::new(NoServerVerification(algorithms))),
-            Trust::Nobody => builder.with_root_certificates(RootCertStore::empty()),
+            Trust::Anyone => Some(Verifier::AcceptingAll),
+            Trust::Nobody => Some(Verifier::Trusting(Vec::new())),
+        };
+        let builder = ClientConfig::builder_with_provider(crate::ecdsa::PROVIDER.clone())
+            .with_safe_default_protocol_versions()?;
+        let builder = match verifier {
+            Some(verifier) => {
+                builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
+            }
+            // Public CAs follow the rules of browsers, so they need none of Go's.
+            None => builder.with_webpki_roots(),
         };
         let config = match identity {
             Some(Identity { certificate, key }) => {
@@ -128,17 +126,27 @@ impl Tls {
     }
 }
 
+/// Returns whether a connection has failed because no trusted CA signed the server's certificate.
+/// Only the caller knows where its user adds one.
+pub fn is_unknown_authority(error: &(dyn std::error::Error + 'static)) -> bool {
+    if let Some(error) = error.downcast_ref::<rustls::Error>() {
+        return *error == CertificateError::UnknownIssuer.into();
+    }
+    // The `source` of an I/O error skips the error that it wraps.
+    match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+        Some(wrapped) => is_unknown_authority(wrapped),
+        None => error.source().is_some_and(is_unknown_authority),
+    }
+}
+
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(TlsError::Certificate)
 }
 
-fn verifier(pem: &[u8], provider: Arc<CryptoProvider>) -> Result<Arc<BundleVerifier>, TlsError> {
+fn authorities(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let authorities = certificates(pem)?;
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(authorities.iter().cloned());
-    let roots = Arc::new(roots);
-    // Without revocation lists, this fails only if there are no roots.
-    let chains = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider).build();
-    let chains = chains.map_err(|_| TlsError::NoAuthority)?;
-    Ok(Arc::new(BundleVerifier { chains, roots, authorities }))
+    if authorities.iter().all(|authority| webpki::anchor_from_trusted_cert(authority).is_err()) {
+        return Err(TlsError::NoAuthority);
+    }
+    Ok(authorities)
 }

@@ -7,16 +7,19 @@ pub const JOIN_FRAME_BYTES_MAX: usize = 16 * 1024;
 pub const NODE_FRAME_BYTES_MAX: usize = 64 * 1024;
 /// Streams that a node may have open at once on a member.
 pub const NODE_STREAMS_MAX: u32 = 16;
-/// Streams that a member may have open at once on a member or on a node: peers' calls, logs, execs,
-/// port-forwards.
+/// Streams that a member may have open at once on another member: its calls, and the logs, execs
+/// and port-forwards that the other one relays.
 pub const MEMBER_STREAMS_MAX: u32 = 256;
+/// Streams that a member may have open at once on a node. Most are for the logs that a collector
+/// follows.
+pub const STREAMS_TO_NODE_MAX: u32 = 1_024;
 /// Flow control windows of a stream and of a session. They limit the memory that a peer can use
 /// here.
 pub const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 pub const SESSION_WINDOW_BYTES: u32 = 1024 * 1024;
 /// The window of a session that may carry clients' streams. Those that nobody reads must not fill
 /// it, because they would block Raft or a node's reports.
-pub(crate) const ALL_STREAMS_WINDOW_BYTES: u32 = 4 * MEMBER_STREAMS_MAX * STREAM_WINDOW_BYTES;
+pub(crate) const ALL_STREAMS_WINDOW_BYTES: u32 = 4 * STREAMS_TO_NODE_MAX * STREAM_WINDOW_BYTES;
 /// The keep-alive interval of the connecting side, and the idle timeout.
 pub const KEEP_ALIVE: Duration = Duration::from_secs(3);
 pub const IDLE_MAX: Duration = Duration::from_secs(7);

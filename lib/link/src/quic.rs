@@ -7,7 +7,7 @@ use crate::handshake_rate::{HandshakeRate, Verdict};
 use crate::limits::{
     ALL_STREAMS_WINDOW_BYTES, CONNECT_MAX, DATAGRAM_BYTES_MAX, HANDSHAKES_MAX, IDLE_MAX,
     KEEP_ALIVE, MEMBER_STREAMS_MAX, NODE_DATAGRAM_BYTES_MAX, NODE_STREAMS_MAX,
-    SESSION_WINDOW_BYTES, STREAM_WINDOW_BYTES, UNVALIDATED_HANDSHAKES_MAX,
+    SESSION_WINDOW_BYTES, STREAM_WINDOW_BYTES, STREAMS_TO_NODE_MAX, UNVALIDATED_HANDSHAKES_MAX,
 };
 use crate::peer::Peer;
 use crate::quinn_runtime::QuinnRuntime;
@@ -272,7 +272,7 @@ impl Endpoint {
             Some(Err(why)) => return Err(handshake_error(address, &why)),
             Some(Ok(connection)) => connection,
         };
-        let session = attempt.finish(connection, address, MEMBER_STREAMS_MAX)?;
+        let session = attempt.finish(connection, address)?;
         if matches!(session.peer(), Peer::Member(_)) {
             return Ok(session);
         }
@@ -346,7 +346,7 @@ impl IncomingConnection {
         match finished.ok_or_else(|| unreachable("its address has too many handshakes".into()))? {
             None => Err(unreachable("its handshake took too long".into())),
             Some(Err(why)) => Err(handshake_error(address, &why)),
-            Some(Ok(connection)) => attempt.finish(connection, address, NODE_STREAMS_MAX),
+            Some(Ok(connection)) => attempt.finish(connection, address),
         }
     }
 }
@@ -394,7 +394,6 @@ impl Attempt {
         self,
         connection: quinn::Connection,
         remote: SocketAddr,
-        streams: u32,
     ) -> Result<Session, LinkError> {
         let transport = Arc::new(QuicTransport(connection));
         let mut trust = lock(&self.trust);
@@ -409,16 +408,19 @@ impl Attempt {
             trust.sessions.reserve(open);
         }
         trust.sessions.push(Arc::downgrade(&transport));
+        // Only members accept sessions.
+        let member_streams = if trust.serves { MEMBER_STREAMS_MAX } else { STREAMS_TO_NODE_MAX };
         drop(trust);
-        session(transport, remote, streams)
+        session(transport, remote, member_streams)
     }
 }
 
 /// `remote` is the address of the handshake. A forged packet can change the connection's address.
+/// The peer may open `member_streams` at once if it is a member.
 fn session(
     transport: Arc<QuicTransport>,
     remote: SocketAddr,
-    streams: u32,
+    member_streams: u32,
 ) -> Result<Session, LinkError> {
     let connection = &transport.0;
     let shown = connection
@@ -436,8 +438,8 @@ fn session(
     };
     let streams = match peer {
         Peer::Anonymous => 1,
-        Peer::Node(_) => streams,
-        Peer::Member(_) => MEMBER_STREAMS_MAX,
+        Peer::Node(_) => NODE_STREAMS_MAX,
+        Peer::Member(_) => member_streams,
     };
     if matches!(peer, Peer::Member(_)) {
         connection.set_receive_window(VarInt::from_u32(ALL_STREAMS_WINDOW_BYTES));

@@ -6,13 +6,16 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-const SUPPORTED: [&str; 0] = [];
+const SUPPORTED: [&str; 1] = [Features::MANY_STREAMS];
 
 /// A set of names, each for messages or resources that an older peer does not know.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Features(BTreeSet<String>);
 
 impl Features {
+    /// The agent serves about a thousand streams on each connection, instead of 240.
+    pub const MANY_STREAMS: &str = "many-streams";
+
     /// The features of this version.
     #[must_use]
     pub fn supported() -> Self {
@@ -28,6 +31,11 @@ impl Features {
     #[must_use]
     pub fn shared_with(&self, other: &Self) -> Self {
         Self(&self.0 & &other.0)
+    }
+
+    #[must_use]
+    pub fn contains(&self, name: &str) -> bool {
+        self.0.contains(name)
     }
 
     #[must_use]

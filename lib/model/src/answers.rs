@@ -22,6 +22,8 @@ pub enum Action {
     Scale,
     /// Its deletion begins.
     Delete,
+    /// The scheduler wants to give a pod a node. Admission sees a Binding.
+    Bind,
 }
 
 /// The answers for one key of one controller.
@@ -106,6 +108,7 @@ impl Action {
             Self::Update => "update",
             Self::Scale => "scale",
             Self::Delete => "delete",
+            Self::Bind => "bind",
         }
     }
 }

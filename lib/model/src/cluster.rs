@@ -29,8 +29,11 @@ impl Format {
     pub const V1: Self = Self(1);
     /// Record version 2, and encrypted Secrets. A log that names no format continues in this one.
     pub const V2: Self = Self(2);
+    /// Controllers keep their memory in objects of its own, and the names of their Events have the
+    /// time. Records are those of format 2.
+    pub const V3: Self = Self(3);
     /// The highest format that this program reads.
-    pub const MAX: Self = Self::V2;
+    pub const MAX: Self = Self::V3;
     /// The format of a later program, for tests of upgrades. It changes nothing in the log.
     pub const NEXT: Self = Self(Self::MAX.0 + 1);
 }

@@ -154,6 +154,8 @@ bugs! {
         "an agent starts a pod while it still stops another with that name or claim",
     BackupNotVerified "backup-not-verified"
         "a backup never reads its own files again, so it does not notice their damage",
+    TerminatingPodNeglected "terminating-pod-neglected"
+        "an agent stops renewing a pod's tokens when its deletion begins",
 }
 
 thread_local! {

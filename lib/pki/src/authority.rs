@@ -29,6 +29,23 @@ pub struct Identity {
     pub key_pem: String,
 }
 
+impl Identity {
+    /// Returns the key (PEM) in the form that clients in all languages read. The Java client
+    /// fabric8 takes each key in PKCS #8 for RSA, so a P-256 key gets the form of RFC 5915. Any
+    /// other key, and one that has that form already, stays as it is.
+    #[must_use]
+    pub fn portable_key_pem(&self) -> String {
+        use p256::pkcs8::DecodePrivateKey as _;
+        if let Ok(pair) = KeyPair::from_pem(&self.key_pem)
+            && let Ok(key) = p256::SecretKey::from_pkcs8_der(pair.serialized_der())
+        {
+            let der = key.to_sec1_der().expect("a valid key can be encoded");
+            return crate::x509_name::pem("EC PRIVATE KEY", &der);
+        }
+        self.key_pem.clone()
+    }
+}
+
 impl std::fmt::Debug for Identity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Identity")

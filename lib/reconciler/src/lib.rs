@@ -49,8 +49,8 @@ impl Reconciler {
         self.decide_with(&Admission::of(context.view), context, key).0
     }
 
-    /// Like `decide`, and returns the questions of the commands that are left out. No webhook or
-    /// policy sees the scheduler's commands.
+    /// Like `decide`, and returns the questions of the commands that are left out. The scheduler
+    /// has none, because the controller `bind_review` asks about its binds.
     #[must_use]
     pub fn decide_with(
         &mut self,

@@ -13,6 +13,7 @@ pub(crate) mod gvisor;
 mod gvisor_root;
 pub mod handler;
 mod image_volumes;
+mod mounts;
 pub mod oci;
 pub mod process;
 mod se_linux;

@@ -26,6 +26,7 @@ use futures::future::BoxFuture;
 use layout::{Layout, path_component};
 use nested::MountedVolume;
 use node::pod::env::{self, Sources};
+use node::pod::resources::{memory_bytes, total_limits};
 use node::pod::spec::{Container, HostPath, Pod, Volume, VolumeDevice, VolumeMount};
 use node::pod::storage::DiskUsage;
 use node::pod::volume_files;
@@ -72,13 +73,18 @@ impl Directory {
         }
         mount::directory(&home.dir, 0o755).map_err(|error| VolumeError::disk(&home.dir, error))?;
         self.layout.share()?;
+
+        // One failure does not stop the other volumes, or a deleted ConfigMap would keep a running
+        // pod from getting its next token.
+        let mut result = Ok(());
         for volume in &pod.spec.volumes {
-            make_one(pod, volume, sources, &home).map_err(|error| VolumeError::SetUp {
+            let made = make_one(pod, volume, sources, &home).map_err(|error| VolumeError::SetUp {
                 volume: volume.name.clone(),
                 source: error.into(),
-            })?;
+            });
+            result = result.and(made);
         }
-        Ok(())
+        result
     }
 }
 
@@ -154,7 +160,7 @@ impl Volumes for Directory {
             mounts.push(MountedVolume { mount, volume, projected, has_sub_path });
         }
         nested::make_mount_points(&mounts)?;
-        mounts.sort_by_cached_key(|one| nested::clean(&one.mount.target).iter().count());
+        mounts.sort_by_cached_key(|one| one.mount.depth());
         let devices =
             container.volume_devices.iter().map(|device| device_mount(pod, device, &home));
         mounts.into_iter().map(|one| Ok(one.mount)).chain(devices).collect()
@@ -293,6 +299,12 @@ fn group(pod: &Pod) -> Option<u32> {
     pod.spec.security_context.fs_group.filter(|_| mount::is_root())
 }
 
+/// The most memory that the pod can use, by its own limits and by the size of the node.
+fn memory_bytes_max(pod: &Pod, sources: &Sources) -> Option<u64> {
+    let of_pod = total_limits(pod).memory_bytes.map(i64::unsigned_abs);
+    of_pod.into_iter().chain(memory_bytes(&sources.allocatable)).min()
+}
+
 fn is_projected(volume: &Volume) -> bool {
     volume.config_map.is_some()
         || volume.secret.is_some()
@@ -319,7 +331,7 @@ fn make_one(
         return atomic_writer::write(location, &files, group(pod));
     }
     if let Some(empty) = &volume.empty_dir {
-        return empty_dir::make(location, empty, group(pod));
+        return empty_dir::make(location, empty, group(pod), memory_bytes_max(pod, sources));
     }
     if let Some(image) = &volume.image {
         return image::make(location, sources.images.get(&image.reference).map(Vec::as_slice));

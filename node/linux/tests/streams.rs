@@ -314,9 +314,11 @@ async fn a_followed_log_ends_when_its_client_disconnects() {
         let held = async || seen(references(), |held| *held == count);
         eventually_within(Duration::from_secs(5), what, held).await;
     };
-    until("two streams", 4).await;
+    // The test has one reference, the session two, the tasks that watch the log two, and each
+    // stream one.
+    until("two streams", 7).await;
     drop(one);
-    until("one has left", 3).await;
+    until("one has left", 6).await;
     session.close("the end");
     until("the session has ended", 1).await;
     drop(two);

@@ -257,22 +257,14 @@ async fn dispatch(interfaces: &PodInterfaces, request: &ActionRequest) -> Action
         }
         // A failed hook does not prevent the stop, so this result has no error.
         Action::PreStop { container, id, grace, reason } => {
-            request.record_event(Event::normal(
-                "Killing",
-                container,
-                format!("Stopping container {container}: {reason}"),
-            ));
+            request.record_event(Event::normal("Killing", container, reason.clone()));
             run_pre_stop_hook(interfaces, request, container, id, *grace).await;
             ActionResult::PreStopped(id.clone())
         }
         Action::Stop { container, id, grace, reason } => {
             // The reason is empty if the preStop hook has recorded this Event already.
             if !reason.is_empty() {
-                request.record_event(Event::normal(
-                    "Killing",
-                    container,
-                    format!("Stopping container {container}: {reason}"),
-                ));
+                request.record_event(Event::normal("Killing", container, reason.clone()));
             }
             ActionResult::Stopped(id.clone(), runtime.stop(id, *grace).await)
         }
@@ -576,14 +568,13 @@ async fn create_and_start(
     let spec = container_spec(interfaces, request, container, counts).await?;
     let log = log_dir(&interfaces.logs, &request.pod).join(&spec.log_path);
     let id = interfaces.runtime.create(&request.sandbox, spec).await?;
+    request.record_event(Event::normal("Created", name, format!("Created container: {name}")));
     // A container that cannot start counts as exited with the reason `StartError`, and its restart
     // policy applies.
     interfaces.runtime.start(&id).await?;
     if let Err(error) = interfaces.volumes.link_log(&request.pod, name, &id, &log) {
         tracing::warn!(%error, "cannot link a container's log; log collectors will miss it");
     }
-    // The embedded runtime mounts the container's root only when it starts.
-    request.record_event(Event::normal("Created", name, format!("Created container: {name}")));
     request.record_event(Event::normal("Started", name, format!("Started container {name}")));
     if let Some(hook) = &container.lifecycle.post_start
         && let Err(error) =
@@ -594,7 +585,12 @@ async fn create_and_start(
             name,
             format!("PostStartHook failed: {error}"),
         ));
-        interfaces.runtime.stop(&id, request.pod.grace_period().max(STOP_GRACE_MIN)).await?;
+        request.record_event(Event::normal("Killing", name, "FailedPostStartHook".into()));
+        let grace = request.pod.grace_period();
+        let began = rt::now();
+        run_pre_stop_hook(interfaces, request, name, &id, grace).await;
+        let rest = grace.saturating_sub(rt::now().since(began));
+        interfaces.runtime.stop(&id, rest.max(STOP_GRACE_MIN)).await?;
     }
     Ok(())
 }
@@ -615,6 +611,7 @@ async fn run_probe(
     let (reason, text) = match &answer {
         Ok(None) => return Ok(()),
         Ok(Some(warning)) => ("ProbeWarning", format!("warning: {warning}")),
+        Err(ProbeError::Exit { output, .. }) => ("Unhealthy", format!("failed: {output}")),
         Err(error) => ("Unhealthy", format!("failed: {error}")),
     };
     let mut title = kind.name().to_owned();

@@ -9,6 +9,7 @@ use super::pod_state::PodState;
 use super::resolver::{self, PodDefaults};
 use super::volumes_in_use::VolumesInUse;
 use crate::pod::env::Sources;
+use crate::pod::spec::Quantity;
 use crate::runtime::RuntimeInfo;
 use crate::service_objects::{DNS_SERVICE, decode_text};
 use api::pod_range::Cidr;
@@ -89,13 +90,13 @@ impl NodeContext {
     /// Returns the data that the pod's variables and volumes can refer to.
     pub(super) fn sources(&self, state: &PodState) -> Sources {
         let sandbox = state.observed.sandbox.as_ref();
+        let allocatable = self.machine.allocatable().into_iter();
         Sources {
             tokens: state.tokens.texts(),
             node_name: self.interfaces.node.clone(),
             host_ip: self.machine.ip.clone(),
             pod_ips: sandbox.map(|sandbox| sandbox.ips.clone()).unwrap_or_default(),
-            cpu_milli: self.machine.cores * 1_000,
-            memory_bytes: self.machine.memory_bytes,
+            allocatable: allocatable.map(|(name, amount)| (name, Quantity::Text(amount))).collect(),
             ..self.cache.sources(&state.namespace)
         }
     }

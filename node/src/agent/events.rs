@@ -4,7 +4,10 @@ use crate::limits::{EVENT_EVERY, EVENTS_BURST};
 use crate::pod::spec::{Container, Pod};
 use crate::pod::status::container_statuses;
 use crate::pod::timestamps::WallOffset;
+use api::event_recorder::EventName;
+use api::kinds::core::pod::conditions::POD_RESIZE_IN_PROGRESS;
 use api::typed::core_v1::{ObjectReference, PodStatus, Service};
+use model::object::reader::EVENT_DIGEST_BYTES;
 use model::revision::Millis;
 use serde_json::{Value, json};
 use std::borrow::Cow;
@@ -40,10 +43,14 @@ impl Event {
     }
 }
 
-/// Returns `BackOff` Events for the containers that are in back-off in `status` and were not in
-/// `before`.
+/// Returns the Events for the change of a pod's status from `before`, which is `None` for the first
+/// status of this agent: back-offs, missing images, the deadline, and the end of a resize.
 #[must_use]
-pub(crate) fn back_offs(before: Option<PodStatus<'_>>, status: PodStatus<'_>) -> Vec<Event> {
+pub(crate) fn of_status(
+    pod: &Pod,
+    before: Option<PodStatus<'_>>,
+    status: PodStatus<'_>,
+) -> Vec<Event> {
     let mut events = Vec::new();
     for container in container_statuses(status) {
         let name = container.name();
@@ -52,15 +59,59 @@ pub(crate) fn back_offs(before: Option<PodStatus<'_>>, status: PodStatus<'_>) ->
             .into_iter()
             .flat_map(container_statuses)
             .any(|old| old.name() == name && old.state().waiting().json() == waiting.json());
-        let message = || waiting.message().to_owned();
+        let failed = || Event::warning("Failed", name, format!("Error: {}", waiting.reason()));
         match waiting.reason() {
             _ if is_known => {}
-            "CrashLoopBackOff" => events.push(Event::warning("BackOff", name, message())),
-            "ImagePullBackOff" => events.push(Event::normal("BackOff", name, message())),
+            "CrashLoopBackOff" => {
+                let meta = &pod.metadata;
+                let message = format!(
+                    "Back-off restarting failed container {name} in pod {}_{}({})",
+                    meta.name, meta.namespace, meta.uid
+                );
+                events.push(Event::warning("BackOff", name, message));
+            }
+            "ImagePullBackOff" => {
+                let message = format!("Back-off pulling image \"{}\"", container.image());
+                events.extend([Event::normal("BackOff", name, message), failed()]);
+            }
+            "ErrImagePull" | "ErrImageNeverPull" | "InvalidImageName" => events.push(failed()),
             _ => {}
         }
     }
+
+    let before = before.unwrap_or(pod.status());
+    if status.reason() == "DeadlineExceeded" && before.reason() != status.reason() {
+        events.push(Event::normal("DeadlineExceeded", "", status.message().into()));
+    }
+    if is_resizing(before) && !is_resizing(status) && !status.phase().is_terminal() {
+        events.push(resize_completed(pod));
+    }
     events
+}
+
+fn is_resizing(status: PodStatus<'_>) -> bool {
+    status.conditions().iter().any(|condition| condition.r#type() == POD_RESIZE_IN_PROGRESS)
+}
+
+/// Returns the Event that lists the resources of all containers after a resize.
+fn resize_completed(pod: &Pod) -> Event {
+    let mut summary = BTreeMap::<_, Vec<Value>>::new();
+    for (field, list) in
+        [("initContainers", &pod.spec.init_containers), ("containers", &pod.spec.containers)]
+    {
+        for Container { name, resources, .. } in list {
+            summary.entry(field).or_default().push(json!({"name": name, "resources": resources}));
+        }
+    }
+    Event::normal("ResizeCompleted", "", format!("Pod resize completed: {}", json!(summary)))
+}
+
+/// The occurrences of one Event.
+#[derive(Clone, Debug)]
+struct Occurrences {
+    name: String,
+    first: Millis,
+    count: u64,
 }
 
 /// Counts and rate-limits Events.
@@ -68,8 +119,10 @@ pub(crate) fn back_offs(before: Option<PodStatus<'_>>, status: PodStatus<'_>) ->
 pub(crate) struct EventRecorder {
     /// Converts the monotonic `now` of the calls into timestamps.
     pub(crate) offset: WallOffset,
-    /// By Event name: the first time and the count.
-    counts: BTreeMap<String, (Millis, u64)>,
+    /// The Events so far, by the digests of their content.
+    counts: BTreeMap<String, Occurrences>,
+    /// The time of the newest name, and how many names have that time.
+    newest: (Millis, u64),
     /// By object uid: the time at which its token bucket is full again.
     full_at: BTreeMap<String, Millis>,
 }
@@ -140,23 +193,29 @@ impl EventRecorder {
         self.build(node, &involved, event, now)
     }
 
-    /// Counts the Event and builds its object, unless the rate limit drops it. The name is a hash
-    /// of the content, so a repetition updates the same object.
+    /// Counts the Event and builds its object, unless the rate limit drops it. A repetition
+    /// keeps the name of the first occurrence, and so updates the same object.
     fn build(&mut self, node: &str, involved: &Value, event: &Event, now: Millis) -> Option<Value> {
         let object = ObjectReference::new(involved);
         let Event { kind, reason, message, container } = event;
         let digest = crate::image::digest_of(
             format!("{} {reason} {container} {message}", object.uid()).as_bytes(),
         );
-        let name = format!("{}.{}", object.name(), &digest["sha256:".len()..][..16]);
-        if self.counts.len() >= REMEMBERED_MAX && !self.counts.contains_key(&name) {
+        let digest = &digest["sha256:".len()..][..EVENT_DIGEST_BYTES];
+        if self.counts.len() >= REMEMBERED_MAX && !self.counts.contains_key(digest) {
             self.counts.clear();
         }
         let wall = self.offset.wall(now);
-        let (first, count) = self.counts.entry(name.clone()).or_insert((wall, 0));
-        *count += 1;
-        let first = *first;
-        let count = *count;
+        let occurrences = self.counts.entry(digest.to_owned()).or_insert_with(|| {
+            // The Events of one millisecond are numbered, so that they are listed in their order.
+            let earlier = if self.newest.0 == wall { self.newest.1 } else { 0 };
+            self.newest = (wall, earlier + 1);
+            let mut name = EventName::at(object.name(), wall, digest);
+            name.nanos = name.nanos.saturating_add(earlier);
+            Occurrences { name: name.to_string(), first: wall, count: 0 }
+        });
+        occurrences.count += 1;
+        let Occurrences { name, first, count } = occurrences.clone();
         if !self.take_token(object.uid(), now) {
             return None;
         }
@@ -206,6 +265,17 @@ mod tests {
     }
 
     #[test]
+    fn names_sort_in_the_order_of_time_also_within_a_millisecond() {
+        let mut recorder = EventRecorder::default();
+        let names = (0..20).map(|number| {
+            let event = Event::normal("Step", "c", number.to_string());
+            let event = recorder.pod_event("n", &pod(), &event, Millis(1_000 + number / 5));
+            event.expect("it is within the burst")["metadata"]["name"].to_string()
+        });
+        assert!(names.is_sorted());
+    }
+
+    #[test]
     fn frequent_events_are_rate_limited() {
         let mut recorder = EventRecorder::default();
         let event = Event::warning("Unhealthy", "c", "no answer".into());
@@ -224,7 +294,7 @@ mod tests {
     }
 
     fn back_offs_of(before: Option<&Value>, status: &Value) -> Vec<Event> {
-        back_offs(before.map(PodStatus::new), PodStatus::new(status))
+        of_status(&pod(), before.map(PodStatus::new), PodStatus::new(status))
     }
 
     #[test]
@@ -236,12 +306,13 @@ mod tests {
         };
         let first = status("CrashLoopBackOff", "back-off 10s");
         let second = status("CrashLoopBackOff", "back-off 20s");
-        let expected = vec![Event::warning("BackOff", "c", "back-off 10s".into())];
+        let message = "Back-off restarting failed container c in pod p_d(u)";
+        let expected = vec![Event::warning("BackOff", "c", message.into())];
         assert_eq!(back_offs_of(None, &first), expected);
         assert_eq!(back_offs_of(Some(&status("ContainerCreating", "")), &first), expected);
         assert!(back_offs_of(Some(&first), &first).is_empty());
         assert_eq!(back_offs_of(Some(&first), &second).len(), 1);
         assert_eq!(back_offs_of(None, &status("ImagePullBackOff", "x"))[0].kind, "Normal");
-        assert!(back_offs_of(None, &status("ErrImagePull", "x")).is_empty());
+        assert_eq!(back_offs_of(None, &status("ErrImagePull", "x"))[0].reason, "Failed");
     }
 }

@@ -65,7 +65,7 @@ pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis
                 "kernelVersion": machine.kernel, "osImage": machine.system,
                 "machineID": machine.machine_id, "systemUUID": machine.machine_id,
                 "bootID": machine.boot_id,
-                "containerRuntimeVersion": format!("{}://{}", runtime.name, runtime.version),
+                "containerRuntimeVersion": runtime.name_and_version(),
                 "kubeletVersion": "v1.36.0-rutter", "kubeProxyVersion": "",
             },
             "images": images,

@@ -1,4 +1,5 @@
 //! Converts a runtime listing into the observed state of a pod. Pure.
+use crate::pod::action_key::ActionKey;
 use crate::pod::eviction::DataRemoval;
 use crate::pod::observed::{ContainerRun, ContainerState, Exit, Observed, ObservedSandbox};
 use crate::pod::status::container_statuses;
@@ -59,9 +60,9 @@ pub(crate) fn apply_listing(observed: &mut Observed, views: &[SandboxView], host
         }
     }
 
-    // The removal of an evicted pod's data also removes its containers. The status must still show
-    // how they ended, so the last observation stays.
-    if observed.data_removal < DataRemoval::Begun {
+    // The removal of a pod, or of an evicted pod's data, also removes its containers. The status
+    // must still show how they ended, so the last observation stays.
+    if observed.data_removal < DataRemoval::Begun && !observed.is_busy(&ActionKey::Remove) {
         observed.containers = containers;
     }
 
@@ -164,6 +165,17 @@ mod tests {
         assert_eq!(verdicts("a"), Some((Some(true), Some(true))));
         assert_eq!(verdicts("b"), Some((Some(true), None)));
         assert_eq!(verdicts("c"), None, "it was restarted since");
+    }
+
+    #[test]
+    fn containers_stay_in_the_status_while_their_pod_is_being_removed() {
+        let view =
+            SandboxView { containers: vec![ContainerView::default()], ..SandboxView::default() };
+        let mut observed = Observed::default();
+        apply_listing(&mut observed, &[view], None);
+        observed.busy.insert(ActionKey::Remove);
+        apply_listing(&mut observed, &[], None);
+        assert_eq!(observed.containers.len(), 1);
     }
 
     #[test]

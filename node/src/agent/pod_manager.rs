@@ -218,9 +218,14 @@ impl PodManager {
         state.observed.uses_plugins =
             interfaces.plugins.has_pod(uid) || interfaces.pods_with_devices().contains(uid);
         state.notice_used_volumes(pod);
+        let has_adopted = state.adopt_volumes();
         let mut plan = plan(pod, &state.observed, now);
         if let Some(wake_at) = plan.wake_at {
             state.sync_at = state.sync_at.min(wake_at);
+        }
+
+        if has_adopted {
+            self.note_driver_tokens(uid, context);
         }
 
         // A sandbox waits while an earlier pod with the same name or claim may still run.
@@ -255,6 +260,15 @@ impl PodManager {
         }
     }
 
+    /// Records which tokens the drivers of the pod's volumes need, and returns the requests to
+    /// these drivers.
+    fn note_driver_tokens(&mut self, uid: &str, context: &NodeContext) -> Option<VolumeRequests> {
+        let requests = self.volume_requests(self.pods.get(uid)?, context);
+        let keys = requests.values().flatten().flat_map(volume_requests::token_keys);
+        self.pods.get_mut(uid)?.tokens.of_drivers = keys.collect();
+        Some(requests)
+    }
+
     /// Returns the requests for the setup of the pod's volumes, or `None` if it must wait for a
     /// token or an attachment. Their arrival triggers another sync.
     fn prepare_setup(
@@ -263,11 +277,10 @@ impl PodManager {
         context: &NodeContext,
         now: Millis,
     ) -> Option<VolumeRequests> {
-        let mut requests = self.volume_requests(self.pods.get(&pod.metadata.uid)?, context);
+        let mut requests = self.note_driver_tokens(&pod.metadata.uid, context)?;
         let state = self.pods.get_mut(&pod.metadata.uid)?;
-        let ready = || requests.values().flatten();
-        state.tokens.of_drivers = ready().flat_map(volume_requests::token_keys).collect();
-        let attachments = ready().filter_map(|request| request.attachment.as_ref());
+        let attachments =
+            requests.values().flatten().filter_map(|request| request.attachment.as_ref());
         state.attached = attachments.map(|attached| attached.unique_name.clone()).collect();
 
         for request in requests.values_mut() {

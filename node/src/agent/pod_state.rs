@@ -17,6 +17,7 @@ use super::tokens::Tokens;
 use crate::limits::MAKE_WAIT_FIRST;
 use crate::pod::action_key::ActionKey;
 use crate::pod::admission::{Rejection, Requests};
+use crate::pod::backoff::note_stop;
 use crate::pod::eviction::{DataRemoval, Eviction, EvictionCause};
 use crate::pod::observed::{Failure, ImageState, Observed};
 use crate::pod::plan::{Action, Stage, stage};
@@ -79,6 +80,8 @@ pub(crate) struct PodState {
     pub(crate) listing: Listing,
     /// A source of the volumes' files has changed since they were last written.
     pub(crate) volumes_stale: bool,
+    /// The last refresh of these files has failed, so the periodic check repeats it.
+    pub(crate) refresh_failed: bool,
     pub(crate) volume_health: VolumeHealth,
     /// The unique names of the attached volumes that the pod is about to mount.
     pub(crate) attached: BTreeSet<String>,
@@ -121,6 +124,7 @@ impl PodState {
             removed: false,
             listing: Listing::default(),
             volumes_stale: false,
+            refresh_failed: false,
             volume_health: VolumeHealth::default(),
             attached: BTreeSet::new(),
             volumes_used: 0,
@@ -192,6 +196,7 @@ impl PodState {
             new.metadata.generation = current.metadata.generation;
         } else {
             self.requests = requests;
+            self.observed.resize_pending = None;
         }
 
         // Compare the versions, to find out what the change has made outdated.
@@ -230,6 +235,8 @@ impl PodState {
         {
             self.requests = requests;
             self.pod = Ok(pod);
+            // A downward API volume can show the resources.
+            self.volumes_stale = true;
         }
         if let (Some((_, resized)), Ok(pod)) = (&self.pending_resize, &mut self.pod)
             && pod.metadata.generation != resized.metadata.generation
@@ -384,6 +391,21 @@ impl PodState {
         }
     }
 
+    /// Takes over the volumes of a pod that an earlier agent has started, and that is now ending.
+    /// Such a pod gets no further setup, but its running containers prove that it has had one.
+    /// Returns whether the volumes were taken over.
+    pub(crate) fn adopt_volumes(&mut self) -> bool {
+        let is_needed = !self.observed.volumes_ready
+            && !self.observed.is_busy(&ActionKey::Volumes)
+            && self.observed.terminating_since.is_some()
+            && self.observed.running().next().is_some();
+        if is_needed {
+            self.observed.volumes_ready = true;
+            self.volumes_stale = true;
+        }
+        is_needed
+    }
+
     /// Returns the attached volumes that a setup, now or later, may mount without a record of them.
     pub(crate) fn volumes_to_mount(&self, now: Millis) -> impl Iterator<Item = &String> {
         self.attached.iter().filter(move |_| {
@@ -446,6 +468,11 @@ impl PodState {
     /// Marks an action as running.
     pub(crate) fn begin(&mut self, action: &Action, now: Millis) {
         self.observed.busy.extend(action.busy_key());
+        if let Action::PreStop { container, .. } | Action::Stop { container, .. } = action
+            && let Ok(pod) = &self.pod
+        {
+            note_stop(pod, &mut self.observed, container);
+        }
         match action {
             Action::Volumes => self.begin_volumes(),
             Action::RemoveData => {
@@ -510,9 +537,7 @@ impl PodState {
                     self.pod.as_ref().ok().and_then(|pod| kind.of(pod.container(&container)?));
                 if let Some(spec) = spec {
                     let state = kind.state_mut(self.observed.probes_mut(&container, &id));
-                    let message =
-                        answer.as_ref().err().map(ToString::to_string).unwrap_or_default();
-                    probe::record(spec, state, answer.is_ok(), &message, now);
+                    probe::record(spec, state, answer.is_ok(), now);
                 }
             }
             ActionResult::Resized(id, result) => {

@@ -14,6 +14,7 @@ use crate::pod::plan::Action;
 use crate::pod::spec::Pod;
 use crate::runtime::{RuntimeError, SandboxView};
 use messages::{FromNode, IssuedToken};
+use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
 use std::sync::Arc;
 use tracing::Instrument as _;
@@ -123,9 +124,13 @@ pub(super) fn spawn_action(
 
 /// Requests the service account tokens that are missing or due for renewal.
 pub(super) fn request_tokens(state: &mut PodState, context: &mut NodeContext) {
-    let Some(pod) = state.live_pod().filter(|pod| pod.metadata.deletion_timestamp.is_none()) else {
+    let Some(pod) = state.live_pod() else { return };
+    // A grace period can outlast a token, so a deleted pod gets tokens until its containers end.
+    if pod.metadata.deletion_timestamp.is_some()
+        && (!state.observed.active() || injected(Bug::TerminatingPodNeglected))
+    {
         return;
-    };
+    }
     let now = clock::now();
     if let Some(at) = state.tokens.next_due(&pod).filter(|at| *at > now) {
         state.sync_at = state.sync_at.min(at);

@@ -9,7 +9,7 @@
 //! stored status changes.
 use super::clock;
 use super::context::NodeContext;
-use super::events::back_offs;
+use super::events;
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;
 use super::save_schedule::SaveSchedule;
@@ -69,7 +69,8 @@ impl StatusManager {
         let status = self.generate(state, now);
         if let Some(status) = &status {
             let previous = state.status.as_ref().map(PodStatus::new);
-            for event in back_offs(previous, PodStatus::new(status)) {
+            let events_of = |pod| events::of_status(pod, previous, PodStatus::new(status));
+            for event in state.pod.as_deref().into_iter().flat_map(events_of) {
                 context
                     .pod_events
                     .send((state.uid.clone(), event))
@@ -98,6 +99,7 @@ impl StatusManager {
 
         // A step before the first container waits briefly for the next ones, which saves writes.
         if let (Some(status), Ok(pod)) = (&status, &state.pod)
+            && pod.metadata.deletion_timestamp.is_none()
             && let Some(until) = reports.delay(PodStatus::new(status), pod.status(), now)
         {
             state.sync_at = state.sync_at.min(until);

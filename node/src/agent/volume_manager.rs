@@ -55,6 +55,9 @@ impl VolumeManager {
             count_unfinished(state, context);
         }
         check_published_volumes(pods, context, now);
+        for state in pods.iter_mut().filter(|state| state.refresh_failed) {
+            invalidate(state, context);
+        }
     }
 
     /// Records whether the cache is up to date in a session. Volumes are reclaimed only while it
@@ -218,15 +221,17 @@ pub(super) fn refresh(state: &mut PodState, context: &NodeContext) {
     });
 }
 
+/// Records the result of a refresh. Of several failures in a row, only the first is reported.
 pub(super) fn finish_refresh(
     state: &mut PodState,
     result: Result<(), VolumeError>,
     context: &mut NodeContext,
 ) {
     state.finish_volume_refresh();
-    if let Err(error) = result {
+    let had_failed = std::mem::replace(&mut state.refresh_failed, result.is_err());
+    if !had_failed && let Err(error) = result {
         let pod = state.full_name();
-        tracing::warn!(pod, %error, "updating a volume failed; the pod keeps the old files");
+        tracing::warn!(pod, %error, "updating a volume failed, will retry: it keeps its old files");
         context
             .outbox
             .record_pod_event(state, &Event::warning("FailedMount", "", error.to_string()));

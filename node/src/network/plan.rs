@@ -215,6 +215,8 @@ fn conflict_message(
 ) -> String {
     let remedy = if link.starts_with("rub") {
         "it belongs to another node on this host: stop that node and `rutter purge` its directory"
+    } else if link == "cni0" {
+        "if a CNI plug-in that you no longer use has left this bridge, run `ip link delete cni0`"
     } else {
         "change the address range of that network"
     };

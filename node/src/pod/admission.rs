@@ -60,8 +60,9 @@ pub fn check(
 
     // The remaining checks are those of the scheduler.
     let requests = Requests::of(pod);
-    check_resources(&requests, node, others)
-        .map_err(|(resource, error)| rejection(&format!("OutOf{resource}"), &error))?;
+    check_resources(&requests, node, others).map_err(|shortfall| {
+        rejection(&format!("OutOf{}", shortfall.resource), &shortfall.to_string())
+    })?;
     let labels = facet::labels(node.metadata().labels().json());
     let name = node.metadata().name();
     if !scheduling::matches_node_selector(pod.spec().json(), name, &labels) {
@@ -101,10 +102,13 @@ pub fn resize(
     node: Node<'_>,
     others: &[&Requests],
 ) -> Result<(), (&'static str, String)> {
-    check_resources(requests, node, others).map_err(|(_, error)| {
-        let ever = check_resources(requests, node, &[]).is_ok();
-        (if ever { "Deferred" } else { "Infeasible" }, error)
-    })
+    if let Err(Shortfall { resource, requested, capacity, .. }) =
+        check_resources(requests, node, &[])
+    {
+        let amounts = format!("{resource}, requested: {requested}, capacity: {capacity}");
+        return Err(("Infeasible", format!("Node didn't have enough capacity: {amounts}")));
+    }
+    check_resources(requests, node, others).map_err(|shortfall| ("Deferred", shortfall.to_string()))
 }
 
 /// Checks the Node's pressure conditions. A node under pressure takes only critical pods. If it
@@ -175,12 +179,25 @@ pub(crate) fn check_unconfined(pod: &super::spec::Pod) -> Result<(), Rejection> 
     if is_confined { Err(rejection("AppArmor", NO_APP_ARMOR)) } else { Ok(()) }
 }
 
-/// Fails with the first insufficient resource and a message.
+/// A resource of which the node has too little.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "Node didn't have enough resource: {resource}, requested: {requested}, used: {used}, \
+     capacity: {capacity}"
+)]
+struct Shortfall {
+    resource: Box<str>,
+    requested: i128,
+    used: i128,
+    capacity: i128,
+}
+
+/// Fails with the first insufficient resource.
 fn check_resources(
     requests: &Requests,
     node: Node<'_>,
     others: &[&Requests],
-) -> Result<(), (Box<str>, String)> {
+) -> Result<(), Shortfall> {
     let mut allocatable = api::kinds::facet(Node::RESOURCE, node.json()).amounts;
     // Other resources that the Node does not list may belong to the cluster, and are not checked.
     for (resource, _) in &requests.amounts {
@@ -200,11 +217,7 @@ fn check_resources(
             let requested = shown(requested);
             let used = shown(used);
             let capacity = shown(i128::from(*capacity));
-            let error = format!(
-                "Node didn't have enough resource: {resource}, requested: {requested}, used: \
-                 {used}, capacity: {capacity}"
-            );
-            return Err((resource.clone(), error));
+            return Err(Shortfall { resource: resource.clone(), requested, used, capacity });
         }
     }
     Ok(())

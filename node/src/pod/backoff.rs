@@ -1,18 +1,44 @@
 //! Restart policies, and the exponential back-off of containers, pulls and other actions. Pure.
-use super::observed::{ContainerRun, Exit, Failure, ObservedSandbox};
+use super::action_key::ActionKey;
+use super::observed::{ContainerRun, Exit, Failure, Observed, ObservedSandbox};
 use super::spec::{Container, Pod, RestartPolicy};
 use super::timestamps::Timestamps;
 use crate::limits::{
     MAKE_WAIT_FIRST, MAKE_WAIT_MAX, PULL_WAIT_FIRST, PULL_WAIT_MAX, RESTART_BACKOFF_RESET,
-    RESTART_WAIT_FIRST, RESTART_WAIT_MAX,
+    RESTART_WAIT_FIRST, RESTART_WAIT_MAX, SANDBOX_WAIT_MAX,
 };
 use model::backoff::doubling;
 use model::revision::Millis;
 
+/// Returns whether a container runs again after this exit. A run that was stopped for a new image
+/// is replaced whatever the policy. Tekton ends its sidecars so.
+#[must_use]
+pub fn runs_again(pod: &Pod, observed: &Observed, container: &Container, exit: &Exit) -> bool {
+    let outdated = observed.outdated_runs.get(&container.name);
+    let mut runs = observed.containers.get(&container.name).into_iter().flatten();
+    let is_outdated = runs.any(|run| outdated == Some(&run.id) && run.exit() == Some(exit));
+    is_outdated || should_restart(pod, container, exit)
+}
+
+/// Returns whether the spec names another image than `run` has, if that is known.
+#[must_use]
+pub fn has_new_image(container: &Container, run: &ContainerRun) -> bool {
+    !run.image.is_empty() && run.image != container.image
+}
+
+/// Notes that the agent begins to stop the container `name`, so that `runs_again` knows the reason.
+pub fn note_stop(pod: &Pod, observed: &mut Observed, name: &str) {
+    if let Some(container) = pod.spec.containers.iter().find(|container| container.name == name)
+        && let Some(run) = observed.newest(name)
+        && has_new_image(container, run)
+    {
+        observed.outdated_runs.insert(name.into(), run.id.clone());
+    }
+}
+
 /// Returns whether an exited container restarts: by its own rules, its own policy, or the pod's.
 /// Init containers run until they succeed. Ephemeral containers run once.
-#[must_use]
-pub fn should_restart(pod: &Pod, container: &Container, exit: &Exit) -> bool {
+fn should_restart(pod: &Pod, container: &Container, exit: &Exit) -> bool {
     let is_among = |list: &[Container]| list.iter().any(|other| other.name == container.name);
     if is_among(&pod.spec.ephemeral_containers) {
         return false;
@@ -60,8 +86,9 @@ pub fn pull_due(failure: &Failure) -> Millis {
 
 /// Returns the time at which any other failed action is retried.
 #[must_use]
-pub fn retry_due(failure: &Failure) -> Millis {
-    failure.at + doubling(MAKE_WAIT_FIRST, failure.count.saturating_sub(1), MAKE_WAIT_MAX)
+pub fn retry_due(action: &ActionKey, failure: &Failure) -> Millis {
+    let longest = if *action == ActionKey::Sandbox { SANDBOX_WAIT_MAX } else { MAKE_WAIT_MAX };
+    failure.at + doubling(MAKE_WAIT_FIRST, failure.count.saturating_sub(1), longest)
 }
 
 /// Returns the time at which a dead sandbox may be replaced. The delay counts from its creation and

@@ -1,9 +1,10 @@
 //! The environment of a container: `env`, `envFrom`, references, `$(VAR)`, and the variables that
 //! name services. Pure.
 use super::budget::Budget;
-use super::resources::{memory_bytes, millicores, thousandths};
-use super::spec::{Container, Pod, Quantity, ResourceFieldRef, ValueFrom};
+use super::resources::thousandths;
+use super::spec::{Container, Pod, Quantity, ResourceFieldRef, Resources, ValueFrom};
 use crate::service_objects::{ServiceObjects, decode_text};
+use api::format::go::quoted;
 use api::typed::AnyObject;
 use api::typed::core_v1::{ConfigMap, Secret, Service};
 use base64::Engine as _;
@@ -33,9 +34,8 @@ pub struct Sources {
     pub node_name: String,
     pub host_ip: String,
     pub pod_ips: Vec<String>,
-    /// The node's CPU in millicores and its memory: the defaults for a container without limits.
-    pub cpu_milli: u64,
-    pub memory_bytes: u64,
+    /// The node's allocatable resources, which stand in for the limits that a pod lacks.
+    pub allocatable: BTreeMap<String, Quantity>,
 }
 
 /// Identifies a service account token that a volume requests.
@@ -194,8 +194,11 @@ fn resolve_value_from(
         Some(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         None if reference.optional => Ok(None),
         None => Err(format!(
-            "couldn't find key {} in {kind} {}/{}",
-            reference.key, pod.metadata.namespace, reference.name
+            "couldn't find key {} in {} {}/{}",
+            reference.key,
+            if kind == "secret" { Secret::KIND } else { ConfigMap::KIND },
+            pod.metadata.namespace,
+            reference.name
         )),
     }
 }
@@ -230,7 +233,7 @@ pub fn field(pod: &Pod, path: &str, sources: &Sources) -> Result<String, String>
 
 /// Formats labels or annotations as lines of the form `key="value"`.
 fn as_lines(map: &BTreeMap<String, String>) -> String {
-    let lines = map.iter().map(|(key, value)| format!("{key}={}", Value::from(value.as_str())));
+    let lines = map.iter().map(|(key, value)| format!("{key}={}", quoted(value)));
     lines.collect::<Vec<_>>().join("\n")
 }
 
@@ -256,32 +259,18 @@ pub fn resource(
         }
     };
 
-    // All amounts are in thousandths, so that a divisor such as `1m` needs no fractions. If the
-    // container has no limit on CPU or memory, the value is the node's whole capacity, even if the
-    // pod has a limit of its own. A missing request for them defaults to the container's limit. Any
-    // other missing amount is 0.
-    let resources = &container.resources;
-    let amount = match reference.resource.as_str() {
-        "limits.cpu" => i128::from(millicores(&resources.limits).unwrap_or(sources.cpu_milli)),
-        "requests.cpu" => i128::from(
-            millicores(&resources.requests).or_else(|| millicores(&resources.limits)).unwrap_or(0),
-        ),
-        "limits.memory" => {
-            i128::from(memory_bytes(&resources.limits).unwrap_or(sources.memory_bytes)) * 1_000
-        }
-        "requests.memory" => {
-            i128::from(
-                memory_bytes(&resources.requests)
-                    .or_else(|| memory_bytes(&resources.limits))
-                    .unwrap_or(0),
-            ) * 1_000
-        }
-        other => {
-            let (side, name) = other.split_once('.').unwrap_or(("", other));
-            let side = if side == "limits" { &resources.limits } else { &resources.requests };
-            side.get(name).and_then(thousandths).unwrap_or(0)
-        }
+    // All amounts are in thousandths, so that a divisor such as `1m` needs no fractions. A limit
+    // that is missing or zero is the pod's, or else the node's. A missing request is the limit.
+    let Resources { requests, limits } = &container.resources;
+    let (side, name) = reference.resource.split_once('.').unwrap_or(("", &reference.resource));
+    let read = |amounts: &BTreeMap<String, Quantity>| amounts.get(name).and_then(thousandths);
+    let amount = if side == "limits" {
+        let candidates = [limits, &pod.spec.resources.limits, &sources.allocatable];
+        candidates.into_iter().filter_map(read).find(|amount| *amount > 0)
+    } else {
+        read(requests).or_else(|| read(limits))
     };
+    let amount = amount.unwrap_or(0);
 
     // The default divisor is one whole unit, so a limit of `250m` CPU gives 1. Clients write an
     // unset divisor as "0".

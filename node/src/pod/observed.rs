@@ -1,8 +1,9 @@
 //! The observed state of one pod on this node, which is the input of plan and status. Plain data.
 use super::action_key::ActionKey;
 use super::eviction::{DataRemoval, Eviction};
-use super::probe::Probes;
+use super::probe::{self, Probes};
 use super::resources::Limits;
+use super::spec::Container;
 use super::timestamps::Timestamps;
 use model::revision::Millis;
 use serde_json::Value;
@@ -37,6 +38,9 @@ pub struct Observed {
     pub pre_stops: BTreeMap<String, Millis>,
     /// Containers that were asked to stop, and when they will be killed.
     pub stopping: BTreeMap<String, Millis>,
+    /// For each container, the id of the last run that was stopped for a new image. As with a
+    /// kubelet, a restart of the agent forgets this, and the restart policy then decides.
+    pub outdated_runs: BTreeMap<String, String>,
     /// Why the node ends the pod.
     pub evicted: Option<Eviction>,
     pub data_removal: DataRemoval,
@@ -150,6 +154,22 @@ impl Observed {
     #[must_use]
     pub fn is_starting_a_container(&self) -> bool {
         self.busy.iter().any(|key| matches!(key, ActionKey::Start(_)))
+    }
+
+    /// Returns whether the container has a postStart hook, and its start has not ended.
+    #[must_use]
+    pub fn awaits_post_start(&self, container: &Container) -> bool {
+        container.lifecycle.post_start.is_some()
+            && self.is_busy(&ActionKey::Start(container.name.clone()))
+    }
+
+    /// Returns whether the container runs, and this run has passed its postStart hook and its
+    /// startup probe.
+    #[must_use]
+    pub fn has_started(&self, container: &Container) -> bool {
+        let Some(run) = self.newest(&container.name) else { return false };
+        let probes = self.probes.get(&container.name).filter(|probes| probes.id == run.id);
+        run.is_running() && !self.awaits_post_start(container) && probe::started(container, probes)
     }
 
     /// Returns whether the action is running.

@@ -16,6 +16,7 @@
 //! - An action that is running is not planned again. Only a stop is repeated, to shorten its grace
 //!   period.
 //! - A pod that should end gets no new volumes, sandbox or container.
+//! - The readiness of a container is probed until it exits.
 //! - An action that only waits for a time, such as the end of a back-off, sets [`Plan::wake_at`].
 //!
 //! # Example
@@ -46,7 +47,7 @@ use super::observed::{ContainerRun, ContainerState, ImageState, Observed};
 use super::probe::{self, ProbeKind};
 use super::resources::{Limits, container_limits};
 use super::round::{self, Round};
-use super::spec::{Container, Pod, RestartPolicy};
+use super::spec::{Container, Pod};
 use crate::limits::STOP_GRACE_MIN;
 use api::typed::PodPhase;
 use model::injected_bugs::{Bug, injected};
@@ -92,8 +93,8 @@ pub enum Action {
         grace: Duration,
         reason: String,
     },
-    /// Send the stop signal, and SIGKILL after `grace`. `reason` is empty if `PreStop`
-    /// has recorded the Event.
+    /// Send the stop signal, and SIGKILL after `grace`. `reason` is the message of the Event, and
+    /// is empty if `PreStop` has recorded it.
     Stop {
         container: String,
         id: String,
@@ -274,6 +275,12 @@ pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
         return plan;
     }
     let stage = stage(pod, observed, now);
+    // Probes go on whatever the pod waits for, so the status shows which containers still serve.
+    for (name, run) in observed.running() {
+        if let Some(container) = pod.container(name) {
+            plan_probes(observed, container, run, stage, now, &mut plan);
+        }
+    }
     match stage {
         // An evicted pod gives up its data as soon as its containers have exited. It does not wait
         // until its status is stored, because the members may share the full disk.
@@ -285,22 +292,16 @@ pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
         // A deleted pod is removed completely. In the three stages below, the object stays, and so
         // the pod is only stopped.
         Stage::Terminating => {
-            let has_stopped =
-                terminate_pod(pod, observed, now, "the pod is being deleted", &mut plan);
+            let has_stopped = terminate_pod(pod, observed, now, &mut plan);
             if has_stopped && due_now(&ActionKey::Remove, observed, now, &mut plan) {
                 plan.actions.push(Action::Remove);
             }
         }
-        Stage::DeadlineExceeded => {
-            let reason = "the pod was active longer than its deadline";
-            terminate_pod(pod, observed, now, reason, &mut plan);
-        }
-        Stage::Evicted => {
-            terminate_pod(pod, observed, now, "the node ends the pod", &mut plan);
+        Stage::DeadlineExceeded | Stage::Evicted => {
+            terminate_pod(pod, observed, now, &mut plan);
         }
         Stage::Done { .. } => {
-            let reason = "the pod's other containers have ended";
-            let has_stopped = terminate_pod(pod, observed, now, reason, &mut plan);
+            let has_stopped = terminate_pod(pod, observed, now, &mut plan);
             let has_volumes = observed.may_have_volumes || observed.uses_plugins;
             // The volumes are released so that another node can have them. That waits until the
             // final phase is stored, because until then a restarted agent could run the pod again.
@@ -348,13 +349,7 @@ fn can_remove_data(observed: &Observed) -> bool {
 /// Stops the pod. Returns true once all containers and the sandbox have stopped. One grace period
 /// covers the whole pod: sidecars stop in reverse order after the other containers, or when the
 /// grace period is over.
-fn terminate_pod(
-    pod: &Pod,
-    observed: &Observed,
-    now: Millis,
-    reason: &str,
-    plan: &mut Plan,
-) -> bool {
+fn terminate_pod(pod: &Pod, observed: &Observed, now: Millis, plan: &mut Plan) -> bool {
     // Find the end of the grace period. An eviction can shorten it. A shutdown can also delay its
     // beginning, so that Services stop sending connections to the pod first.
     let since = observed.terminating_since.unwrap_or(now);
@@ -368,20 +363,16 @@ fn terminate_pod(
     };
 
     // Only the containers of the highest rank get the stop signal now, because they may need the
-    // sidecars until they exit. Readiness probes go on, so the status shows which still serve.
+    // sidecars until they exit.
     let running: Vec<_> = observed.running().collect();
     let first = running.iter().map(|(name, _)| stop_rank(pod, name)).max();
     for (name, attempt) in &running {
-        if let Some(container) = pod.container(name) {
-            // `true` says that the container is stopping, which leaves only its readiness probe.
-            plan_probes(observed, container, attempt, true, now, plan);
-        }
         let may_signal = Some(stop_rank(pod, name)) == first;
         stop_container(
             pod,
             observed,
             (name, attempt),
-            &StopOptions { kill_at, may_signal, reason },
+            &StopOptions { kill_at, may_signal, reason: None },
             now,
             plan,
         );
@@ -422,7 +413,8 @@ struct StopOptions<'a> {
     /// False: the stop signal waits until other containers have exited. The preStop hook does not
     /// wait.
     may_signal: bool,
-    reason: &'a str,
+    /// Why the container will be restarted, as the end of a sentence that begins with its name.
+    reason: Option<&'a str>,
 }
 
 /// Stops a container: first its preStop hook, then the signal. A running stop is repeated only to
@@ -438,6 +430,11 @@ fn stop_container(
     let container = name.to_owned();
     let id = attempt.id.clone();
 
+    let reason = match by.reason {
+        Some(reason) => format!("Container {name} {reason}"),
+        None => format!("Stopping container {name}"),
+    };
+
     // The hook and the signal share one grace period, which began with the hook.
     let hooked = observed.pre_stops.get(&id);
     let kill_at = hooked.map_or(by.kill_at, |planned| by.kill_at.min(*planned));
@@ -445,12 +442,7 @@ fn stop_container(
         let hook =
             pod.container(name).is_some_and(|container| container.lifecycle.pre_stop.is_some());
         if hook && hooked.is_none() {
-            plan.actions.push(Action::PreStop {
-                container,
-                id,
-                grace: kill_at.since(now),
-                reason: by.reason.into(),
-            });
+            plan.actions.push(Action::PreStop { container, id, grace: kill_at.since(now), reason });
             return plan.wake(kill_at);
         }
         if !by.may_signal || observed.is_busy(&ActionKey::PreStop(id.clone())) {
@@ -460,7 +452,7 @@ fn stop_container(
     let grace = kill_at.since(now).max(STOP_GRACE_MIN);
     let requested = observed.stopping.get(&id).is_some_and(|planned| *planned <= now + grace);
     if !requested && due_now(&ActionKey::Stop(id.clone()), observed, now, plan) {
-        let reason = if hooked.is_some() { String::new() } else { by.reason.into() };
+        let reason = if hooked.is_some() { String::new() } else { reason };
         plan.actions.push(Action::Stop { container, id, grace, reason });
     }
 }
@@ -470,18 +462,25 @@ fn plan_probes(
     observed: &Observed,
     container: &Container,
     attempt: &ContainerRun,
-    stopping: bool,
+    stage: Stage,
     now: Millis,
     plan: &mut Plan,
 ) {
     let ContainerState::Running { since } = attempt.state else { return };
     let probes = observed.probes.get(&container.name).filter(|probes| probes.id == attempt.id);
+    if observed.awaits_post_start(container) {
+        return;
+    }
+    // A pod without its volumes restarts no container, so a failure now would stop it much later.
+    let may_restart = stage == Stage::Run
+        && observed.volumes_ready
+        && probe::failed_probe(container, probes).is_none();
     let since = observed.timestamps.monotonic(since);
     let (due, wake) = probe::schedule(container, probes, since, now);
     if let Some(when) = wake {
         plan.wake(when);
     }
-    for kind in due.into_iter().filter(|kind| !stopping || *kind == ProbeKind::Readiness) {
+    for kind in due.into_iter().filter(|kind| may_restart || *kind == ProbeKind::Readiness) {
         if !observed.is_busy(&ActionKey::Probe(container.name.clone(), kind)) {
             plan.actions.push(Action::Probe {
                 container: container.name.clone(),
@@ -529,9 +528,27 @@ fn run_pod(pod: &Pod, observed: &Observed, now: Millis, plan: &mut Plan) {
     if !run_init_containers(pod, observed, current, now, plan) {
         return;
     }
+
+    // Containers start together, except that a postStart hook holds back those after it. Service
+    // meshes use that to start their proxy before the application.
+    let mut is_held_back = false;
     for container in &pod.spec.containers {
-        sync_container(pod, observed, container, current, now, plan);
+        let planned = plan.actions.len();
+        if !is_held_back || observed.newest(&container.name).is_some_and(ContainerRun::is_running) {
+            sync_container(pod, observed, container, current, now, plan);
+        }
+        is_held_back |= container.lifecycle.post_start.is_some()
+            && is_starting(observed, &container.name, &plan.actions[planned..]);
     }
+}
+
+/// Returns whether the container's pull or start is running, or is among its `planned` actions.
+fn is_starting(observed: &Observed, name: &str, planned: &[Action]) -> bool {
+    observed.is_busy(&ActionKey::Image(name.into()))
+        || observed.is_busy(&ActionKey::Start(name.into()))
+        || planned
+            .iter()
+            .any(|action| matches!(action, Action::Image { .. } | Action::Start { .. }))
 }
 
 /// The sandbox and the round in which containers start.
@@ -561,11 +578,7 @@ fn end_previous_round(
     for container in round::containers(pod) {
         ended &= !observed.is_busy(&ActionKey::Start(container.name.clone()));
         if let Some(run) = observed.newest(&container.name).filter(|run| run.is_running()) {
-            let by = StopOptions {
-                kill_at: now,
-                may_signal: true,
-                reason: "a restart rule restarts all containers",
-            };
+            let by = StopOptions { kill_at: now, may_signal: true, reason: None };
             stop_container(pod, observed, (&container.name, run), &by, now, plan);
             ended = false;
         }
@@ -598,9 +611,7 @@ fn run_init_containers(
         let newest = observed.newest(&container.name);
         if container.is_sidecar() {
             sync_container(pod, observed, container, current, now, plan);
-            let up = newest.is_some_and(ContainerRun::is_running)
-                && probe::started(container, observed.probes.get(&container.name));
-            if !up && !begun {
+            if !observed.has_started(container) && !begun {
                 return false;
             }
             continue;
@@ -637,8 +648,9 @@ fn sync_container(
         let counts = RunCounts { attempt: 0, level: 0, round };
         return start_container(observed, container, counts, now, plan);
     };
-    // The image of a run is empty if it is unknown.
-    let has_new_image = !newest.image.is_empty() && newest.image != container.image;
+    let has_new_image = backoff::has_new_image(container, newest);
+    // An init container that must complete is not interrupted for a new image.
+    let must_complete = is_init_container(pod, container) && !container.is_sidecar();
     match &newest.state {
         // If no start is running, one was interrupted. Its container is removed, and a later plan
         // starts afresh.
@@ -653,16 +665,14 @@ fn sync_container(
         ContainerState::Running { .. } => {
             let probes =
                 observed.probes.get(&container.name).filter(|probes| probes.id == newest.id);
-            let failed_probe = probe::failed_probe(container, probes);
-            // After a failed probe the container is stopping, so only its readiness probe goes on.
-            plan_probes(observed, container, newest, failed_probe.is_some(), now, plan);
-            if let Some((reason, grace)) = failed_probe {
+            if let Some((reason, grace)) = probe::failed_probe(container, probes) {
                 let grace = grace.unwrap_or_else(|| pod.grace_period());
-                let by = StopOptions { kill_at: now + grace, may_signal: true, reason: &reason };
+                let by =
+                    StopOptions { kill_at: now + grace, may_signal: true, reason: Some(&reason) };
                 stop_container(pod, observed, (&container.name, newest), &by, now, plan);
-            } else if has_new_image && always_restarts(pod, container) {
+            } else if has_new_image && !must_complete {
                 let kill_at = now + pod.grace_period();
-                let reason = "its image has changed";
+                let reason = Some("definition changed, will be restarted");
                 let by = StopOptions { kill_at, may_signal: true, reason };
                 stop_container(pod, observed, (&container.name, newest), &by, now, plan);
             } else {
@@ -681,7 +691,7 @@ fn sync_container(
         }
         ContainerState::Exited(exit) => {
             let has_new_sandbox = newest.sandbox != current.sandbox;
-            let policy_restarts = backoff::should_restart(pod, container, exit);
+            let policy_restarts = backoff::runs_again(pod, observed, container, exit);
             // The back-off slows down a container that keeps failing in the same way. With a new
             // sandbox or image, it gets its next try at once.
             let at_once = policy_restarts && (has_new_sandbox || has_new_image);
@@ -698,17 +708,6 @@ fn sync_container(
             }
         }
     }
-}
-
-/// Returns whether the container runs again after any exit. Another one keeps its image until it
-/// exits, because stopping it could end the pod.
-fn always_restarts(pod: &Pod, container: &Container) -> bool {
-    if container.is_sidecar() && is_init_container(pod, container) {
-        return true;
-    }
-    let policy = container.restart_policy.unwrap_or(pod.spec.restart_policy);
-    let is_main = pod.spec.containers.iter().any(|main| main.name == container.name);
-    is_main && policy == RestartPolicy::Always
 }
 
 /// Applies changed CPU and memory to a running container. Restarts the container if its resize
@@ -732,11 +731,7 @@ fn resize(
     });
     if restarts {
         let kill_at = now + pod.grace_period();
-        let by = StopOptions {
-            kill_at,
-            may_signal: true,
-            reason: "its resources change, and its resize policy is RestartContainer",
-        };
+        let by = StopOptions { kill_at, may_signal: true, reason: Some("resize requires restart") };
         stop_container(pod, observed, (&container.name, attempt), &by, now, plan);
     } else if due_now(&ActionKey::Resize(attempt.id.clone()), observed, now, plan) {
         plan.actions.push(Action::Resize { id: attempt.id.clone(), limits: desired });
@@ -757,11 +752,12 @@ fn start_container(
     plan: &mut Plan,
 ) {
     let name = &container.name;
-    if observed.is_busy(&ActionKey::Start(name.clone())) && !injected(Bug::ContainerStartedTwice) {
+    let key = ActionKey::Start(name.clone());
+    if observed.is_busy(&key) && !injected(Bug::ContainerStartedTwice) {
         return;
     }
-    if let Some(failure) = observed.failure(&ActionKey::Start(name.clone())) {
-        let due = backoff::retry_due(failure);
+    if let Some(failure) = observed.failure(&key) {
+        let due = backoff::retry_due(&key, failure);
         if now < due {
             return plan.wake(due);
         }
@@ -800,7 +796,7 @@ fn due_now(key: &ActionKey, observed: &Observed, now: Millis, plan: &mut Plan) -
     if observed.is_busy(key) {
         return false;
     }
-    match observed.failure(key).map(backoff::retry_due) {
+    match observed.failure(key).map(|failure| backoff::retry_due(key, failure)) {
         Some(due) if now < due => {
             plan.wake(due);
             false

@@ -21,7 +21,6 @@ pub struct ProbeState {
     /// Whether the success (`true`) or the failure (`false`) threshold was reached last; `None`
     /// before either.
     pub verdict: Option<bool>,
-    pub message: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,9 +84,8 @@ pub fn timeout(probe: &Probe) -> Duration {
 }
 
 /// Records one result and applies the thresholds.
-pub fn record(probe: &Probe, state: &mut ProbeState, passed: bool, message: &str, now: Millis) {
+pub fn record(probe: &Probe, state: &mut ProbeState, passed: bool, now: Millis) {
     state.last = Some(now);
-    message.clone_into(&mut state.message);
     if passed {
         state.failures = 0;
         state.passes = state.passes.saturating_add(1);
@@ -132,8 +130,7 @@ pub fn failed_probe(
             return None;
         }
         let probe = kind.of(container)?;
-        let error =
-            format!("Container {} failed {} probe: {}", container.name, kind.name(), state.message);
+        let error = format!("failed {} probe, will be restarted", kind.name());
         Some((error, probe.termination_grace_period_seconds.map(Duration::from_secs)))
     })
 }
@@ -201,7 +198,7 @@ mod tests {
         for (results, verdict) in table {
             let mut state = ProbeState::default();
             for passed in results {
-                record(probe, &mut state, *passed, "m", Millis(5));
+                record(probe, &mut state, *passed, Millis(5));
             }
             assert_eq!(state.verdict, verdict, "{results:?}");
         }
@@ -231,7 +228,6 @@ mod tests {
             container.startup_probe.as_ref().expect("there"),
             &mut probes.startup,
             true,
-            "",
             Millis(3_000),
         );
         assert_eq!(
@@ -243,7 +239,6 @@ mod tests {
             container.readiness_probe.as_ref().expect("there"),
             &mut probes.readiness,
             true,
-            "",
             Millis(3_200),
         );
         assert!(ready(&container, Some(&probes)));

@@ -24,15 +24,17 @@ pub fn thousandths(amount: &Quantity) -> Option<i128> {
         "G" => (1_000_000_000_000, 1),
         "T" => (1_000_000_000_000_000, 1),
         "P" => (1_000_000_000_000_000_000, 1),
+        "E" => (1_000_000_000_000_000_000_000, 1),
         "Ki" => (1_000 << 10, 1),
         "Mi" => (1_000 << 20, 1),
         "Gi" => (1_000 << 30, 1),
         "Ti" => (1_000 << 40, 1),
         "Pi" => (1_000 << 50, 1),
+        "Ei" => (1_000 << 60, 1),
         _ => {
-            let power: u32 =
-                suffix.strip_prefix(['e', 'E'])?.parse().ok().filter(|power| *power <= 18)?;
-            (1_000 * 10_i128.pow(power), 1)
+            let power: i32 = suffix.strip_prefix(['e', 'E'])?.parse().ok()?;
+            let factor = 10_i128.checked_pow(power.unsigned_abs())?;
+            if power < 0 { (1_000, factor) } else { (factor.checked_mul(1_000)?, 1) }
         }
     };
     let (whole, part) = number.split_once('.').unwrap_or((number, ""));
@@ -64,11 +66,15 @@ impl Resources {
 /// Returns the pod's request for a resource in whole units, without its overhead.
 #[must_use]
 pub fn requested(pod: &Pod, resource: &str) -> u64 {
+    pod.spec.resources.requested(resource).unwrap_or_else(|| requested_by_containers(pod, resource))
+}
+
+/// Returns the most that the pod's containers request at one time, in whole units.
+pub(crate) fn requested_by_containers(pod: &Pod, resource: &str) -> u64 {
     let of = |container: &Container| container.resources.requested(resource).unwrap_or(0);
     let inits = pod.spec.init_containers.iter();
     let running = inits.clone().filter(|init| init.is_sidecar()).chain(&pod.spec.containers);
-    let most = inits.map(of).fold(running.map(of).fold(0, u64::saturating_add), u64::max);
-    pod.spec.resources.requested(resource).unwrap_or(most)
+    inits.map(of).fold(running.map(of).fold(0, u64::saturating_add), u64::max)
 }
 
 /// Returns the CFS weight of cgroup v1: 1024 for each core, and at least 2 (kubelet:
@@ -118,7 +124,9 @@ impl Limits {
 
 #[must_use]
 pub fn limits(resources: &Resources) -> Limits {
-    let memory_bytes = memory_bytes(&resources.limits).and_then(|bytes| i64::try_from(bytes).ok());
+    // A limit of zero means that there is none.
+    let memory_bytes = memory_bytes(&resources.limits).filter(|bytes| *bytes > 0);
+    let memory_bytes = memory_bytes.and_then(|bytes| i64::try_from(bytes).ok());
     Limits { cpu_shares: shares(resources), cpu_quota: quota(resources), memory_bytes }
 }
 
@@ -249,7 +257,8 @@ mod tests {
             ("1.0001", Some(1_001)),
             ("64Mi", Some(67_108_864_000)),
             ("1e3", Some(1_000_000)),
-            ("12E", None),
+            ("500e-3", Some(500)),
+            ("1Ei", Some(1_000 << 60)),
             ("", None),
             ("-", None),
             ("x", None),

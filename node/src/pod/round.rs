@@ -74,7 +74,7 @@ fn completion(pod: &Pod, observed: &Observed, round: u32) -> Option<(bool, Milli
         |container: &Container| observed.newest(&container.name).filter(|run| run.round == round);
     let last = |container: &Container| {
         let exit = run(container).and_then(ContainerRun::exit);
-        exit.filter(|exit| !backoff::should_restart(pod, container, exit))
+        exit.filter(|exit| !backoff::runs_again(pod, observed, container, exit))
     };
     let begun = pod.spec.containers.iter().any(|container| run(container).is_some());
     let inits = pod.spec.init_containers.iter().filter(|container| !container.is_sidecar());

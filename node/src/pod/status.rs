@@ -17,7 +17,7 @@ use super::probe;
 use super::resources::{self, container_limits};
 use super::round::{self, Round};
 use super::spec::{Container, Pod};
-use crate::limits::ERROR_SHOWN;
+use crate::limits::{ERROR_SHOWN, POD_TERMINATION_MESSAGE_BYTES};
 use api::kinds::core::pod::conditions::{
     ALL_CONTAINERS_RESTARTING, CONTAINERS_READY, DISRUPTION_TARGET, INITIALIZED, POD_READY,
     POD_READY_TO_START_CONTAINERS, POD_RESIZE_IN_PROGRESS, POD_RESIZE_PENDING, POD_SCHEDULED,
@@ -69,6 +69,7 @@ pub fn generate(
 
     let has_sandbox = observed.sandbox.as_ref().is_some_and(|sandbox| sandbox.ready);
     let not_initialized = why_not_initialized(pod, observed, &inits);
+    let completed = (phase == PodPhase::Succeeded).then(|| ("PodCompleted", String::new()));
     let unready = why_unready(pod, phase, &inits, &mains);
 
     // `Ready` asks for more than `ContainersReady`: the readiness gates must be true, and the node
@@ -81,7 +82,13 @@ pub fn generate(
     let now = observed.timestamps.offset.wall(now);
     let mut conditions = vec![
         condition(POD_READY_TO_START_CONTAINERS, has_sandbox, None, before, now),
-        condition(INITIALIZED, not_initialized.is_none(), not_initialized, before, now),
+        condition(
+            INITIALIZED,
+            not_initialized.is_none(),
+            not_initialized.or(completed),
+            before,
+            now,
+        ),
         condition(POD_READY, pod_unready.is_none(), pod_unready, before, now),
         condition(CONTAINERS_READY, unready.is_none(), unready, before, now),
         condition(POD_SCHEDULED, true, None, before, now),
@@ -141,23 +148,32 @@ type Cause = (&'static str, String);
 /// Returns why `Initialized` is false, if it is. It stays true once a main container has run.
 fn why_not_initialized(pod: &Pod, observed: &Observed, inits: &[Value]) -> Option<Cause> {
     let has_run = |container: &Container| observed.newest(&container.name).is_some();
-    if inits.iter().all(is_ready) || pod.spec.containers.iter().any(has_run) {
+    let mut incomplete = Vec::new();
+    for (init, status) in pod.spec.init_containers.iter().zip(inits) {
+        let is_done = if init.is_sidecar() { observed.has_started(init) } else { is_ready(status) };
+        if !is_done {
+            incomplete.push(init.name.as_str());
+        }
+    }
+    if incomplete.is_empty() || pod.spec.containers.iter().any(has_run) {
         return None;
     }
-    let message = format!("containers with incomplete status: [{}]", unready_names(inits));
+    let message = format!("containers with incomplete status: [{}]", incomplete.join(" "));
     Some(("ContainersNotInitialized", message))
 }
 
 /// Returns why `ContainersReady` is false, if it is. Sidecars count like main containers.
 fn why_unready(pod: &Pod, phase: PodPhase, inits: &[Value], mains: &[Value]) -> Option<Cause> {
-    let mut inits = pod.spec.init_containers.iter().zip(inits);
-    let sidecars_ready = inits.all(|(init, status)| !init.is_sidecar() || is_ready(status));
+    let inits = pod.spec.init_containers.iter().zip(inits);
+    let sidecars = inits.filter(|(init, _)| init.is_sidecar()).map(|(_, status)| status);
+    let unready = sidecars.chain(mains).filter(|status| !is_ready(status));
+    let unready: Vec<_> = unready.map(|status| ContainerStatus::new(status).name()).collect();
     match phase {
         PodPhase::Succeeded => Some(("PodCompleted", String::new())),
         PodPhase::Failed => Some(("PodFailed", String::new())),
-        _ if sidecars_ready && mains.iter().all(is_ready) => None,
+        _ if unready.is_empty() => None,
         _ => {
-            let message = format!("containers with unready status: [{}]", unready_names(mains));
+            let message = format!("containers with unready status: [{}]", unready.join(" "));
             Some(("ContainersNotReady", message))
         }
     }
@@ -165,23 +181,26 @@ fn why_unready(pod: &Pod, phase: PodPhase, inits: &[Value], mains: &[Value]) -> 
 
 /// Returns the cause for `Ready` if the condition of a readiness gate is not true.
 fn why_gated(pod: &Pod) -> Option<Cause> {
-    let is_true = |kind: &str| {
-        let mut conditions = pod.status().conditions().iter();
-        conditions.any(|condition| condition.r#type() == kind && condition.status().is_true())
-    };
-    if pod.spec.readiness_gates.iter().all(|gate| is_true(&gate.condition_type)) {
-        return None;
+    let mut messages = Vec::new();
+    for gate in &pod.spec.readiness_gates {
+        let kind = &gate.condition_type;
+        let found = pod.status().conditions().iter().find(|condition| condition.r#type() == kind);
+        match found.map(|condition| condition.status()) {
+            Some(status) if status.is_true() => {}
+            Some(status) => messages.push(format!(
+                "the status of pod readiness gate {kind:?} is not \"True\", but {}",
+                status.as_str()
+            )),
+            None => messages.push(format!(
+                "corresponding condition of pod readiness gate {kind:?} does not exist."
+            )),
+        }
     }
-    Some(("ReadinessGatesNotReady", "the condition of a readiness gate is not True".to_owned()))
+    (!messages.is_empty()).then(|| ("ReadinessGatesNotReady", messages.join(", ")))
 }
 
 fn is_ready(container: &Value) -> bool {
     ContainerStatus::new(container).ready() == Some(true)
-}
-
-fn unready_names(containers: &[Value]) -> String {
-    let unready = containers.iter().filter(|container| !is_ready(container));
-    unready.map(|container| ContainerStatus::new(container).name()).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the previous start time, or else `now`.
@@ -282,12 +301,17 @@ fn phase(pod: &Pod, observed: &Observed, stage: Stage) -> PodPhase {
             }
         }
     }
-    let started = |container: &Container| {
-        observed
-            .newest(&container.name)
-            .is_some_and(|attempt| attempt.state != ContainerState::Created)
-    };
-    if pod.spec.containers.iter().all(started) { PodPhase::Running } else { PodPhase::Pending }
+    let have_all_run = pod.spec.containers.iter().all(|container| has_run(observed, container));
+    if have_all_run { PodPhase::Running } else { PodPhase::Pending }
+}
+
+/// Returns whether the container has got beyond its first start, which includes the postStart hook.
+/// A restart does not make the pod `Pending` again.
+fn has_run(observed: &Observed, container: &Container) -> bool {
+    let Some(run) = observed.newest(&container.name) else { return false };
+    let is_starting = run.state == ContainerState::Created
+        || (run.is_running() && observed.awaits_post_start(container));
+    run.attempt > 0 || !is_starting
 }
 
 fn add_addresses(pod: &Pod, observed: &Observed, host: &HostInfo, status: &mut Value) {
@@ -347,6 +371,8 @@ fn resizing(pod: &Pod, observed: &Observed, before: PodStatus<'_>, now: Millis) 
     let made = states.into_iter().filter_map(|(kind, state)| {
         let (reason, message) = state?;
         let mut condition = condition(kind, true, None, before, now);
+        let since = PodCondition::new(&condition).last_transition_time().json().clone();
+        PodCondition::FIELD.last_probe_time().set(&mut condition, since);
         if !reason.is_empty() {
             PodCondition::FIELD.reason().set(&mut condition, reason);
             PodCondition::FIELD.message().set(&mut condition, message);
@@ -390,25 +416,24 @@ fn container_status(
     let probes = newest.and_then(|newest| {
         observed.probes.get(&container.name).filter(|probes| probes.id == newest.id)
     });
-    let runs = newest.is_some_and(ContainerRun::is_running);
-    let started = runs && probe::started(container, probes);
+    let started = observed.has_started(container);
 
     // While a rule restarts all containers, a run of the old round is neither done nor ready.
     let replaced =
         stage == Stage::Run && newest.is_some_and(|run| round.replaces(pod, container, run));
     let done = !replaced && newest.and_then(ContainerRun::exit).is_some_and(|exit| exit.code == 0);
     // An init container is ready when it has succeeded, and any other while it can serve. As with a
-    // kubelet, an ephemeral container is never ready.
+    // kubelet, an ephemeral container is never ready, and has no field `started`.
     let serves = !pod.spec.ephemeral_containers.iter().any(|other| other.name == container.name);
     let ready = if init && !container.is_sidecar() {
         done
     } else {
-        serves && runs && !replaced && probe::ready(container, probes)
+        serves && started && !replaced && probe::ready(container, probes)
     };
     // An exited container that will restart is shown as waiting, with its exit in `lastState`.
     let exit = newest.and_then(ContainerRun::exit);
     let again = stage == Stage::Run
-        && exit.is_some_and(|exit| replaced || backoff::should_restart(pod, container, exit));
+        && exit.is_some_and(|exit| replaced || backoff::runs_again(pod, observed, container, exit));
     let waiting = || waiting(pod, observed, container, round, now);
     let previous = attempts
         .len()
@@ -419,11 +444,14 @@ fn container_status(
         None => (waiting(), None),
         Some(attempt) => match &attempt.state {
             ContainerState::Created => (waiting(), previous),
+            ContainerState::Running { .. } if observed.awaits_post_start(container) => {
+                (waiting(), previous)
+            }
             ContainerState::Running { since } => {
                 (json!({"running": {"startedAt": since.rfc3339()}}), previous)
             }
             ContainerState::Exited(exit) if again => (waiting(), Some((exit, attempt))),
-            ContainerState::Exited(exit) => (terminated(exit, attempt, host), previous),
+            ContainerState::Exited(exit) => (terminated(pod, exit, attempt, host), previous),
         },
     };
 
@@ -440,8 +468,11 @@ fn container_status(
         "restartCount": newest.map_or(0, |attempt| attempt.attempt), "image": image,
         "imageID": image_id,
     });
+    if !serves {
+        ContainerStatus::FIELD.started().remove(&mut status);
+    }
     if let Some((exit, attempt)) = last {
-        ContainerStatus::FIELD.last_state().set(&mut status, terminated(exit, attempt, host));
+        ContainerStatus::FIELD.last_state().set(&mut status, terminated(pod, exit, attempt, host));
     }
     if let Some(attempt) = newest {
         ContainerStatus::FIELD.container_id().set(&mut status, id(attempt, host));
@@ -494,7 +525,8 @@ fn id(attempt: &ContainerRun, host: &HostInfo) -> String {
     format!("{}://{}", host.runtime, attempt.id)
 }
 
-fn terminated(exit: &Exit, attempt: &ContainerRun, host: &HostInfo) -> Value {
+/// Returns the `terminated` state of a run. Its message is cut to the container's share.
+fn terminated(pod: &Pod, exit: &Exit, attempt: &ContainerRun, host: &HostInfo) -> Value {
     let mut terminated = json!({
         "exitCode": exit.code, "reason": exit.reason, "containerID": id(attempt, host),
         "startedAt": exit.started.rfc3339(), "finishedAt": exit.finished.rfc3339(),
@@ -503,7 +535,9 @@ fn terminated(exit: &Exit, attempt: &ContainerRun, host: &HostInfo) -> Value {
         ContainerStateTerminated::FIELD.signal().set(&mut terminated, exit.signal);
     }
     if !exit.message.is_empty() {
-        ContainerStateTerminated::FIELD.message().set(&mut terminated, exit.message.as_str());
+        let share = POD_TERMINATION_MESSAGE_BYTES / pod.spec.all_containers().count();
+        let message = &exit.message[..exit.message.floor_char_boundary(share)];
+        ContainerStateTerminated::FIELD.message().set(&mut terminated, message);
     }
     json!({"terminated": terminated})
 }
@@ -572,8 +606,8 @@ fn waiting(
         Some(wait) => waiting_with(
             "CrashLoopBackOff",
             &format!(
-                "back-off {}s restarting failed container={} pod={}_{}({})",
-                wait.as_secs(),
+                "back-off {} restarting failed container={} pod={}_{}({})",
+                minutes_and_seconds(wait.as_secs()),
                 container.name,
                 pod.metadata.name,
                 pod.metadata.namespace,
@@ -581,6 +615,14 @@ fn waiting(
             ),
         ),
         None => waiting_with(creating, ""),
+    }
+}
+
+/// Formats less than an hour as Go does, such as `40s` or `5m0s`.
+fn minutes_and_seconds(seconds: u64) -> String {
+    match seconds / 60 {
+        0 => format!("{seconds}s"),
+        minutes => format!("{minutes}m{}s", seconds % 60),
     }
 }
 

@@ -185,7 +185,12 @@ fn add_object(
                 files,
             )?,
             None if source.optional => {}
-            None => return Err(format!("{kind} \"{name}\" has no key {}", item.key)),
+            None if kind == "secret" => {
+                return Err(format!("references non-existent secret key: {}", item.key));
+            }
+            None => {
+                return Err(format!("configmap references non-existent config key: {}", item.key));
+            }
         }
     }
     Ok(())
@@ -212,15 +217,17 @@ fn add_downward_api(
 
 /// Adds a file whose path stays inside the volume, and charges the memory that it takes in a tmpfs.
 fn add_file(path: &str, file: File, files: &mut Tree) -> Result<(), String> {
-    let fine = !path.is_empty()
-        && !path.starts_with('/')
-        && path.split('/').all(|part| !part.is_empty() && part != "." && part != "..");
-    if !fine || path.starts_with("..") || path.contains('\0') {
+    // The API accepts a path such as `./a//b/`.
+    let names: Vec<_> = path.split('/').filter(|name| !matches!(*name, "" | ".")).collect();
+    let is_inside = !path.starts_with('/') && !names.contains(&"..");
+    // The names that begin with two dots belong to the volume's writer.
+    if !is_inside || names.first().is_none_or(|name| name.starts_with("..")) || path.contains('\0')
+    {
         return Err(format!("{path:?} is not a path inside the volume"));
     }
-    let inodes = path.split('/').count() * INODE_BYTES;
+    let inodes = names.len() * INODE_BYTES;
     files.budget.charge(inodes + path.len() + file.bytes.len().next_multiple_of(PAGE_BYTES))?;
-    files.files.insert(path.into(), file);
+    files.files.insert(names.join("/"), file);
     Ok(())
 }
 
@@ -312,7 +319,7 @@ mod tests {
                     "name": "v",
                     "configMap": {"name": "m", "items": [{"key": "z", "path": "z"}]},
                 }),
-                "no key z",
+                "config key: z",
             ),
             (
                 json!({

@@ -1,22 +1,19 @@
 //! Streams a container's log, and optionally follows it until the container exits.
 use super::log_files::LogFiles;
 use super::log_text::{LineCounter, LogDecoder, LogOptions};
+use super::log_watch::{LogSource, LogWatches};
 use super::target::refuse;
-use crate::limits::{
-    LOG_FOLLOW_EVERY, LOG_STATE_EVERY, STREAM_FRAME_MAX, STREAM_IDLE_MAX, STREAM_RESET_DELAY,
-};
-use crate::runtime::{ContainerView, Runtime};
+use crate::limits::{LOG_REREAD_EVERY, STREAM_FRAME_MAX, STREAM_IDLE_MAX, STREAM_RESET_DELAY};
+use crate::runtime::ContainerView;
 use futures::future::select;
 use link::session::{Receiver, Sender};
 use messages::StreamReply;
 use std::io;
-use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// An open log with the client's options.
 pub(super) struct LogStream {
-    uid: String,
-    container: String,
+    source: LogSource,
     files: LogFiles,
     text: LogDecoder,
     follow: bool,
@@ -49,7 +46,8 @@ impl LogStream {
         options.skip = tail.map_or(0, |tail| lines.saturating_sub(tail));
         // The container may write more lines after they were counted.
         options.lines = if follow { None } else { tail };
-        Ok(Self { uid, container: view.id.clone(), files, text: LogDecoder::new(options), follow })
+        let source = LogSource { uid, container: view.id.clone(), path: view.log.clone() };
+        Ok(Self { source, files, text: LogDecoder::new(options), follow })
     }
 }
 
@@ -58,12 +56,12 @@ pub(super) async fn send(
     log: LogStream,
     mut sender: Sender,
     mut receiver: Receiver,
-    runtime: Arc<dyn Runtime>,
+    watches: &LogWatches,
 ) {
     sender.reset_unless_finished();
     let follow = log.follow;
     let sending = async {
-        if let Err(error) = run(log, &mut sender, &runtime).await {
+        if let Err(error) = run(log, &mut sender, watches).await {
             tracing::info!(%error, "cannot send the rest of a log; resetting its stream");
             rt::sleep(STREAM_RESET_DELAY).await;
         }
@@ -81,13 +79,13 @@ pub(super) async fn send(
 
 /// Reads, decodes and sends the log. A followed log is read once more after its container has
 /// exited, so that the last lines are not lost.
-async fn run(log: LogStream, sender: &mut Sender, runtime: &Arc<dyn Runtime>) -> io::Result<()> {
-    let LogStream { uid, container, mut files, mut text, follow } = log;
+async fn run(log: LogStream, sender: &mut Sender, watches: &LogWatches) -> io::Result<()> {
+    let LogStream { source, mut files, mut text, follow } = log;
     let mut buffer = vec![0; STREAM_FRAME_MAX];
-    // Whether the next end of file ends the stream. Set when the container has exited.
-    let mut last = !follow;
-    let mut checked_at = rt::now();
+    let mut has_ended = follow.then(|| watches.subscribe(source));
     while !text.full() {
+        // This is asked before the read, so that the read has all that the container wrote.
+        let may_grow = has_ended.as_mut().is_some_and(|has_ended| !*has_ended.borrow_and_update());
         let reading = rt::blocking("log-read", move || {
             // A log that is not followed is complete with the files that it had when it was opened.
             let count = if follow { files.follow(&mut buffer) } else { files.read(&mut buffer) };
@@ -97,18 +95,13 @@ async fn run(log: LogStream, sender: &mut Sender, runtime: &Arc<dyn Runtime>) ->
         (files, buffer, count) =
             reading.await.map_err(|_| io::Error::other("the log reader task was aborted"))?;
         let mut out = Vec::new();
-        match count? {
-            0 if last => break,
-            0 => {
-                if rt::now().since(checked_at) >= LOG_STATE_EVERY {
-                    last = ended(runtime, &uid, &container).await;
-                    checked_at = rt::now();
-                }
-                if !last {
-                    rt::sleep(LOG_FOLLOW_EVERY).await;
-                }
+        match (count?, &mut has_ended) {
+            (0, Some(has_ended)) if may_grow => {
+                let changed = rt::timeout(LOG_REREAD_EVERY, has_ended.changed()).await;
+                changed.transpose().map_err(io::Error::other)?;
             }
-            count => text.take(&buffer[..count], &mut out),
+            (0, _) => break,
+            (count, _) => text.take(&buffer[..count], &mut out),
         }
         write(sender, &out).await?;
     }
@@ -128,15 +121,4 @@ async fn write(sender: &mut Sender, bytes: &[u8]) -> io::Result<()> {
     };
     let late = || io::Error::from(io::ErrorKind::TimedOut);
     rt::timeout(STREAM_IDLE_MAX, writing).await.ok_or_else(late)?
-}
-
-/// Returns whether the container has exited or was removed. False on a runtime error, so that the
-/// check is repeated.
-async fn ended(runtime: &Arc<dyn Runtime>, uid: &str, container: &str) -> bool {
-    let runtime = runtime.clone();
-    let uid = uid.to_owned();
-    let listing = rt::spawn_may_block("log listing", async move { runtime.list(Some(&uid)).await });
-    let Ok(Ok(views)) = listing.await else { return false };
-    let mut all = views.iter().flat_map(|view| &view.containers);
-    all.find(|view| view.id == container).is_none_or(|view| view.end.is_some())
 }

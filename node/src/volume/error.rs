@@ -22,7 +22,7 @@ pub enum VolumeError {
     #[error("{0:?} cannot be a file name")]
     InvalidName(String),
     /// `subPathExpr` refers to a variable that the container does not have, or that is empty.
-    #[error("missing value for \"{0}\"")]
+    #[error("missing value for {0}")]
     MissingVariable(String),
 
     /// The files of a ConfigMap, Secret or projected volume cannot be rendered, for this reason.

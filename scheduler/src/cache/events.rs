@@ -5,6 +5,7 @@ use crate::pod::obstacle::is_too_large;
 use crate::pod::resize::Allocation;
 use crate::pod::{is_finished, node_name, scheduling_gates};
 use crate::profile::configuration::is_config_map;
+use api::admission::{bind_review, configuration};
 use api::kinds::scheduling::pod_group;
 use api::typed::apps_v1::{ReplicaSet, StatefulSet};
 use api::typed::core_v1::{ConfigMap, Namespace, Node, Pod, ReplicationController, Service};
@@ -38,7 +39,8 @@ pub(crate) fn needs_decision(event: &WatchEvent) -> bool {
         }),
         ReplicaSet::RESOURCE | StatefulSet::RESOURCE => event.event_type != EventType::Modified,
         ConfigMap::RESOURCE => is_config_map(key) || api::parts::is_key(key),
-        pod_group::RESOURCE => true,
+        pod_group::RESOURCE | bind_review::RESOURCE => true,
+        resource if configuration::RESOURCES.contains(&resource) => true,
         resource => api::volume_binding::INPUTS.contains(&resource),
     }
 }

@@ -1,5 +1,7 @@
 //! Collects the commands of one decision, within its limits.
+use super::reviews::Reviews;
 use super::writes;
+use crate::cache::bind_rules::BindRules;
 use crate::cluster::Cluster;
 use crate::cluster::node::NodeInfo;
 use crate::limits::{
@@ -10,6 +12,7 @@ use crate::pod::{PodInfo, nominated_node_name, obstacle};
 use crate::preemption::Budgets;
 use model::command::Write;
 use model::decision::Decision;
+use model::object::Object;
 use model::object::key::Key;
 use model::revision::Millis;
 use std::collections::BTreeSet;
@@ -48,6 +51,7 @@ impl Placement {
 pub(super) struct Commands<'a> {
     pub(super) context: Context<'a>,
     pub(super) decision: Decision,
+    pub(super) reviews: Reviews<'a>,
     pub(super) binds: usize,
     /// The objects that nominating commands write. A later write in this decision would be refused.
     pub(super) written: BTreeSet<Key>,
@@ -59,7 +63,7 @@ pub(super) struct Commands<'a> {
 }
 
 impl<'a> Commands<'a> {
-    pub(super) fn new(context: Context<'a>, pending_pods: u64) -> Self {
+    pub(super) fn new(context: Context<'a>, rules: &'a BindRules, pending_pods: u64) -> Self {
         let message_pause =
             (pending_pods * MESSAGE_MILLIS_PER_POD).clamp(MESSAGE_MILLIS, MESSAGE_MILLIS_MAX);
         let events_max = if pending_pods > BACKLOG_PODS {
@@ -70,6 +74,7 @@ impl<'a> Commands<'a> {
         Self {
             context,
             decision: Decision::idle(),
+            reviews: Reviews::new(context, rules),
             binds: 0,
             written: BTreeSet::new(),
             refusals: 0,
@@ -92,10 +97,25 @@ impl<'a> Commands<'a> {
         if self.decision.commands.is_empty() { Progress::Idle } else { Progress::Postponed }
     }
 
+    /// Whether the pod pauses after a refused bind. If so, a decision follows the pause.
+    pub(super) fn pauses(&mut self, pod: &PodInfo) -> bool {
+        let Some(end) = self.reviews.pause_end(pod) else { return false };
+        self.decision.wake(end);
+        true
+    }
+
+    /// Deletes a review that has led to no bind, which frees the pod's place.
+    pub(super) fn drop_review(&mut self, review: &Object) {
+        self.decision.push(vec![writes::remove(review)], writes::note("review", None));
+    }
+
     /// Appends the binding to `writes`. Returns false if the pod would become too large.
     pub(super) fn bind(&mut self, pod: &PodInfo, node: &NodeInfo, writes: &mut Vec<Write>) -> bool {
-        let Some(write) = writes::bind(self.context, pod, node) else { return false };
+        assert!(self.reviews.allow(pod, node), "admission has allowed each bind that it must see");
+        let review = self.reviews.admitted(pod, node);
+        let Some(write) = writes::bind(self.context, pod, node, review) else { return false };
         writes.push(write);
+        writes.extend(review.map(writes::remove));
         if self.binds < self.events_max {
             writes.extend(writes::scheduled_event(self.context, pod, node));
         }

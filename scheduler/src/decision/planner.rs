@@ -63,6 +63,8 @@ pub(super) struct Planner<'a> {
     pub(super) has_preempted: bool,
     /// The assumptions so far, each as the arguments of `Cluster::change_pod`.
     changes: Vec<(Id, Arc<PodInfo>, Presence, i64)>,
+    /// The node of each pod whose bind has a review, by the id of the pod.
+    reviewed: BTreeMap<Id, Id>,
     /// The volumes and claims that earlier pods of this decision have reserved.
     pub(super) taken: Taken,
     pub(super) budgets: Budgets<'a>,
@@ -87,6 +89,7 @@ impl<'a> Planner<'a> {
             refused: BTreeMap::new(),
             has_preempted: false,
             changes: Vec::new(),
+            reviewed: BTreeMap::new(),
             taken: Taken::default(),
             budgets: Budgets::new(context.view),
             explained: None,
@@ -124,6 +127,21 @@ impl<'a> Planner<'a> {
     pub(super) fn assume(&mut self, pod: &Arc<PodInfo>, node: Id, presence: Presence) {
         self.remove_nomination(pod);
         self.change(node, pod, presence, 1);
+    }
+
+    /// Keeps the place of a pod whose bind has a review, unless the node was deleted.
+    pub(super) fn reserve(&mut self, pod: &Arc<PodInfo>, node: Id) {
+        if self.cluster.node(node).is_some() {
+            self.reviewed.insert(pod.id, node);
+            self.assume(pod, node, Presence::Assumed);
+        }
+    }
+
+    /// Undoes `reserve` before the pod's attempt, which still prefers that node.
+    pub(super) fn release(&mut self, pod: &Arc<PodInfo>) {
+        if let Some(&node) = self.reviewed.get(&pod.id) {
+            self.change(node, pod, Presence::Assumed, -1);
+        }
     }
 
     /// Removes the victims and the node's other terminating pods of lower priority. The next
@@ -302,8 +320,9 @@ impl<'a> Planner<'a> {
         }
 
         // A nominated node that fits wins without scores, because victims have left it or volumes
-        // were created there for this pod.
-        let nominated = pod.pending.nominated.and_then(|id| cluster.node(id));
+        // were created there for this pod. So does the node that admission has allowed.
+        let nominated = self.reviewed.get(&pod.id).copied().or(pod.pending.nominated);
+        let nominated = nominated.and_then(|id| cluster.node(id));
         let selected = match (nominated, indexes) {
             (Some(node), _) if plugins::filter(cycle, node, &Overlay::default()).is_ok() => {
                 Ok(node)

@@ -9,6 +9,7 @@ use super::planner::{Attempt, Planner};
 use super::writes;
 use crate::cache::queue::Queue;
 use crate::cluster::node::Presence;
+use crate::limits::SCHEDULED_EVENTS_MAX;
 use crate::pod::PodInfo;
 use api::format::shell::Command;
 use api::kinds::scheduling::pod_group::min_count;
@@ -57,6 +58,8 @@ enum GangFailure {
     /// The gang needs victims, but this decision has already preempted or has changed one of its
     /// pods.
     AfterPreemption,
+    /// Admission has refused the bind of a pod that the gang needs, or has too many to review.
+    Admission,
 }
 
 impl<'a> Gang<'a> {
@@ -104,7 +107,11 @@ impl<'a> Gang<'a> {
         // If an earlier command has cleared the nomination of one of these pods, a second write of
         // that pod would be refused.
         let displaced = self.pending.iter().any(|pod| commands.written.contains(&pod.object.key));
-        let trial = if displaced { Err(GangFailure::AfterPreemption) } else { self.place(planner) };
+        let trial = if displaced {
+            Err(GangFailure::AfterPreemption)
+        } else {
+            self.place(planner, commands)
+        };
         // The trial has counted the pods as bound, and removed their victims. Later pods must not
         // rely on that, so `bind` and `nominate` assume only what their command does.
         planner.roll_back(savepoint);
@@ -145,7 +152,11 @@ impl<'a> Gang<'a> {
     /// It takes the pods in the order of the queue, and tries no other arrangement. Each one is
     /// assumed on its node, so that the next sees the remaining space. The caller undoes these
     /// assumptions, also after an error.
-    fn place(&self, planner: &mut Planner<'_>) -> Result<Trial, GangFailure> {
+    fn place(
+        &self,
+        planner: &mut Planner<'_>,
+        commands: &mut Commands<'_>,
+    ) -> Result<Trial, GangFailure> {
         let needed = self.needed;
         let pending = self.pending.len();
         // The pods name a PodGroup that does not exist.
@@ -162,13 +173,20 @@ impl<'a> Gang<'a> {
         let mut spare =
             pending.checked_sub(needed).ok_or(GangFailure::Unschedulable(Obstacle::TooFewPods))?;
 
+        if self.pending.iter().all(|pod| commands.reviews.are_full_for(pod)) {
+            return Err(GangFailure::Admission);
+        }
+        let candidates: Vec<_> =
+            self.pending.iter().copied().filter(|pod| !commands.pauses(pod)).collect();
+        spare = spare.checked_sub(pending - candidates.len()).ok_or(GangFailure::Admission)?;
+
         let mut trial = Trial::default();
         planner.taken.begin_command();
         // Otherwise the gang's own nominations could refuse the nodes that led to them.
         for pod in &self.pending {
             planner.remove_nomination(pod);
         }
-        for pod in self.pending.iter().copied() {
+        for pod in candidates {
             // `true` says that the pod is placed as a part of its gang.
             let found = match planner.attempt(pod, true) {
                 Attempt::Fits { node, volumes } => Ok((node, Vec::new(), Some(volumes))),
@@ -222,6 +240,9 @@ impl<'a> Gang<'a> {
         planner: &mut Planner<'_>,
         commands: &mut Commands<'_>,
     ) -> Result<Progress, GangFailure> {
+        if !trial.placements.iter().all(|found| commands.reviews.allow(&found.pod, &found.node)) {
+            return self.begin_reviews(&trial, planner, commands);
+        }
         let mut writes = trial.volume_writes;
         let complete = trial
             .placements
@@ -236,6 +257,36 @@ impl<'a> Gang<'a> {
         }
         commands.decision.push(writes, writes::note("group", Some(&self.key.name)));
         Ok(if self.pending.len() > self.needed { commands.postpone() } else { Progress::Wrote })
+    }
+
+    /// Asks admission about all binds of a trial, in one command.
+    fn begin_reviews(
+        &self,
+        trial: &Trial,
+        planner: &mut Planner<'_>,
+        commands: &mut Commands<'_>,
+    ) -> Result<Progress, GangFailure> {
+        // A gang that cannot be bound would be reviewed without end. Its command will have each
+        // pod, and the end of each review.
+        let mut writes = Vec::new();
+        let mut later = trial.volume_writes.clone();
+        for (number, Placement { pod, node, .. }) in trial.placements.iter().enumerate() {
+            writes.push(commands.reviews.begin(pod, node));
+            later.extend(writes::bind(commands.context, pod, node, None));
+            if number < SCHEDULED_EVENTS_MAX {
+                later.extend(writes::scheduled_event(commands.context, pod, node));
+            }
+        }
+        later.extend(writes.iter().cloned().chain(self.condition(commands, None)));
+        if !writes::fit_one_command(&later) {
+            return Err(GangFailure::Unschedulable(Obstacle::TooLarge));
+        }
+
+        for Placement { pod, node, .. } in &trial.placements {
+            planner.assume(pod, node.id, Presence::Assumed);
+        }
+        commands.decision.push(writes, writes::note("review", Some(&self.key.name)));
+        Ok(Progress::Wrote)
     }
 
     /// Reserves the nodes of a trial, and deletes its victims or requests its volumes, in one
@@ -282,7 +333,7 @@ impl<'a> Gang<'a> {
         self.explain(failure, planner);
         match failure {
             GangFailure::Later => return commands.postpone(),
-            GangFailure::AfterPreemption => return Progress::Idle,
+            GangFailure::AfterPreemption | GangFailure::Admission => return Progress::Idle,
             GangFailure::Unschedulable(_) | GangFailure::Waits(_) => {}
         }
         let message = self.message(failure);
@@ -315,6 +366,7 @@ impl<'a> Gang<'a> {
         let problem = match failure {
             GangFailure::Unschedulable(obstacle) => &self.problem(obstacle),
             GangFailure::Waits(problem) => *problem,
+            GangFailure::Admission => "waits for the webhooks and policies on pods/binding",
             GangFailure::Later => "waits for an earlier pod in the queue to be bound",
             GangFailure::AfterPreemption => {
                 "waits for the preemption of an earlier pod in the queue"
@@ -377,7 +429,7 @@ impl<'a> Gang<'a> {
         let node = explanation.node.take();
         match failure {
             GangFailure::Waits(_) => explanation.nominate(node.as_deref()),
-            GangFailure::Later | GangFailure::AfterPreemption => {}
+            GangFailure::Later | GangFailure::AfterPreemption | GangFailure::Admission => {}
             GangFailure::Unschedulable(Obstacle::Refused(pod, _))
                 if Some(pod.id) == planner.explained =>
             {

@@ -5,13 +5,14 @@ use crate::pod::template::DEFAULT_SCHEDULER;
 use crate::pod::{PodInfo, obstacle};
 use crate::preemption::PREEMPTED;
 use crate::profile::configuration::Configuration;
+use api::admission::bind_review;
 use api::event_recorder::{KubernetesEvent, reference};
 use api::kinds::conditions::{self, StatusCondition};
 use api::kinds::core::pod::binding;
 use api::kinds::core::pod::conditions::{POD_SCHEDULED, mark_disrupted};
 use api::kinds::deletion::mark_deleted;
 use api::kinds::scheduling::pod_group::POD_GROUP_SCHEDULED;
-use api::typed::core_v1::{ConfigMap, Namespace, Pod};
+use api::typed::core_v1::{ConfigMap, Pod};
 use api::typed::policy_v1::PodDisruptionBudget;
 use model::command::{Change, Condition, Write};
 use model::injected_bugs::{Bug, injected};
@@ -26,9 +27,25 @@ pub(super) fn note(field: &str, value: Option<&str>) -> String {
 }
 
 /// Returns the write that binds the pod to the node. Returns `None` if the pod would become too
-/// large.
-pub(super) fn bind(context: Context<'_>, pod: &PodInfo, node: &NodeInfo) -> Option<Write> {
-    binding::bind(&pod.object, &node.object, context.now).map(blind_if_injected)
+/// large. `review` has the Binding that admission has allowed.
+pub(super) fn bind(
+    context: Context<'_>,
+    pod: &PodInfo,
+    node: &NodeInfo,
+    review: Option<&Object>,
+) -> Option<Write> {
+    let write = match review.map(|review| review.value_at(&[bind_review::BINDING])) {
+        // The review has tried this write. If the pod has changed, the next one reports the error.
+        Some(admitted) => bind_review::bind(&pod.object, &node.object, &admitted, context.now).ok(),
+        None => binding::bind(&pod.object, &node.object, context.now),
+    };
+    write.map(blind_if_injected)
+}
+
+/// Removes an object at once.
+pub(super) fn remove(object: &Object) -> Write {
+    let condition = Condition::Revision(object.revision);
+    Write { key: object.key.clone(), condition, change: Change::Delete }
 }
 
 /// Drops the write's condition on the revision, if a test has injected that bug.
@@ -117,11 +134,7 @@ pub(super) fn preempt(
     let deletion = if mark_deleted(victim, &mut value, context.now) {
         replace(victim, &value)?
     } else {
-        Write {
-            key: victim.key.clone(),
-            condition: Condition::Revision(victim.revision),
-            change: Change::Delete,
-        }
+        remove(victim)
     };
     let message = &format!("Preempted by pod {} on node {}", pod.object.uid, node.name());
     let event = KubernetesEvent { component, warning: false, reason: "Preempted", message };
@@ -190,10 +203,7 @@ fn record(
     about: &Value,
     event: KubernetesEvent<'_>,
 ) -> Option<Write> {
-    let key = event.key(about);
-    view.get(Namespace::RESOURCE, "", &key.namespace)
-        .filter(|namespace| namespace.facet.deleting.is_none())?;
-    event.write(about, view.get_key(&key).map(AsRef::as_ref), now)
+    event.write(view, about, now)
 }
 
 /// Whether the number and the size of the writes are within the limits of one command.

@@ -124,16 +124,19 @@ pub(super) fn score_balance(class: &Class, node: NodeRef<'_>) -> Option<i64> {
     let resources = &class.profile.balanced_resources;
     let requests = &class.template.requests;
     resources.iter().find(|(resource, _)| requests.get(resource) > 0)?;
-    let balance = |with_pod: bool| {
-        let shares = resources.iter().filter_map(|(resource, _)| {
-            let capacity = scored_capacity(class, node, resource)?;
-            let used = node.state.requested.get(resource)
-                + if with_pod { requests.get(resource) } else { 0 };
-            Some(at_most(used, capacity) as f64 / capacity as f64)
-        });
-        ((1.0 - standard_deviation(shares)) * SCORE_MAX as f64) as i64
-    };
-    Some((3 * SCORE_MAX / 2 + balance(true) - balance(false)) / 2)
+    let before = balance(class, node, |_| 0);
+    let after = balance(class, node, |resource| requests.get(resource));
+    Some((3 * SCORE_MAX / 2 + after - before) / 2)
+}
+
+/// Scores how evenly the node's resources are used, if `added` is requested on top.
+fn balance(class: &Class, node: NodeRef<'_>, added: impl Fn(&Resource) -> i128) -> i64 {
+    let shares = class.profile.balanced_resources.iter().filter_map(|(resource, _)| {
+        let capacity = scored_capacity(class, node, resource)?;
+        let used = node.state.requested.get(resource) + added(resource);
+        Some(at_most(used, capacity) as f64 / capacity as f64)
+    });
+    ((1.0 - standard_deviation(shares)) * SCORE_MAX as f64) as i64
 }
 
 #[inline]

@@ -1,4 +1,5 @@
 //! Tests of the scheduler's decisions, in one executable to save link time.
+mod bind_reviews;
 mod cluster;
 mod equality;
 mod growth;

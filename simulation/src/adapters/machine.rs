@@ -86,6 +86,8 @@ pub(crate) struct MachineState {
     made: u64,
     /// The number of TCP probes.
     pub(crate) probes: u64,
+    /// The addresses of these probes.
+    pub(crate) probed: BTreeSet<String>,
     changed: Option<UnboundedSender<String>>,
     lives: Vec<ContainerRun>,
     faults: HostFaults,
@@ -127,6 +129,7 @@ impl Machine {
             sandboxes: BTreeMap::new(),
             made: 0,
             probes: 0,
+            probed: BTreeSet::new(),
             changed: None,
             lives: Vec::new(),
             faults: HostFaults::default(),

@@ -211,11 +211,12 @@ impl Runtime for SimulatedRuntime {
     /// Simulated programs listen on every port.
     fn probe_tcp<'a>(
         &'a self,
-        _host: &'a str,
+        host: &'a str,
         _port: u16,
     ) -> futures::future::BoxFuture<'a, std::io::Result<()>> {
-        Box::pin(async {
+        Box::pin(async move {
             self.machine.lock().probes += 1;
+            self.machine.lock().probed.insert(host.into());
             self.work("connecting").await.map_err(|error| std::io::Error::other(error.to_string()))
         })
     }

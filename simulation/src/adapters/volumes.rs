@@ -1,7 +1,7 @@
 //! The simulated `Volumes` and `VolumeDriver` of one machine. They survive agent restarts and
 //! reboots.
 //!
-//! Only PersistentVolumes have content: a list of file names. Each pod reads the list when it gets
+//! The content of a PersistentVolume is a list of file names. Each pod reads the list when it gets
 //! the volume, and adds its uid. The invariant `volume_data` checks what the pods have found.
 use super::host_faults::{HostCall, HostFaults, POLL_EVERY};
 use super::injected;
@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use node::pod::env::Sources;
 use node::pod::spec::{Container, Pod};
 use node::pod::storage::DiskUsage;
+use node::pod::volume_files::{self, Files};
 use node::runtime::Mount;
 use node::volume::VolumeError;
 use node::volume::Volumes;
@@ -55,7 +56,8 @@ pub struct VolumeUse {
 
 #[derive(Default)]
 struct VolumeState {
-    uids: BTreeSet<String>,
+    /// The generated files of all volumes of each pod, by its uid.
+    pods: BTreeMap<String, Files>,
     /// The files of each PersistentVolume. The directory of a provisioned volume is its name.
     directories: BTreeMap<PathBuf, Vec<String>>,
     /// The directories of each pod.
@@ -83,7 +85,7 @@ impl SimulatedVolumes {
     pub fn reinstall(&self) {
         let mut state = self.0.lock();
         state.installs += 1;
-        state.uids.clear();
+        state.pods.clear();
         state.directories.clear();
         state.published.clear();
         state.reclaimed.clear();
@@ -97,6 +99,11 @@ impl SimulatedVolumes {
         body: impl FnOnce(&mut Vec<String>) -> T,
     ) -> Option<T> {
         self.0.lock().directories.get_mut(directory).map(body)
+    }
+
+    /// The text of a generated file in any volume of the pod.
+    pub(crate) fn file(&self, uid: &str, path: &str) -> Option<String> {
+        Some(String::from_utf8_lossy(&self.0.lock().pods.get(uid)?.get(path)?.bytes).into_owned())
     }
 
     /// The names of the provisioned volumes that have a directory here.
@@ -245,14 +252,15 @@ impl Volumes for SimulatedVolumes {
     ) -> BoxFuture<'a, Result<(), VolumeError>> {
         Box::pin(async move {
             self.1.wait(HostCall::Mount(pod.metadata.name.clone())).await;
+            let mut files = Files::new();
             for volume in &pod.spec.volumes {
                 // Fail if a ConfigMap or Secret is missing, as the real implementation does.
-                node::pod::volume_files::render(pod, volume, sources)
-                    .map_err(VolumeError::Content)?;
+                let rendered = volume_files::render(pod, volume, sources);
+                files.extend(rendered.map_err(VolumeError::Content)?.into_iter().flatten());
             }
             if !pod.spec.volumes.is_empty() {
                 self.access(true).await?;
-                self.0.lock().uids.insert(pod.metadata.uid.clone());
+                self.0.lock().pods.insert(pod.metadata.uid.clone(), files);
             }
             Ok(())
         })
@@ -275,15 +283,15 @@ impl Volumes for SimulatedVolumes {
     }
 
     fn remove(&self, uid: &str) -> Result<(), VolumeError> {
-        if self.0.lock().uids.contains(uid) {
+        if self.0.lock().pods.contains_key(uid) {
             self.works(false)?;
         }
-        self.0.lock().uids.remove(uid);
+        self.0.lock().pods.remove(uid);
         Ok(())
     }
 
     fn uids(&self) -> Vec<String> {
-        self.0.lock().uids.iter().cloned().collect()
+        self.0.lock().pods.keys().cloned().collect()
     }
 
     fn used(&self, _: &Pod, _: &Path) -> DiskUsage {

@@ -1,7 +1,8 @@
 //! The admission webhooks of a simulated cluster, without HTTPS. The Service's name selects one:
 //!
 //! - `sidecar` adds a container that requests CPU to new pods, and an annotation to other objects.
-//! - `guard` refuses objects with the label `refuse`.
+//!   That of a Binding names its node.
+//! - `guard` refuses pods with the label `refuse`, and the Binding of the pod `unbound`.
 //! - Any other name never answers.
 use crate::world::random::RandomStream;
 use apiserver::extension::client::{
@@ -21,6 +22,8 @@ pub(crate) const SIDECAR: &str = "sidecar";
 pub(crate) const GUARD: &str = "guard";
 /// The label that `GUARD` refuses.
 pub(crate) const REFUSED_LABEL: &str = "refuse";
+/// The pod whose Binding `GUARD` refuses.
+pub(crate) const UNBOUND_POD: &str = "unbound";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum WebhookFault {
@@ -90,8 +93,11 @@ impl Webhooks {
         let request = &review["request"];
         let varies = self.faults.contains(&WebhookFault::Inconsistent);
         let number = if varies { self.random.between(1, 40) } else { 10 };
-        let is_refused = request["object"]["metadata"]["labels"][REFUSED_LABEL].is_string()
-            && request["kind"]["kind"] == "Pod";
+        let is_refused = match request["kind"]["kind"].as_str() {
+            Some("Pod") => request["object"]["metadata"]["labels"][REFUSED_LABEL].is_string(),
+            Some("Binding") => request["name"] == UNBOUND_POD,
+            _ => false,
+        };
 
         let mut response = json!({"uid": request["uid"], "allowed": true});
         let mut patch = (name == SIDECAR).then(|| patch(&request["object"], number));
@@ -132,5 +138,8 @@ fn patch(object: &Value, number: u64) -> Value {
     }
     let mut annotations = object["metadata"]["annotations"].clone();
     annotations[SIDECAR] = number.to_string().into();
+    if object["kind"] == "Binding" {
+        annotations[SIDECAR] = object["target"]["name"].clone();
+    }
     json!([{"op": "add", "path": "/metadata/annotations", "value": annotations}])
 }

@@ -69,6 +69,7 @@ pub(crate) fn count(
     counts.extend([
         ("revisions", events.len() as u64),
         ("pods created", of("pods", EventType::Added)),
+        ("binds reviewed", of(api::admission::bind_review::RESOURCE, EventType::Modified)),
         ("namespaces deleted", of("namespaces", EventType::Deleted)),
         ("deployments deleted", of("deployments.apps", EventType::Deleted)),
         ("jobs complete", job_events(&["Completed"])),

@@ -26,22 +26,33 @@ impl KeyFile for DiskKeyFile {
     }
 
     fn write(&self, text: Option<&str>) -> Result<(), ControlError> {
-        let remove = |name| match self.0.remove(name) {
+        let result = match text {
+            Some(text) => self.replace(text),
+            None => self.remove(KEY_FILE),
+        };
+        result.map_err(|error| ControlError::Log(error.into()))
+    }
+}
+
+impl DiskKeyFile {
+    /// Replaces the key file. The write of a new file gives the disk's faults their chance.
+    fn replace(&self, text: &str) -> Result<(), DiskError> {
+        self.remove(NEW_FILE)?;
+        self.0.create(NEW_FILE)?;
+        self.0.append(NEW_FILE, text.as_bytes())?;
+        self.0.sync(NEW_FILE)?;
+        // A real sync blocks until it is done. A simulated one returns early, so a rename could
+        // become durable before the bytes, or the member could answer before either is.
+        self.1.preload(&vec![(KEY_FILE.to_owned(), text.as_bytes().to_vec())]);
+        self.remove(NEW_FILE)
+    }
+
+    /// Removes a file, which need not exist.
+    fn remove(&self, name: &str) -> Result<(), DiskError> {
+        match self.0.remove(name) {
             Err(DiskError::Missing(_)) => Ok(()),
             result => result,
-        };
-        let replace = |text: &str| {
-            remove(NEW_FILE)?;
-            self.0.create(NEW_FILE)?;
-            self.0.append(NEW_FILE, text.as_bytes())?;
-            self.0.sync(NEW_FILE)?;
-            // A real sync blocks until it is done. A simulated one returns early, so a rename could
-            // become durable before the bytes, or the member could answer before either is.
-            self.1.preload(&vec![(KEY_FILE.to_owned(), text.as_bytes().to_vec())]);
-            remove(NEW_FILE)
-        };
-        let result = text.map_or_else(|| remove(KEY_FILE), replace);
-        result.map_err(|error| ControlError::Log(error.into()))
+        }
     }
 }
 

@@ -1,9 +1,12 @@
 //! A pod has the webhook's sidecar at most once, and once if its controller saw the webhook's
 //! configuration. No refused pod exists, and the quota is charged for what the webhook added.
-use crate::adapters::webhook::{REFUSED_LABEL, SIDECAR};
+//! The scheduler binds a pod only to a node about which the webhooks were asked.
+use crate::adapters::webhook::{REFUSED_LABEL, SIDECAR, UNBOUND_POD};
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
 use crate::workloads::webhooks::{SIDECARS, UNANSWERED};
+use api::admission::bind_review;
+use api::kinds::core::pod::binding::is_bind;
 use api::typed::admissionregistration_v1::MutatingWebhookConfiguration;
 use api::typed::core_v1::{Pod, ResourceQuota};
 use model::object::Object;
@@ -19,6 +22,39 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             .collect();
         pods.iter().try_for_each(|pod| check_pod(command, pod))?;
         check_charge(command, &pods)?;
+        for event in &command.changes {
+            if event.before.as_ref().is_some_and(|before| is_bind(before, &event.object)) {
+                check_bind(evidence, command, &event.object)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks a pod that `command` has bound.
+fn check_bind(evidence: &Evidence, command: &AppliedCommand, pod: &Object) -> Result<(), String> {
+    let key = &pod.key;
+    if &*key.resource != Pod::RESOURCE || &*key.namespace != SIDECARS {
+        return Ok(());
+    }
+    if &*key.name == UNBOUND_POD {
+        return Err(format!("{key} is bound at revision {}, against a webhook", pod.revision));
+    }
+
+    // The mutating webhook comes and goes, so the view of the pod's review counts, if it had one.
+    let review = command.read.get(bind_review::RESOURCE, SIDECARS, &pod.uid.to_string());
+    let admission = review.and_then(|review| {
+        let mut commands = evidence.commands.iter();
+        commands.find(|other| other.changes.iter().any(|event| event.revision == review.revision))
+    });
+    let read = &admission.unwrap_or(command).read;
+    let is_configured = read.get(MutatingWebhookConfiguration::RESOURCE, "", SIDECAR).is_some();
+    let seen = pod.value_at(&["metadata", "annotations", SIDECAR]);
+    if is_configured && seen.as_str() != pod.facet.field("spec.nodeName") {
+        return Err(format!(
+            "{key} is bound at revision {}, but the webhook saw {seen}",
+            pod.revision
+        ));
     }
     Ok(())
 }
@@ -112,5 +148,18 @@ mod tests {
         let mut refused = replica(&["sidecar-1"]);
         refused["metadata"]["labels"] = json!({REFUSED_LABEL: "yes"});
         assert!(result(0, refused, "15m").contains("no webhook allows it"));
+
+        let bind = |name: &str, seen: &str| {
+            let mut pod = replica(&["sidecar-1"]);
+            pod["metadata"]["name"] = name.into();
+            Pod::FIELD.spec().node_name().remove(&mut pod);
+            let pending = log.clone().put("a", Pod::RESOURCE, pod.clone());
+            pod["spec"]["nodeName"] = "n1".into();
+            pod["metadata"]["annotations"] = json!({SIDECAR: seen});
+            check(&pending.put("a", Pod::RESOURCE, pod).build()).err().unwrap_or_default()
+        };
+        assert_eq!(bind("p", "n1"), "");
+        assert!(bind("p", "n2").contains("the webhook saw"));
+        assert!(bind(UNBOUND_POD, "n1").contains("against a webhook"));
     }
 }

@@ -18,11 +18,12 @@ pub struct Expectation {
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTERS: [&str; 49] = [
+pub const COUNTERS: [&str; 50] = [
     "revisions",
     "requests answered",
     "requests unanswered",
     "pods created",
+    "binds reviewed",
     "namespaces deleted",
     "deployments deleted",
     "jobs complete",

@@ -296,8 +296,8 @@ impl ScenarioFile {
                 group.workload
             ));
         }
-        let clients: u16 = self.client_groups.iter().map(|group| group.count).sum();
-        if clients > CLIENTS_MAX {
+        let clients: u64 = self.client_groups.iter().map(|group| u64::from(group.count)).sum();
+        if clients > u64::from(CLIENTS_MAX) {
             return Err(format!(
                 "the scenario has {clients} clients, but the limit is {CLIENTS_MAX}"
             ));

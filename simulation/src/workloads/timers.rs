@@ -119,7 +119,12 @@ async fn join_token_is_kept(harness: &Harness, worker: &mut WorkloadClient) -> b
 }
 
 /// Repeats a request until a member has decided it.
-async fn answer(worker: &mut WorkloadClient, method: &str, path: &str, body: Value) -> Value {
+pub(super) async fn answer(
+    worker: &mut WorkloadClient,
+    method: &str,
+    path: &str,
+    body: Value,
+) -> Value {
     for _ in 0..ATTEMPTS {
         match worker.ask(method, path, body.clone()).await {
             Some((code, value)) if code < 429 => return value,

@@ -1,9 +1,9 @@
 //! Clients that change a Deployment under a quota while a webhook adds sidecars and another refuses
 //! some pods. They switch on a third webhook that sees every write of controllers and nodes. A
-//! fourth never answers, and must delay only its own namespace.
+//! fourth never answers, and must delay only its own namespace. The first two also see the binds.
 use super::quotas::delete_bare_pods;
 use super::worker::{Workload, WorkloadClient};
-use crate::adapters::webhook::{GUARD, REFUSED_LABEL, SIDECAR};
+use crate::adapters::webhook::{GUARD, REFUSED_LABEL, SIDECAR, UNBOUND_POD};
 use serde_json::{Value, json};
 
 pub(super) const WORKLOAD: Workload = Workload {
@@ -42,8 +42,9 @@ async fn act(worker: &mut WorkloadClient) {
             ("PATCH", QUOTA.into(), json!({"spec": {"hard": hard}}))
         }
         26..=28 => {
+            let name = if random.chance(500) { UNBOUND_POD } else { "bare" };
             let pod = json!({
-                "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "bare"}, "spec": pod_spec(),
+                "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": pod_spec(),
             });
             ("POST", format!("{NAMESPACE_PATH}/pods"), pod)
         }
@@ -69,7 +70,7 @@ async fn act(worker: &mut WorkloadClient) {
 async fn set_up(worker: &mut WorkloadClient) -> Option<()> {
     configure(worker, "Mutating", adds_sidecars()).await?;
     let pods = |name, service, namespace| {
-        webhook(name, service, Some(namespace), rule(&["CREATE"], &["pods"]))
+        webhook(name, service, Some(namespace), rule(&["CREATE"], &["pods", "pods/binding"]))
     };
     configure(worker, "Validating", pods(GUARD, GUARD, SIDECARS)).await?;
     configure(worker, "Validating", pods(UNANSWERED, UNANSWERED, UNANSWERED)).await?;
@@ -114,7 +115,8 @@ async fn configure(worker: &mut WorkloadClient, pass: &str, webhook: Value) -> O
 }
 
 fn adds_sidecars() -> Value {
-    let mut webhook = webhook(SIDECAR, SIDECAR, Some(SIDECARS), rule(&["CREATE"], &["pods"]));
+    let mut webhook =
+        webhook(SIDECAR, SIDECAR, Some(SIDECARS), rule(&["CREATE"], &["pods", "pods/binding"]));
     webhook["rules"] = json!([webhook["rules"][0], rule(&["CREATE", "UPDATE"], &["replicasets"])]);
     webhook
 }

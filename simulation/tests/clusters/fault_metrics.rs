@@ -73,7 +73,7 @@ const TABLE: &[(&str, Row)] = {
         ("stalled-watchers", MovesAt(WATCHES, "at 1s for 60s", "", WATCH_BLOCKED)),
         ("clock-jump", Moves(MEMBERS, "m2 60000", CLOCK_WRONG)),
         ("wrong-clocks", Moves(MEMBERS, "m2 1", CLOCK_WRONG)),
-        ("rolling-upgrade", Moves(MEMBERS, "m1 1", Above("rutter_cluster_format_max", 2.0))),
+        ("rolling-upgrade", Moves(MEMBERS, "m1 1", Above("rutter_cluster_format_max", 3.0))),
         ("long-power-off", Moves(MEMBERS, "", NOT_UP)),
         ("rotate-authority", Moves(MEMBERS, "", Above("rutter_authority_rotating", 0.0))),
         ("migrate-one", Moves(MEMBERS, "m2", PEER_DOWN)),

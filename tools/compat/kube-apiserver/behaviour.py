@@ -21,9 +21,10 @@ SCENARIOS = [
     (sequences.requests, 40),
     (sequences.special_creates, 1),
     (definitions.versions, 2),
-    (definitions.patterns, 2),
+    (definitions.patterns, 3),
+    (definitions.constraints, 2),
+    (sequences.error_texts, 1),
     (webhooks.reviews, 1),
-    (webhooks.certificates, 1),
     (workloads.controllers, 1),
 ]
 

@@ -1,7 +1,7 @@
 """Random custom kinds: several versions whose schemas change, and patterns."""
 
 from servers import eventually
-from steps import DEFINITIONS, facts, must, send, summary
+from steps import DEFINITIONS, causes, facts, must, send, summary
 
 OPEN = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 FIELDS = [{}, {}, {"default": 1}, {"nullable": True}, {"nullable": True, "default": 1}]
@@ -13,9 +13,23 @@ CHECKS = [
 ]
 ATOMS = r"""a é . \d \w \s \b \W \pL \p{Greek} \P{Lu} [a-c] [^a] []a] [a-] [\w-.] [[:alpha:]] [[a]
 [a&&b] [+--] (a|) (?i)A (?s:.) (?P<n>a) (?=a) \1 \Q.*\E \x41 \101 \/ \_ \< \z \Z \e ^ $ { } ]
+\p{^Greek} \P{^L} \p{Any} \p{Cs} \p{Sc} [\p{S}\pL] [\d-x] [a-c-e] [[:a] [[:^digit:]] [^\W] [\--a]
+\x{d800} [\x{d7ff}-\x{d800}a] \x{00000061} (?P<1>a) (?<n>a) (?) (?ii) (?i-i:a) (?i:\W) (?m:$)
+\Q\E \B
 """.split()  # noqa: SIM905
 REPEATS = [*[""] * 12, "*", "+", "?", "*?", "{2}", "{1,}", "{,2}", "{2,1}", "{1001}", "++"]
+REPEATS += ["{1,63}", "{0,1000}", "{01}", "??"]
 TEXTS = ["", "a", "aa", "A", "é", "λ", "٣", "3", " ", "\n", "a\n", ".*", "-", "&", "[", "{", "<"]
+# The keywords of a schema for each type, and values of all types.
+KEYWORDS = {
+    "string": {"minLength": 2, "maxLength": 3, "pattern": "^a", "format": "date", "enum": ["ab"]},
+    "integer": {"minimum": 2, "maximum": 4, "multipleOf": 2, "enum": [2, 3], "nullable": True},
+    "array": {"minItems": 1, "maxItems": 2, "x-kubernetes-list-type": "set"},
+    "object": {"minProperties": 1, "maxProperties": 1, "required": ["a"]},
+}
+NUMBER = {"type": "integer", "maximum": 1}
+INNER = {"array": {"items": NUMBER}, "object": {"properties": {"a": NUMBER, "b": NUMBER}}}
+VALUES = [None, "", "b", "ab", "bbbb", 1, 2, 5, [], [1], [2, 2, 2], {}, {"b": 2}, {"a": 1, "b": 1}]
 
 
 def version(name, schema, **fields):
@@ -130,3 +144,23 @@ def patterns(server, random):
             matched[name].append(text)
     must(server, "DELETE", path)
     yield "matches", {f"{name[0]} {chosen[int(name[1:])]}": matched[name] for name in fields}
+
+
+def constraints(server, random):
+    """The whole refusal of values that break several keywords, in the spec and in the status."""
+    group = f"constraints{random.getrandbits(32)}"
+    fields = {}
+    for index, kind in enumerate([*KEYWORDS] * 3):
+        keywords = {name: value for name, value in KEYWORDS[kind].items() if random.random() < 0.7}
+        fields[f"{kind}{index}"] = {"type": kind} | INNER.get(kind, {}) | keywords
+    schema = properties({"spec": properties(fields), "status": properties(fields)})
+    path, _ = install(server, group, [version("v1", schema, subresources={"status": {}})])
+    stored = must(server, "POST", collection(group, "v1"), thing(group, "v1", "a"))
+
+    for value in VALUES:
+        for part, subresource in ("spec", ""), ("status", "/status"):
+            for name in fields:
+                url = f"{collection(group, 'v1')}/a{subresource}?dryRun=All"
+                answer = send(server, "PUT", url, stored | {part: {name: value}})
+                yield f"{part} {fields[name]} with {value!r}", {"causes": causes(answer)}
+    must(server, "DELETE", path)

@@ -184,3 +184,25 @@ def special_creates(server, _):
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
     path = "/api/v1/namespaces/default/configmaps/applied?fieldManager=a"
     yield "apply", {"code": send(server, "PATCH", path, body, "apply-patch+yaml")["code"]}
+
+
+def error_texts(server, _):
+    """The exact JSON of errors, with the order of its keys. Among them are applies that conflict
+    with an update, and with an autoscaler's write of the scale."""
+    path = "/apis/apps/v1/namespaces/default/deployments/conflicts"
+    pod = {"containers": [{"name": "a", "image": "a"}], "schedulerName": "none"}
+    template = {"metadata": {"labels": {"a": "a"}}, "spec": pod}
+    spec = {"replicas": 0, "selector": {"matchLabels": {"a": "a"}}, "template": template}
+    body = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "conflicts"}}
+    body["spec"] = spec | {"minReadySeconds": 1}
+    apply = "PATCH", f"{path}?fieldManager=chart", body, "apply-patch+yaml"
+
+    yield "a missing object", {"text": str(send(server, "GET", path)["body"])}
+    for subresource, field in ("/scale", "replicas"), ("", "minReadySeconds"):
+        # This ends the earlier conflict, because Go lists several in random order.
+        send(server, "PATCH", f"{path}?fieldManager=chart&force=true", body, "apply-patch+yaml")
+        send(server, "PATCH", f"{path}{subresource}?fieldManager={field}", {"spec": {field: 2}})
+        yield f"a conflict after {field}", {"text": str(send(server, *apply)["body"])}
+    invalid = send(server, "PATCH", path, {"spec": {"replicas": -1}})
+    yield "an invalid object", {"text": str(invalid["body"])}
+    send(server, "DELETE", path)

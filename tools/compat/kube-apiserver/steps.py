@@ -54,3 +54,11 @@ def summary(answer):
     if code >= 400:
         return {"code": code, "reason": body.get("reason"), "message": body.get("message")}
     return facts(body) | {"code": code, "warnings": answer["warnings"]}
+
+
+def causes(answer):
+    """The causes of a refusal as texts. They are sorted by field, because Go visits the fields of
+    an object in random order. Those of one field keep their order."""
+    found = answer["body"].get("details", {}).get("causes", [])
+    found = sorted(found, key=lambda cause: cause.get("field", ""))
+    return [f"{cause.get('field')}: {cause.get('reason')}: {cause['message']}" for cause in found]

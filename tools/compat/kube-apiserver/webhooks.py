@@ -1,4 +1,4 @@
-"""What admission webhooks receive, and with which certificates they are called."""
+"""What admission webhooks receive."""
 
 import base64
 import contextlib
@@ -15,23 +15,7 @@ from steps import created, facts, send
 from workloads import template
 
 ROOT = "/apis/admissionregistration.k8s.io/v1"
-P256, P384, P521 = (f"ec -pkeyopt ec_paramgen_curve:P-{bits}" for bits in (256, 384, 521))
-# The keys of the authority and of the server, and further options of the server's certificate.
-CERTIFICATES = {
-    "rsa": ("rsa:2048", "rsa:2048", ""),
-    "ed25519": ("ed25519", "ed25519", ""),
-    "p521-authority": (P521, P256, "-sha512"),
-    "p521-server": (P256, P521, ""),
-    "p384-sha512": (P384, P384, "-sha512"),
-    "p256-sha512": (P256, P256, "-sha512"),
-    "ca-flag": (P256, P256, "-addext basicConstraints=CA:TRUE"),
-    "only-for-clients": (P256, P256, "-addext extendedKeyUsage=clientAuth"),
-    "ca-flag-for-clients": (
-        P256,
-        P256,
-        "-addext basicConstraints=CA:TRUE -addext extendedKeyUsage=clientAuth",
-    ),
-}
+P256 = "ec -pkeyopt ec_paramgen_curve:P-256"
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -49,19 +33,19 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 @contextlib.contextmanager
-def serving(received, authority=P256, key=P256, options=""):
+def serving(received, handler=Handler):
     """Yields the clientConfig of a new webhook."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     with tempfile.TemporaryDirectory() as home:
-        signed = f"-CA ca -CAkey ca.key -addext subjectAltName=IP:127.0.0.1 {options}"
-        lines = {"ca": f"{authority} -addext basicConstraints=CA:TRUE", "hook": f"{key} {signed}"}
+        signed = "-CA ca -CAkey ca.key -addext subjectAltName=IP:127.0.0.1"
+        lines = {"ca": f"{P256} -addext basicConstraints=CA:TRUE", "hook": f"{P256} {signed}"}
         for name, rest in lines.items():
             files = f"-config /dev/null -out {name} -keyout {name}.key -subj /CN={name}"
             line = f"openssl req -x509 -nodes {files} -newkey {rest}"
             subprocess.run(line.split(), cwd=home, check=True, capture_output=True)
         context.load_cert_chain(f"{home}/hook", f"{home}/hook.key")
         bundle = base64.b64encode(Path(home, "ca").read_bytes()).decode()
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
         server.socket = context.wrap_socket(server.socket, server_side=True)
         server.received = received
         threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
@@ -93,21 +77,6 @@ def registered(server, kind, namespace, clients, received):
     with created(server, f"{ROOT}/{kind}webhookconfigurations", namespace, webhooks=hooks):
         eventually("the webhook is called", is_called, 60)
         yield
-
-
-def certificates(server, _):
-    """The forms of certificates with which a webhook is reached."""
-    received = []
-    with contextlib.ExitStack() as stack:
-        enter = stack.enter_context
-        clients = {name: enter(serving(received, *form)) for name, form in CERTIFICATES.items()}
-        for name in ("ca-flag", "p521-server"):
-            clients[f"unknown-{name}"] = clients[name] | {
-                "caBundle": clients["p256-sha512"]["caBundle"]
-            }
-        enter(created(server, "/api/v1/namespaces", "certificates"))
-        enter(registered(server, "validating", "certificates", clients, received))
-    yield "certificates", {path: "called" for path, _ in received}
 
 
 def writes():

@@ -1,19 +1,16 @@
 """Checks what programs expect of a kubelet, with real containers on a cluster of its own."""
 
 import base64
-import hashlib
-import io
 import json
 import os
 import re
-import shutil
 import subprocess
 import sys
-import tarfile
 from pathlib import Path
 
 import grpc
 from device_plugin import Plugin, field
+from images import archive, busybox, image
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "testing"))
@@ -46,8 +43,8 @@ def create(kind, name, spec, version="v1"):
 
 def container(script="sleep 999", name="main", **fields):
     """A container that runs a script."""
-    image = {"image": "busybox", "imagePullPolicy": "Never"}
-    return {"name": name, "command": ["sh", "-c", script]} | image | fields
+    source = {"image": "busybox", "imagePullPolicy": "Never"}
+    return {"name": name, "command": ["sh", "-c", script]} | source | fields
 
 
 def pod(name, *containers, **spec):
@@ -72,28 +69,10 @@ def inside(name, script):
     return kubectl("exec", name, "-c", "main", "--", "sh", "-c", script)
 
 
-def archive(files, links=()):
-    """A tar file with these contents, and with links to busybox."""
-    with tarfile.open(fileobj=(buffer := io.BytesIO()), mode="w") as tar:
-        for name, content in files.items():
-            entry = tarfile.TarInfo(name)
-            entry.size, entry.mode = len(content), 0o755
-            tar.addfile(entry, io.BytesIO(content))
-        for name in links:
-            entry = tarfile.TarInfo(f"bin/{name}")
-            entry.type, entry.linkname = tarfile.SYMTYPE, "/busybox"
-            tar.addfile(entry)
-    return buffer.getvalue()
-
-
 def load(cluster, name, layer):
     """Imports an image of one layer."""
-    root = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
-    config = {"os": "linux", "config": {"Env": ["PATH=/bin"]}, "rootfs": root}
-    manifest = [{"Config": "config", "RepoTags": [name], "Layers": ["layer"]}]
-    texts = {"config": json.dumps(config).encode(), "manifest.json": json.dumps(manifest).encode()}
     file = Path(cluster.directory).parent / "image.tar"
-    file.write_bytes(archive(texts | {"layer": layer}))
+    file.write_bytes(image(name, layer, {"Env": ["PATH=/bin"]}))
     run(*cluster.rutter, "image", "load", file, "--dir", cluster.directory)
 
 
@@ -316,6 +295,35 @@ def a_client_may_have_a_key_on_p521(node):
     run(os.environ["RUTTER"], "log", "csr/ann", "--kubeconfig", config)
 
 
+def a_pod_is_looked_after_during_a_long_hook_that_a_deletion_can_shorten(node):
+    """A new agent renews all tokens at once, which saves the wait for their expiry."""
+    kubectl("create", "configmap", "word", "--from-literal=word=one")
+    sources = [{"configMap": {"name": "word"}}, {"serviceAccountToken": {"path": "token"}}]
+    main = container(
+        "touch /ready; sleep 999",
+        lifecycle={"preStop": {"sleep": {"seconds": 900}}},
+        readinessProbe={
+            "exec": {"command": ["ls", "/ready"]},
+            "periodSeconds": 1,
+            "timeoutSeconds": 30,
+        },
+        volumeMounts=[{"name": "files", "mountPath": "/files"}],
+    )
+    volumes = [{"name": "files", "projected": {"sources": sources}}]
+    pod("draining", main, volumes=volumes, terminationGracePeriodSeconds=900)
+    wait("pod/draining", ".status.containerStatuses[0].ready", "true")
+    kubectl("delete", "pod", "draining", "--wait=false")
+    token = inside("draining", "cat /files/token")
+
+    run("pkill", "-KILL", "-f", f" node .*{node}")
+    kubectl("patch", "configmap", "word", "-p", '{"data": {"word": "two"}}')
+    script = f"! grep -qF {token} /files/token && grep two /files/word"
+    tap.eventually("new files", lambda: inside("draining", script), PATIENCE, 1, AssertionError)
+    inside("draining", "rm /ready")
+    wait("pod/draining", ".status.containerStatuses[0].ready", "false")
+    kubectl("delete", "pod", "draining", "--grace-period=1", f"--timeout={PATIENCE}s")
+
+
 def follow_the_gateway_guide(cluster):
     """Uses conda-forge's Traefik in place of its image."""
     program = Path(run("tools/scripts/conda-package", "traefik=3.7"), "traefik").read_bytes()
@@ -338,6 +346,7 @@ CHECKS = [
     an_egress_rule_sees_the_published_address_of_the_api,
     all_pods_together_have_a_memory_limit_and_an_exec_may_start_late,
     a_client_may_have_a_key_on_p521,
+    a_pod_is_looked_after_during_a_long_hook_that_a_deletion_can_shorten,
 ]
 
 
@@ -346,12 +355,8 @@ def main():
     run("mount", "-t", "tmpfs", "run", "/run")
     with clusters.up([os.environ["RUTTER"]], "--disable", "ingress", members=1) as cluster:
         os.environ["KUBECONFIG"] = cluster.kubeconfig
-        program = Path(shutil.which("busybox")).read_bytes()
-        load(
-            cluster,
-            "busybox:latest",
-            archive({"busybox": program}, run("busybox", "--list").split()),
-        )
+        links = {f"bin/{name}": "/busybox" for name in run("busybox", "--list").split()}
+        load(cluster, "busybox:latest", archive({"busybox": busybox()}, links))
         if "GATEWAY_API" in os.environ:
             with tap.step("the commands of the guide to Gateway API"):
                 follow_the_gateway_guide(cluster)

@@ -1,5 +1,6 @@
 // Shared by this suite: the client, step reporting in the common format, and polling.
 import assert from "node:assert/strict";
+import { PassThrough } from "node:stream";
 import { pathToFileURL } from "node:url";
 
 const modules = `${process.env.COMPAT_WORK}/node/node_modules`;
@@ -30,6 +31,16 @@ export async function step(name, work) {
       .slice(0, 12))
       console.log(`#   ${line}`);
   }
+}
+
+/** A writable stream that collects its data. */
+export function collector() {
+  const stream = new PassThrough();
+  stream.text = "";
+  stream.on("data", (chunk) => {
+    stream.text += chunk;
+  });
+  return stream;
 }
 
 /** Exits with 1 if any step failed. */

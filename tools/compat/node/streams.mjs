@@ -1,16 +1,6 @@
 // Logs, exec, attach, forwarding.
 import { PassThrough, Readable } from "node:stream";
-import { config, core, equal, eventually, k8s, step } from "./common.mjs";
-
-/** A writable stream that collects its data. */
-function collector() {
-  const stream = new PassThrough();
-  stream.text = "";
-  stream.on("data", (chunk) => {
-    stream.text += chunk;
-  });
-  return stream;
-}
+import { collector, config, core, equal, eventually, k8s, step } from "./common.mjs";
 
 export async function run(namespace) {
   await step("a pod runs", async () => {

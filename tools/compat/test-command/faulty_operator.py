@@ -1,9 +1,11 @@
 """faulty_operator.py BUG: an operator that gives each ConfigMap with the label `order` one Secret.
 BUG is the kind of fault that it does not survive, or `none`."""
 
+import base64
 import contextlib
 import json
 import os
+import ssl
 import sys
 import threading
 import time
@@ -11,7 +13,11 @@ import urllib.request
 from pathlib import Path
 
 BUG = sys.argv[1]
-SERVER = json.loads(Path(os.environ["KUBECONFIG"]).read_text())["clusters"][0]["cluster"]["server"]
+CONFIG = json.loads(Path(os.environ["KUBECONFIG"]).read_text())
+SERVER = CONFIG["clusters"][0]["cluster"]["server"]
+AUTHORITY = base64.b64decode(CONFIG["clusters"][0]["cluster"]["certificate-authority-data"])
+TLS = ssl.create_default_context(cadata=AUTHORITY.decode())
+LOGIN = {"Authorization": f"Bearer {CONFIG['users'][0]['user']['token']}"}
 PAUSE_SECONDS = 1.5
 caches = {}
 handled = set()
@@ -22,7 +28,8 @@ def send(method, path, body=None):
     url = f"{SERVER}/api/v1/namespaces/default/{path}"
     data = body and json.dumps(body).encode()
     return urllib.request.urlopen(
-        urllib.request.Request(url, data, {"Content-Type": kind}, method=method)
+        urllib.request.Request(url, data, LOGIN | {"Content-Type": kind}, method=method),
+        context=TLS,
     )
 
 

@@ -153,9 +153,9 @@ async fn the_answer_of_a_token_webhook_may_arrive_in_single_bytes() {
         let version = "authentication.k8s.io/v1";
         let answer = json!({"apiVersion": version, "kind": "TokenReview", "status": status});
         let address = answering(padded(&answer), piece_bytes, Some(authority.acceptor())).await;
-        let file = format!("clusters: [{{cluster: {{server: 'https://{address}'}}}}]");
-        let webhook =
-            config::webhook(&file, authority.pem.as_bytes(), &|path| std::fs::read_to_string(path));
+        let cluster = json!({"server": format!("https://{address}"), "certificate-authority": "a"});
+        let file = json!({"clusters": [{"cluster": cluster}]}).to_string();
+        let webhook = config::webhook(&file, &|_| Ok::<_, String>(authority.pem.clone()));
         let mut config = ServerConfig::new(Member::standalone());
         config.authentication.others.push(webhook.expect("the file is valid"));
         servers.push(Server::with(config).await);

@@ -24,9 +24,13 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("api/src/audit.rs", "Pod", "exec, attach and port-forward are audited regardless of the \
         policy"),
     ("api/src/cloud.rs", "ConfigMap", "recognises the one object that describes the cloud"),
+    ("api/src/controller_memory.rs",
+        "ConfigMap HorizontalPodAutoscaler Job PersistentVolume StatefulSet",
+        "lists what controllers remember about these kinds"),
     ("api/src/flow_control.rs", "FlowSchema", "a keyword in data/flow.txt"),
     ("api/src/flow_control/flow_schema.rs", "ServiceAccount", "the type of a subject, not of an \
         object"),
+    ("api/src/history/explanation.rs", "Service", "the role of an object, not its kind"),
     ("api/src/network_policy.rs", "Ingress", "a direction of traffic, not the kind"),
     ("api/src/parts.rs", "ConfigMap", "recognises the one object that selects the parts"),
     ("api/src/rbac/bootstrap_policy.rs", "ClusterRole ClusterRoleBinding Event Role RoleBinding \
@@ -89,7 +93,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "routes the subresources that open a connection"),
     ("apiserver/src/streams/node_proxy.rs", "Pod", "`/pods` is a path of the kubelet API"),
     ("apiserver/src/streams/proxy.rs", "Pod Service", "finds the address to connect to"),
-    ("cli/src/commands/log.rs", "Namespace", "the changes of other namespaces deserve no hint"),
+    ("cli/src/commands/log.rs", "IPAddress Namespace", "their changes deserve no hint"),
     ("apiserver/src/handlers/recording.rs", "Node Pod", "a forecast needs these kinds"),
     ("cli/src/commands/test/end_state.rs", "ConfigMap ControllerRevision EndpointSlice Endpoints \
         Event IPAddress Lease Pod ServiceAccount", "leaves out what differs between correct runs"),
@@ -159,7 +163,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("scheduler/src/class.rs", "ReplicaSet ReplicationController StatefulSet",
         "spreads the pods of these controllers"),
     ("store/src/history/query.rs", "Event", "the history index counts warnings for each minute"),
-    ("store/src/view.rs", "PodDisruptionBudget Service", "indexes the selectors of these kinds"),
+    ("store/src/view.rs", "Event PodDisruptionBudget Service",
+        "indexes the digests of Events, and the selectors of the other kinds"),
 ];
 
 /// Macros and functions that compare their arguments: those of the standard library, then Rutter's

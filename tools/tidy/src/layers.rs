@@ -67,7 +67,7 @@ const PURE_CRATES: [(&str, &[&str]); 10] = [
     ("lib/feed", &["serde", "serde_json", "bytes"]),
     ("lib/reconciler", &["serde_json"]),
     ("lib/model", &["serde", "serde_json", "rkyv", "bytes", "blake3", "crc32c", "jiff"]),
-    ("lib/cel", &["serde_json", "cel-interpreter", "regex-automata", "semver"]),
+    ("lib/cel", &["serde_json", "cel-interpreter", "regex-syntax", "semver"]),
     (
         "api",
         &[

@@ -61,7 +61,9 @@ pub fn root_ca(namespace: &str, pem: &str) -> Value {
             "name": ROOT_CA, "namespace": namespace,
             "annotations": {
                 "kubernetes.io/description": "Contains a CA bundle that can be used to verify the \
-                    cluster's API server."
+                    kube-apiserver when using internal endpoints such as the internal service IP \
+                    or kubernetes.default.svc. No other usage is guaranteed across distributions \
+                    of Kubernetes clusters."
             },
         },
     })

@@ -4,12 +4,12 @@ use super::node::{Constraints, SchemaNode};
 use crate::validation::errors::FieldErrors;
 
 /// The field path that Kubernetes reports for these errors.
-const NO_FIELD: &str = "<nil>";
+pub(super) const NO_FIELD: &str = "<nil>";
 
 /// `check` validates the value against a subschema.
 pub(super) fn check_subschemas(
     limits: &Constraints,
-    check: &dyn Fn(&SchemaNode) -> FieldErrors,
+    check: &mut dyn FnMut(&SchemaNode) -> FieldErrors,
     path: &str,
     errors: &mut FieldErrors,
 ) {
@@ -18,13 +18,13 @@ pub(super) fn check_subschemas(
         errors.causes.extend(best.into_iter().flat_map(|best| best.causes));
     };
     if !limits.any_of.is_empty() {
-        let results: Vec<FieldErrors> = limits.any_of.iter().map(check).collect();
+        let results: Vec<FieldErrors> = limits.any_of.iter().map(&mut *check).collect();
         if results.iter().all(|inner| !inner.causes.is_empty()) {
             whole(errors, "must validate at least one schema (anyOf)", best(results));
         }
     }
     if !limits.one_of.is_empty() {
-        let results: Vec<FieldErrors> = limits.one_of.iter().map(check).collect();
+        let results: Vec<FieldErrors> = limits.one_of.iter().map(&mut *check).collect();
         match results.iter().filter(|inner| inner.causes.is_empty()).count() {
             1 => {}
             0 => whole(
@@ -42,7 +42,7 @@ pub(super) fn check_subschemas(
         }
     }
     if !limits.all_of.is_empty() {
-        let results: Vec<FieldErrors> = limits.all_of.iter().map(check).collect();
+        let results: Vec<FieldErrors> = limits.all_of.iter().map(&mut *check).collect();
         let valid = results.iter().filter(|inner| inner.causes.is_empty()).count();
         if valid < results.len() {
             let none = if valid == 0 { ". None validated" } else { "" };

@@ -1,87 +1,194 @@
 //! Validates an object against a structural schema, with the messages of Kubernetes' OpenAPI
 //! validator.
-use super::all_of::check_subschemas;
+use super::all_of::{NO_FIELD, check_subschemas};
 use super::format;
-use super::node::{AdditionalProperties, Constraints, SchemaNode, Unique};
+use super::node::{AdditionalProperties, Constraints, SchemaNode, SchemaPattern, Unique};
 use crate::validation::errors::FieldErrors;
-use serde_json::Value;
+use cel::limits::OBJECT_COST_MAX;
+use cel::{Budget, Effort};
+use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
 /// Validation stops after this many errors.
 pub(super) const ERRORS_MAX: usize = 100;
 
-pub(super) fn root(
-    node: &SchemaNode,
-    value: &Value,
-    old: Option<&Value>,
-    errors: &mut FieldErrors,
-) {
-    check_value(node, value, old, "", errors);
-}
-
-/// Validates the single value at `path`.
-pub(super) fn at_path(node: &SchemaNode, value: &Value, path: &str, errors: &mut FieldErrors) {
-    check_value(node, value, None, path, errors);
-}
-
-fn check_value(
+/// Validates the value at `path`, apart from the parts that are equal in `old`.
+pub(super) fn validate(
     node: &SchemaNode,
     value: &Value,
     old: Option<&Value>,
     path: &str,
     errors: &mut FieldErrors,
 ) {
-    if errors.causes.len() >= ERRORS_MAX || old == Some(value) {
+    let effort = Effort::unlimited();
+    let mut validator = Validator {
+        pattern_budget: Budget::new(OBJECT_COST_MAX, &effort),
+        duplicates: FieldErrors::default(),
+        undecided: None,
+    };
+    validator.check(node, value, old, path, errors);
+
+    errors.causes.append(&mut validator.duplicates.causes);
+    if let Some((path, reason)) = validator.undecided {
+        errors.forbidden(path, &format!("cannot be checked against its pattern: {reason}"));
+    }
+}
+
+/// Validates only the `status` of an object. As in Kubernetes, the texts name paths below it.
+pub(super) fn validate_status(
+    root: &SchemaNode,
+    new: &Value,
+    old: &Value,
+    errors: &mut FieldErrors,
+) {
+    let (Some(node), Some(status)) = (root.properties.get("status"), new.get("status")) else {
         return;
+    };
+    let mut found = FieldErrors::default();
+    validate(node, status, old.get("status"), "", &mut found);
+    for mut cause in found.causes {
+        cause.field = match cause.field.as_str() {
+            "" | NO_FIELD => "status".into(),
+            field => format!("status.{field}"),
+        };
+        errors.causes.push(cause);
     }
-    if value.is_null() && (node.nullable || node.kind.is_empty() && !node.int_or_string) {
-        return;
+}
+
+/// The state of one validation. The tests of other projects look for parts of a message, so the
+/// errors come in Kubernetes' order.
+struct Validator<'e> {
+    pattern_budget: Budget<'e>,
+    /// Kubernetes reports these after all other errors.
+    duplicates: FieldErrors,
+    /// The path of the first string whose pattern gave no result, and the reason. This is kept
+    /// apart, because an ordinary error below `not` would make the object valid.
+    undecided: Option<(String, String)>,
+}
+
+impl Validator<'_> {
+    fn check(
+        &mut self,
+        node: &SchemaNode,
+        value: &Value,
+        old: Option<&Value>,
+        path: &str,
+        errors: &mut FieldErrors,
+    ) {
+        if errors.causes.len() >= ERRORS_MAX || old == Some(value) {
+            return;
+        }
+        let limits = &node.limits;
+        let is_allowed_null = value.is_null() && node.nullable;
+        if !is_allowed_null && !has_type(node, value) {
+            report_wrong_type(node, value, path, errors);
+        }
+        if value.is_null() {
+            return check_enumeration(limits, value, path, errors);
+        }
+
+        let mut check_against = |node: &SchemaNode| {
+            let mut inner = FieldErrors::default();
+            self.check(node, value, old, path, &mut inner);
+            inner
+        };
+        check_subschemas(limits, &mut check_against, path, errors);
+        match value {
+            Value::String(text) => self.check_string(limits, text, path, errors),
+            Value::Number(_) => check_number(limits, value, path, errors),
+            Value::Array(items) => self.check_items(node, items, old, path, errors),
+            _ => {}
+        }
+        check_enumeration(limits, value, path, errors);
+        if let Value::Object(fields) = value {
+            self.check_fields(node, fields, old, path, errors);
+        }
     }
-    if !has_type(node, value) {
-        return report_wrong_type(node, value, path, errors);
+
+    fn check_fields(
+        &mut self,
+        node: &SchemaNode,
+        fields: &Map<String, Value>,
+        old: Option<&Value>,
+        path: &str,
+        errors: &mut FieldErrors,
+    ) {
+        check_size(fields.len() as u64, node.limits.property_count, "properties", path, errors);
+        // Any change to an atomic map makes all its fields count as changed.
+        let old = if node.atomic { None } else { old };
+        for (name, field) in fields {
+            let inner = match (node.properties.get(name.as_str()), &node.additional) {
+                (Some(inner), _) => inner,
+                (None, AdditionalProperties::Of(inner)) => inner,
+                _ => continue,
+            };
+            self.check(inner, field, old.and_then(|old| old.get(name)), &below(path, name), errors);
+        }
+        for name in node.limits.required.iter().filter(|name| !fields.contains_key(&***name)) {
+            errors.required(below(path, name), "");
+        }
     }
-    check_constraints(&node.limits, value, path, errors);
-    match value {
-        Value::Object(fields) => {
-            for name in node.limits.required.iter().filter(|name| !fields.contains_key(&***name)) {
-                errors.required(below(path, name), "");
-            }
-            // Any change to an atomic map makes all its fields count as changed.
-            let old = old.filter(|_| !node.atomic);
-            for (name, field) in fields {
-                let inner = match (node.properties.get(name.as_str()), &node.additional) {
-                    (Some(inner), _) => inner,
-                    (None, AdditionalProperties::Of(inner)) => inner,
-                    _ => continue,
-                };
-                check_value(
-                    inner,
-                    field,
-                    old.and_then(|old| old.get(name)),
-                    &below(path, name),
-                    errors,
-                );
+
+    fn check_items(
+        &mut self,
+        node: &SchemaNode,
+        items: &[Value],
+        old: Option<&Value>,
+        path: &str,
+        errors: &mut FieldErrors,
+    ) {
+        if self.duplicates.causes.len() < ERRORS_MAX {
+            unique(node, items, path, &mut self.duplicates);
+        }
+        if let Some(inner) = &node.items {
+            let before = by_key(node, old);
+            for (at, item) in items.iter().enumerate() {
+                let key = identity(&node.unique, item);
+                let old = key.and_then(|key| before.get(&key.to_string()).copied());
+                self.check(inner, item, old, &format!("{path}[{at}]"), errors);
             }
         }
-        Value::Array(items) => {
-            unique(node, items, path, errors);
-            if let Some(inner) = &node.items {
-                let before = by_key(node, old);
-                for (at, item) in items.iter().enumerate() {
-                    let old = identity(&node.unique, item)
-                        .and_then(|key| before.get(&key.to_string()).copied());
-                    check_value(inner, item, old, &format!("{path}[{at}]"), errors);
+        check_size(items.len() as u64, node.limits.items, "items", path, errors);
+    }
+
+    /// Reports only the first error of length and pattern. So `maxLength` bounds a pattern's cost.
+    fn check_string(
+        &mut self,
+        limits: &Constraints,
+        text: &str,
+        path: &str,
+        errors: &mut FieldErrors,
+    ) {
+        let length = text.chars().count() as u64;
+        if let Some(most) = limits.length.1.filter(|most| length > *most) {
+            errors.too_long(path, usize::try_from(most).unwrap_or(usize::MAX));
+        } else if let Some(least) = limits.length.0.filter(|least| length < *least) {
+            let detail = format!("{path} in body should be at least {least} chars long");
+            errors.invalid_text(path, text, &detail);
+        } else if let Some(pattern) = &limits.pattern {
+            match self.is_match(pattern, text) {
+                Ok(true) => {}
+                Ok(false) => {
+                    let detail = format!("{path} in body should match '{}'", pattern.source);
+                    errors.invalid_text(path, text, &detail);
+                }
+                Err(reason) => {
+                    self.undecided.get_or_insert((path.into(), reason));
                 }
             }
         }
-        _ => {}
+
+        if !format::matches_format(&limits.format, text) {
+            let detail = format!("{path} in body must be of type {}: {text:?}", limits.format);
+            errors.wrong_type(path, text, &detail);
+        }
     }
-    let check_against = |node: &SchemaNode| {
-        let mut inner = FieldErrors::default();
-        check_value(node, value, old, path, &mut inner);
-        inner
-    };
-    check_subschemas(&node.limits, &check_against, path, errors);
+
+    fn is_match(&mut self, pattern: &SchemaPattern, text: &str) -> Result<bool, String> {
+        pattern.compiled.as_ref()?.is_match(text, &mut self.pattern_budget).map_err(|_| {
+            "the object's strings need too many steps; shorten them, or simplify the pattern".into()
+        })
+    }
 }
 
 /// Indexes the old items of a keyed list. Items of other lists cannot be matched with old ones.
@@ -131,7 +238,7 @@ fn report_wrong_type(node: &SchemaNode, value: &Value, path: &str, errors: &mut 
     errors.wrong_type(path, found, &detail);
 }
 
-fn check_constraints(limits: &Constraints, value: &Value, path: &str, errors: &mut FieldErrors) {
+fn check_enumeration(limits: &Constraints, value: &Value, path: &str, errors: &mut FieldErrors) {
     if !limits.one_of_values.is_empty()
         && !limits.one_of_values.iter().any(|known| same(known, value))
     {
@@ -141,22 +248,6 @@ fn check_constraints(limits: &Constraints, value: &Value, path: &str, errors: &m
             value,
             &known.iter().map(String::as_str).collect::<Vec<_>>(),
         );
-    }
-    match value {
-        Value::Number(_) => check_number(limits, value, path, errors),
-        Value::String(text) => check_string(limits, text, path, errors),
-        Value::Array(items) => {
-            check_size(items.len() as u64, limits.items, "items", value, path, errors)
-        }
-        Value::Object(fields) => check_size(
-            fields.len() as u64,
-            limits.property_count,
-            "properties",
-            value,
-            path,
-            errors,
-        ),
-        _ => {}
     }
 }
 
@@ -172,6 +263,11 @@ fn check_number(limits: &Constraints, value: &Value, path: &str, errors: &mut Fi
     // For an integer value, print the bounds as integers.
     let float =
         |bound: f64| if value.is_f64() { float(bound) } else { format!("{:.0}", bound.trunc()) };
+    if let Some(step) =
+        limits.multiple_of.filter(|step| *step > 0.0 && (number / step).fract() != 0.0)
+    {
+        wrong(format!("should be a multiple of {}", float(step)));
+    }
     match limits.minimum {
         Some((least, true)) if number <= least => {
             wrong(format!("should be greater than {}", float(least)))
@@ -190,11 +286,6 @@ fn check_number(limits: &Constraints, value: &Value, path: &str, errors: &mut Fi
         }
         _ => {}
     }
-    if let Some(step) =
-        limits.multiple_of.filter(|step| *step > 0.0 && (number / step).fract() != 0.0)
-    {
-        wrong(format!("should be a multiple of {}", float(step)));
-    }
 }
 
 /// Formats a float as Go does, with an exponent from `1e+06`.
@@ -209,36 +300,16 @@ fn float(number: f64) -> String {
     format!("{digits}e{sign}{power:0>2}")
 }
 
-fn check_string(limits: &Constraints, text: &str, path: &str, errors: &mut FieldErrors) {
-    let mut wrong =
-        |detail: String| errors.invalid_text(path, text, &format!("{path} in body {detail}"));
-    let length = text.chars().count() as u64;
-    if let Some(least) = limits.length.0.filter(|least| length < *least) {
-        wrong(format!("should be at least {least} chars long"));
-    }
-    if let Some((pattern, _)) =
-        limits.pattern.as_ref().filter(|(_, pattern)| !pattern.is_match(text))
-    {
-        wrong(format!("should match '{pattern}'"));
-    }
-    if !format::matches_format(&limits.format, text) {
-        wrong(format!("must be of type {}: {text:?}", limits.format));
-    }
-    if let Some(most) = limits.length.1.filter(|most| length > *most) {
-        errors.too_long(path, usize::try_from(most).unwrap_or(usize::MAX));
-    }
-}
-
 fn check_size(
     count: u64,
     bounds: (Option<u64>, Option<u64>),
     what: &str,
-    value: &Value,
     path: &str,
     errors: &mut FieldErrors,
 ) {
     if let Some(least) = bounds.0.filter(|least| count < *least) {
-        errors.invalid(path, value, &format!("{path} in body should have at least {least} {what}"));
+        let detail = format!("{path} in body should have at least {least} {what}");
+        errors.invalid(path, &count.into(), &detail);
     }
     if let Some(most) = bounds.1.filter(|most| count > *most) {
         errors.too_many(path, count, most);
@@ -261,10 +332,13 @@ pub(super) fn identity(unique: &Unique, item: &Value) -> Option<Value> {
 }
 
 fn unique(node: &SchemaNode, items: &[Value], path: &str, errors: &mut FieldErrors) {
-    let mut seen = std::collections::BTreeSet::new();
+    let mut counts = BTreeMap::<String, usize>::new();
     for (at, item) in items.iter().enumerate() {
         let Some(identity) = identity(&node.unique, item) else { return };
-        if !seen.insert(identity.to_string()) {
+        let count = counts.entry(identity.to_string()).or_default();
+        *count += 1;
+        // Kubernetes reports a value once, however often it is repeated.
+        if *count == 2 {
             errors.duplicate(format!("{path}[{at}]"), &identity);
         }
     }

@@ -1,9 +1,10 @@
 //! Parses a structural schema from JSON into a tree of nodes.
-pub mod pattern;
 pub mod rule;
 
 use crate::validation::errors::FieldErrors;
-use regex::Regex;
+use cel::limits::SCHEMA_PATTERNS_COST_MAX;
+use cel::pattern::Pattern;
+use cel::{Budget, Effort};
 use rule::{Expressions, ValidationRule};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -66,7 +67,7 @@ pub struct Constraints {
     pub length: (Option<u64>, Option<u64>),
     pub items: (Option<u64>, Option<u64>),
     pub property_count: (Option<u64>, Option<u64>),
-    pub pattern: Option<(Box<str>, Arc<Regex>)>,
+    pub pattern: Option<Arc<SchemaPattern>>,
     pub format: Box<str>,
     pub all_of: Vec<SchemaNode>,
     pub any_of: Vec<SchemaNode>,
@@ -75,19 +76,54 @@ pub struct Constraints {
     pub rules: Vec<ValidationRule>,
 }
 
+/// The `pattern` of a string.
+#[derive(Debug)]
+pub struct SchemaPattern {
+    pub source: Box<str>,
+    /// A definition that an earlier version has stored may exceed today's limit. It then has the
+    /// reason here, and accepts no new value.
+    pub compiled: Result<Pattern, String>,
+}
+
 /// Parses the schema at `path` of a CRD. Only parse errors are reported; `lint` checks the rest.
 #[must_use]
 pub fn read(source: &Value, path: &str, errors: &mut FieldErrors) -> SchemaNode {
-    let mut parser =
-        SchemaParser { errors, patterns: BTreeMap::new(), expressions: Expressions::default() };
+    let effort = Effort::unlimited();
+    let mut parser = SchemaParser {
+        errors,
+        patterns: BTreeMap::new(),
+        pattern_budget: Budget::new(SCHEMA_PATTERNS_COST_MAX, &effort),
+        expressions: Expressions::default(),
+    };
     parse_node(source, path, &mut parser, 0)
 }
 
 struct SchemaParser<'a> {
     errors: &'a mut FieldErrors,
     /// Generated schemas repeat a few patterns hundreds of times, such as that of a quantity.
-    patterns: BTreeMap<Box<str>, Result<Arc<Regex>, String>>,
+    patterns: BTreeMap<Box<str>, Arc<SchemaPattern>>,
+    pattern_budget: Budget<'a>,
     expressions: Expressions,
+}
+
+impl SchemaParser<'_> {
+    /// Compiles the pattern of the schema at `path`, and reports it if that fails.
+    fn pattern(&mut self, source: &str, path: &str) -> Arc<SchemaPattern> {
+        let pattern = self.patterns.entry(source.into()).or_insert_with(|| {
+            let compiled = Pattern::new(source, &mut self.pattern_budget).map_err(|error| {
+                if error.is_cost() {
+                    return "the schema's patterns are too large; simplify some of them".into();
+                }
+                error.to_string()
+            });
+            Arc::new(SchemaPattern { source: source.into(), compiled })
+        });
+        if let Err(reason) = &pattern.compiled {
+            let detail = format!("must be a valid regular expression, but isn't: {reason}");
+            self.errors.invalid_text(format!("{path}.pattern"), source, &detail);
+        }
+        pattern.clone()
+    }
 }
 
 fn parse_node(
@@ -148,18 +184,8 @@ fn limits(source: &Value, path: &str, parser: &mut SchemaParser<'_>, depth: usiz
         source[name].as_f64().map(|bound| (bound, source[exclusive].as_bool().unwrap_or(false)))
     };
     let pair = |least: &str, most: &str| (source[least].as_u64(), source[most].as_u64());
-    let pattern =
-        source["pattern"].as_str().filter(|pattern| !pattern.is_empty()).and_then(|pattern| {
-            let compile = || pattern::compile(pattern).map(Arc::new);
-            match parser.patterns.entry(pattern.into()).or_insert_with(compile) {
-                Ok(compiled) => Some((pattern.into(), compiled.clone())),
-                Err(detail) => {
-                    let detail = format!("must be a valid regular expression, but isn't: {detail}");
-                    parser.errors.invalid_text(format!("{path}.pattern"), pattern, &detail);
-                    None
-                }
-            }
-        });
+    let pattern = source["pattern"].as_str().filter(|pattern| !pattern.is_empty());
+    let pattern = pattern.map(|pattern| parser.pattern(pattern, path));
     let mut several = |name: &str| -> Vec<SchemaNode> {
         let list = source[name].as_array().into_iter().flatten().enumerate();
         list.map(|(at, inner)| {

@@ -121,3 +121,13 @@ fn validation_errors_have_kubernetes_messages() {
     assert_eq!(messages(json!({"name": "a", "port": "http"})), [""; 0]);
     assert_eq!(messages(json!({"name": "a", "port": true})).len(), 1);
 }
+
+#[test]
+fn a_pattern_without_a_result_refuses_the_value_even_below_not() {
+    let schema = json!({"type": "string", "not": {"pattern": "((a{1000}){1000}){1000}"}});
+    let node = super::node::read(&schema, "", &mut FieldErrors::default());
+    let mut errors = FieldErrors::default();
+    super::check::validate(&node, &json!("a"), None, "name", &mut errors);
+    let last = errors.causes.last().expect("the value is refused");
+    assert!(last.message.contains("cannot be checked against its pattern"));
+}

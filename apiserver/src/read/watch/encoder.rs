@@ -176,8 +176,8 @@ impl EventEncoder {
         if self.protobuf.is_some() {
             return append_protobuf_error(buffer, status);
         }
-        buffer
-            .extend_from_slice(&json_line(&json!({"type": "ERROR", "object": status.to_value()})));
+        let status = api::status::ordered_json(&status.to_value());
+        buffer.extend(format!("{{\"type\":\"ERROR\",\"object\":{status}}}\n").bytes());
     }
 }
 

@@ -11,7 +11,9 @@ use std::sync::Arc;
 use store::view::View;
 
 /// These follow from other objects, or change all the time.
-const IGNORED_RESOURCES: [&str; 6] = [
+const IGNORED_RESOURCES: [&str; 8] = [
+    api::admission::bind_review::RESOURCE,
+    api::controller_memory::RESOURCE,
     "events",
     "leases.coordination.k8s.io",
     "endpoints",

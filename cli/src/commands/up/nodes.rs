@@ -21,6 +21,8 @@ pub(super) struct NodeState {
     name: String,
     /// Why the node is not Ready.
     problem: Option<String>,
+    /// Why the node has no pod network, which keeps pods away even while it is Ready.
+    network_problem: Option<String>,
 }
 
 /// Waits until `count` nodes are Ready, and returns them. Fails as soon as a child exits.
@@ -69,6 +71,17 @@ pub(super) async fn await_ready(
     Ok(ready)
 }
 
+/// Reports the nodes that have no pod network. A node finds that out only after it is Ready.
+pub(super) async fn explain_missing_network(target: &ApiClient, report: &impl Fn(&str, String)) {
+    rt::sleep(EXPLAIN_AFTER).await;
+    // If the request fails, `rutter status` still shows the same condition.
+    for node in list(target).await.unwrap_or_default() {
+        if let Some(problem) = node.network_problem {
+            report("waiting", escape(&format!("node {} gets no pods: {problem}", node.name)));
+        }
+    }
+}
+
 /// Why the pods of these nodes of the cluster in `dir` are plain processes, if they are.
 pub(super) fn process_notice(dir: &Path, nodes: &[NodeState]) -> Option<String> {
     let files = nodes.iter().map(|node| dir.join("nodes").join(&node.name).join(LIMITATIONS_FILE));
@@ -92,5 +105,12 @@ fn state(json: &Value) -> NodeState {
     let ready = node.status().conditions().iter().find(|one| one.r#type() == "Ready");
     let message = ready.map_or("it has no status yet", |ready| ready.message());
     let is_ready = ready.is_some_and(|ready| ready.status().is_true());
-    NodeState { problem: (!is_ready).then(|| format!("node {name} is not ready: {message}")), name }
+    let mut active =
+        node.status().conditions().iter().filter(|condition| condition.status().is_true());
+    let network = active.find(|condition| condition.r#type() == "NetworkUnavailable");
+    NodeState {
+        network_problem: network.map(|condition| condition.message().to_owned()),
+        problem: (!is_ready).then(|| format!("node {name} is not ready: {message}")),
+        name,
+    }
 }

@@ -30,6 +30,9 @@ pub(crate) const NODE_ACTOR: &str = "system:node:";
 pub(super) const NODES: &str = "nodes";
 const EVENTS: &str = "events";
 const LEASES: &str = "leases.coordination.k8s.io";
+/// What controllers and the scheduler note about an object. Creating such a note counts as an
+/// update of that object, which has at most one.
+const NOTES: [&str; 2] = ["memories.rutter.dev", "bindreviews.rutter.dev"];
 
 impl Priority {
     /// Ranks a command by its author and its writes. `view` has the objects that it replaces.
@@ -67,8 +70,11 @@ impl Priority {
         let all = |check: &dyn Fn(&Write, Option<&Object>) -> bool| {
             !writes.is_empty() && writes.iter().all(|(write, before)| check(write, *before))
         };
-        let creates_nothing =
-            all(&|write, before| before.is_some() || !matches!(write.change, Change::Put(_)));
+        let creates_nothing = all(&|write, before| {
+            before.is_some()
+                || !matches!(write.change, Change::Put(_))
+                || NOTES.contains(&&*write.key.resource)
+        });
         let deletes = writes.iter().any(|(write, before)| is_deletion_step(write, *before));
 
         // A node must be able to report its pods, but not to store large objects in that way.

@@ -51,6 +51,7 @@ pub(super) fn user(controller: &str) -> UserInfo {
             &format!("system:serviceaccount:kube-system:{account}"),
             &["system:serviceaccounts", "system:serviceaccounts:kube-system"],
         ),
+        None if controller == "bind_review" => UserInfo::new("system:kube-scheduler", &[]),
         None => UserInfo::new("system:kube-controller-manager", &[]),
     }
 }

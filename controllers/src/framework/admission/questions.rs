@@ -5,14 +5,14 @@ use api::admission::configuration::Configuration;
 use api::admission::matching::{self, Labels, Target};
 use api::admission::question::Question;
 use api::admission::request::Operation;
+use api::admission::{bind_review, exemptions};
 use api::kind::Kind;
 use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
 use api::typed::AnyObject;
 use api::typed::apps_v1::{DaemonSet, ReplicaSet, StatefulSet};
 use api::typed::batch_v1::Job;
 use api::typed::coordination_v1::Lease;
-use api::typed::core_v1::{Event, Namespace, Pod, ReplicationController};
-use api::typed::networking_v1::IPAddress;
+use api::typed::core_v1::{Namespace, Pod, ReplicationController};
 use model::answers::Action;
 use model::command::{Change, Write};
 use model::object::key::Key;
@@ -21,9 +21,6 @@ use serde_json::Value;
 use std::borrow::Cow;
 use store::context::Context;
 use store::view::View;
-
-/// The resources that controllers write without admission.
-const EXEMPT: [&str; 3] = [Event::RESOURCE, Lease::RESOURCE, IPAddress::RESOURCE];
 
 /// The owners of the pods that controllers create. All have their template in the same field.
 const POD_OWNERS: [&str; 5] = [
@@ -98,7 +95,10 @@ pub(super) fn of_write(
 ) -> Option<Question> {
     let view = context.view;
     let key = &write.key;
-    if EXEMPT.contains(&&*key.resource) || accounts::is_exempt(author.controller) {
+    if exemptions::covers_resource(&key.resource)
+        || &*key.resource == api::controller_memory::RESOURCE
+        || accounts::is_exempt(author.controller)
+    {
         return None;
     }
     let old = view.get_key(key);
@@ -114,6 +114,9 @@ pub(super) fn of_write(
         let user = accounts::user(author.controller);
         Question { action, key, user, old: old.cloned(), new: new.cloned(), is_unfinished }
     };
+    if action == Action::Bind {
+        return bind_review::is_needed(configuration, view, &key.namespace).then(question);
+    }
     // The answers of a decision also say which of its new objects fit into the quotas.
     let has_quota = || view.count(api::quota::RESOURCE, Some(&key.namespace)) > 0;
     if is_unfinished || (action == Action::Create && reviews_pods(context) && has_quota()) {
@@ -183,6 +186,9 @@ fn action<'a>(
         (Change::Put(new), _) if new.facet.deleting.is_some() && !is_deleting => {
             (Action::Delete, None)
         }
+        (Change::Put(new), _) if &*write.key.resource == bind_review::RESOURCE => {
+            (Action::Bind, Some(new))
+        }
         (Change::Put(new), _) if is_autoscaler && write.key != *author.key => {
             (Action::Scale, Some(new))
         }
@@ -233,6 +239,7 @@ fn target<'a>(
         Action::Update => (Operation::Update, "", labels),
         Action::Scale => (Operation::Update, "scale", Labels::Object(&SCALE)),
         Action::Delete => (Operation::Delete, "", labels),
+        Action::Bind => unreachable!("`bind_review` matches a bind"),
     };
     let action = matching::Action { operation, kind, subresource };
     Target { action, namespace: &key.namespace, name: &key.name, labels, old_labels }

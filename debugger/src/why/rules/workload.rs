@@ -248,7 +248,8 @@ fn report_refusal(
     let message = condition.map(String::from).or_else(|| {
         let owned = inquiry.owned_by(object).filter(|one| &*one.key.resource != Pod::RESOURCE);
         let creators = [object].into_iter().chain(owned);
-        let mut messages = creators.filter_map(|one| inquiry.newest_warning(one, &[FAILED_CREATE]));
+        let reasons = [FAILED_CREATE, "ReplicaSetCreateError"];
+        let mut messages = creators.filter_map(|one| inquiry.newest_warning(one, &reasons));
         if are_ready { messages.next() } else { None }
     })?;
 

@@ -142,7 +142,7 @@ impl CertificateCache {
             reason: "InvalidCertificate",
             message: &message,
         };
-        event.value(&about, None, rt::wall())
+        event.with_fixed_name(&about, rt::wall())
     }
 }
 

@@ -325,6 +325,13 @@ impl Registry<'_> {
             request.body(Full::default()).map_err(|error| RuntimeError::Pull(error.to_string()))?;
         match rt::timeout(REGISTRY_WAIT, self.http.request(request)).await {
             Some(Ok(response)) => Ok(response),
+            Some(Err(error)) if https::is_unknown_authority(&error) => {
+                Err(RuntimeError::Pull(format!(
+                    "failed to pull {}: {address}: certificate signed by unknown authority; add \
+                     the certificate or its CA to those of the machine, and restart the node",
+                    self.reference
+                )))
+            }
             Some(Err(error)) => {
                 let cause = std::error::Error::source(&error)
                     .map(|cause| format!(": {cause}"))

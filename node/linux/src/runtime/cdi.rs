@@ -1,9 +1,10 @@
 //! Adds the devices of plug-ins to a runtime spec. Some are described by files of the Container
 //! Device Interface (CDI 1.0).
+use super::devices;
 use crate::context::Context as _;
 use crate::tree;
 use nix::sys::stat::{major, minor};
-use node::runtime::{DeviceGrant, RuntimeError};
+use node::runtime::{DeviceFile, DeviceGrant, RuntimeError};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,13 +79,7 @@ pub(super) fn apply(
     let mut names = BTreeSet::new();
     for grant in grants {
         for file in &grant.files {
-            let node = DeviceNode {
-                path: file.target.clone(),
-                host_path: Some(file.source.clone()),
-                permissions: file.permissions.clone(),
-                ..DeviceNode::default()
-            };
-            node.add_to(spec)?;
+            add_device_file(spec, file)?;
         }
         names.extend(grant.cdi_names.iter().map(String::as_str));
         for (name, value) in &grant.annotations {
@@ -114,6 +109,27 @@ pub(super) fn apply(
             files[*at].container_edits.add_to(spec)?;
         }
         device.container_edits.add_to(spec)?;
+    }
+    Ok(())
+}
+
+/// Adds the device that a plug-in names by its path. A directory, such as `/dev/snd`, stands for
+/// all devices below it.
+fn add_device_file(spec: &mut Value, file: &DeviceFile) -> Result<(), RuntimeError> {
+    let sources = match file.source.is_dir() {
+        true => devices::below(&file.source)?.into_iter().map(|(path, _)| path).collect(),
+        false => vec![file.source.clone()],
+    };
+    for source in sources {
+        let mut target = PathBuf::from(&file.target);
+        target.extend(source.iter().skip(file.source.iter().count()));
+        let node = DeviceNode {
+            path: target.display().to_string(),
+            host_path: Some(source),
+            permissions: file.permissions.clone(),
+            ..DeviceNode::default()
+        };
+        node.add_to(spec)?;
     }
     Ok(())
 }

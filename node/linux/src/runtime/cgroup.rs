@@ -44,6 +44,13 @@ pub(crate) fn unified() -> bool {
     Path::new(CGROUPS).join("cgroup.controllers").exists()
 }
 
+/// Whether cgroups can limit swap. The root of version 2 has no such file, but its children do.
+pub(super) fn can_limit_swap() -> Result<bool, SystemError> {
+    let files = ["memory.memsw.limit_in_bytes", "memory.swap.max"];
+    let dirs = tree::entries(Path::new(CGROUPS))?;
+    Ok(dirs.iter().any(|dir| files.iter().any(|file| dir.join(file).exists())))
+}
+
 /// The container's cgroup directories, one per hierarchy that has it.
 pub(crate) fn dirs(path: &str) -> Result<Vec<PathBuf>, SystemError> {
     let relative = path.trim_start_matches('/');

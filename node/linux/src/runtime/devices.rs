@@ -5,8 +5,9 @@ use crate::tree;
 use node::runtime::{ContainerSpec, RuntimeError};
 use node::system_error::SystemError;
 use serde_json::{Value, json};
+use std::fs::Metadata;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Directories and files of `/dev` that are always the container's own: terminals, shared memory,
 /// message queues.
@@ -29,6 +30,19 @@ pub(super) fn rules(spec: &ContainerSpec) -> Result<Value, RuntimeError> {
 /// The machine's device nodes in `dir` and below, which a privileged container gets as they are.
 pub(super) fn host_devices(dir: &Path) -> Result<Vec<Value>, SystemError> {
     let mut found = Vec::new();
+    for (path, meta) in below(dir)? {
+        let kind = if meta.file_type().is_char_device() { "c" } else { "b" };
+        let major = nix::sys::stat::major(meta.rdev());
+        let minor = nix::sys::stat::minor(meta.rdev());
+        found.push(json!({"path": path, "type": kind, "major": major, "minor": minor,
+            "fileMode": meta.mode() & 0o777, "uid": meta.uid(), "gid": meta.gid()}));
+    }
+    Ok(found)
+}
+
+/// The character and block devices in `dir` and below. Symlinks are skipped.
+pub(super) fn below(dir: &Path) -> Result<Vec<(PathBuf, Metadata)>, SystemError> {
+    let mut found = Vec::new();
     let paths = match tree::entries(dir) {
         // In a user namespace, some directories are closed to the agent and to its containers.
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => Vec::new(),
@@ -38,20 +52,12 @@ pub(super) fn host_devices(dir: &Path) -> Result<Vec<Value>, SystemError> {
         let name = path.file_name().unwrap_or_default();
         // A device may be unplugged during the scan.
         let Ok(meta) = path.symlink_metadata() else { continue };
-        let kind = match meta.file_type() {
-            _ if OWN.iter().any(|own| name == *own) => continue,
-            kind if kind.is_dir() => {
-                found.extend(host_devices(&path)?);
-                continue;
-            }
-            kind if kind.is_char_device() => "c",
-            kind if kind.is_block_device() => "b",
-            _ => continue,
-        };
-        let major = nix::sys::stat::major(meta.rdev());
-        let minor = nix::sys::stat::minor(meta.rdev());
-        found.push(json!({"path": path, "type": kind, "major": major, "minor": minor,
-            "fileMode": meta.mode() & 0o777, "uid": meta.uid(), "gid": meta.gid()}));
+        match meta.file_type() {
+            _ if OWN.iter().any(|own| name == *own) => {}
+            kind if kind.is_dir() => found.extend(below(&path)?),
+            kind if kind.is_char_device() || kind.is_block_device() => found.push((path, meta)),
+            _ => {}
+        }
     }
     Ok(found)
 }

@@ -8,7 +8,7 @@ use crate::runtime::handler::{self, DEFAULT_HANDLER, Handler};
 use crate::runtime::shim_client::{self, read_line, wait_for_exit};
 use crate::runtime::{
     cgroup, container_id, container_view, embedded_storage, gvisor, gvisor_root, image_volumes,
-    oci, process, stats,
+    mounts, oci, process, stats,
 };
 use crate::shim::protocol::{
     self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, ProcessSpec, SANDBOX_FILE,
@@ -280,6 +280,7 @@ impl Embedded {
                 ips: Vec::new(),
                 netns: None,
                 stopped: false,
+                limits_swap: self.engine == Engine::Oci && cgroup::can_limit_swap()?,
             };
             if self.engine == Engine::Oci && !record.spec.host_network {
                 protocol::write_file(&dir.join(UNFINISHED_FILE), &record)
@@ -349,7 +350,7 @@ impl Embedded {
             Engine::Oci => oci::reclaim(&record.spec.cgroup)?,
             Engine::Process => process::reclaim(&dir)?,
         }
-        for file in oci::POD_FILES {
+        for file in mounts::POD_FILES {
             // The pod may have filled the disk through these files, and the record needs space.
             remove_tree(&dir.join(file))?;
         }
@@ -401,6 +402,7 @@ impl Embedded {
         if self.engine == Engine::Oci {
             image_volumes::add(&mut spec, &image, &dir)
                 .inspect_err(|_| tree::remove_or_warn(&dir))?;
+            oci::add_pod_files(&mut spec, &self.sandbox_dir(sandbox), &dir, &record);
         }
         let log = record.spec.log_dir.join(&spec.log_path);
         let made = match self.engine {

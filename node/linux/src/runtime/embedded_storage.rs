@@ -21,7 +21,7 @@ pub(crate) const SANDBOXES: &str = "sandboxes";
 pub(super) fn disk_usage(sandboxes: &[PathBuf]) -> Result<DiskUsage, SystemError> {
     let mut usage = DiskUsage::default();
     for sandbox in sandboxes {
-        for file in oci::POD_FILES {
+        for file in super::mounts::POD_FILES {
             usage.add_shared(disk_usage::of(&sandbox.join(file)));
         }
         for (dir, record) in containers(sandbox)? {

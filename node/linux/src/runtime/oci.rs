@@ -1,6 +1,11 @@
 //! Prepares OCI containers for the shim: the bundle with its runtime spec, and the files that a
 //! pod's containers share. Also removes their cgroups.
+//!
+//! The spec is written as JSON, and not with the types of the crate `oci-spec`. That crate and its
+//! macros would add 22 s of CPU time to a first build of 780 s. Instead of the compiler, tests with
+//! real runtimes check that the restrictions take effect (`node/linux/tests/`).
 use super::cgroup::{self, ROOT};
+use super::mounts::{has_mount_at, with_pod_files};
 use super::{app_armor, cdi, container_id, devices, gvisor, seccomp, user};
 use crate::context::Context as _;
 use crate::image::Image;
@@ -8,7 +13,7 @@ use crate::limits::CONTAINER_PROCESSES_MAX;
 use crate::shim::protocol::{ContainerRecord, ProcessSpec, SandboxRecord, write_private};
 use crate::tree;
 use node::pod::resources::Limits;
-use node::runtime::{ContainerSpec, Propagation, RuntimeError, SandboxSpec};
+use node::runtime::{ContainerSpec, Mount, Propagation, RuntimeError, SandboxSpec};
 use node::system_error::SystemError;
 use rt::IgnoreError as _;
 use serde_json::{Value, json};
@@ -22,8 +27,6 @@ pub(crate) const CONFIG_FILE: &str = "config.json";
 pub(crate) const NOBODY: u32 = 65_534;
 /// The termination message file in the bundle directory.
 pub const TERMINATION_FILE: &str = "termination-log";
-/// The files in the sandbox's directory that each container has in `/etc`, and may write.
-pub(crate) const POD_FILES: [&str; 3] = ["hosts", "hostname", "resolv.conf"];
 /// Where the shim mounts the pod's shared PID namespace, relative to the sandbox's directory.
 pub(crate) const PID_NAMESPACE_FILE: &str = "processes";
 
@@ -168,7 +171,8 @@ pub(crate) fn stop_signal(spec: &ContainerSpec, image: &Image) -> i32 {
 /// Parses a signal name or number, including real-time signals (systemd stops on `SIGRTMIN+3`).
 /// Returns 0 if it is empty or unknown.
 fn parse_signal(text: &str) -> i32 {
-    let name = text.strip_prefix("SIG").unwrap_or(text);
+    let text = text.to_ascii_uppercase();
+    let name = text.strip_prefix("SIG").unwrap_or(&text);
     let from = |first: i32, offset: &str| match offset {
         "" => first,
         offset => offset.parse::<i32>().map_or(0, |offset| first.saturating_add(offset)),
@@ -267,6 +271,12 @@ fn runtime_spec(
         process["oomScoreAdj"] = spec.oom_score.into();
     }
     let mut resources = resources(spec.limits());
+    if sandbox.limits_swap
+        && let Some(bytes) = spec.memory_bytes
+    {
+        // This limit covers memory and swap together.
+        resources["memory"]["swap"] = bytes.into();
+    }
     resources["devices"] = devices::rules(spec)?;
     let mut linux = json!({
         "namespaces": namespaces, "resources": resources,
@@ -285,7 +295,7 @@ fn runtime_spec(
     }
     Ok(json!({"ociVersion": VERSION, "process": process,
         "root": {"path": dir.join("rootfs"), "readonly": spec.read_only_root},
-        "mounts": mounts(pod_dir, dir, sandbox, spec, limits), "linux": linux}))
+        "mounts": mounts(pod_dir, sandbox, spec, limits), "linux": linux}))
 }
 
 fn capabilities(spec: &ContainerSpec, available: &[String]) -> Vec<String> {
@@ -295,11 +305,9 @@ fn capabilities(spec: &ContainerSpec, available: &[String]) -> Vec<String> {
     let drop: Vec<_> = spec.capabilities_drop.iter().map(short).collect();
     let wanted = |name: &str| {
         let listed = |list: &[String]| list.iter().any(|other| other == name);
-        let base = CAPABILITIES.contains(&name) && !all(&spec.capabilities_drop);
-        spec.privileged
-            || all(&spec.capabilities_add) && !listed(&drop)
-            || listed(&add)
-            || base && !listed(&drop)
+        // As in containerd, a name takes precedence over `ALL`, and otherwise `drop` over `add`.
+        let base = (CAPABILITIES.contains(&name) || all(&add)) && !all(&drop);
+        spec.privileged || (base || listed(&add)) && !listed(&drop)
     };
     ALL_CAPABILITIES
         .iter()
@@ -314,9 +322,27 @@ pub(crate) fn shared_memory(pod_dir: &Path, sandbox: &SandboxRecord) -> PathBuf 
     if sandbox.spec.host_ipc { "/dev/shm".into() } else { pod_dir.join("shm") }
 }
 
-fn mounts(
+/// Adds the pod's files and the termination message to the mounts of the container in `dir`. A
+/// symlink in a volume can redirect them, so the shim must check them like any other mount.
+pub(super) fn add_pod_files(
+    spec: &mut ContainerSpec,
     pod_dir: &Path,
     dir: &Path,
+    sandbox: &SandboxRecord,
+) {
+    if has_mount_at(spec, "/dev") && !has_mount_at(spec, "/dev/shm") {
+        let source = shared_memory(pod_dir, sandbox);
+        spec.mounts.push(Mount { source, target: "/dev/shm".into(), ..Mount::default() });
+    }
+    let message = spec.termination_path.starts_with('/').then(|| dir.join(TERMINATION_FILE));
+    spec.mounts = with_pod_files(spec, pod_dir, message.as_deref());
+    // With this path, the shim would assume a further mount before all others.
+    spec.termination_path.clear();
+}
+
+/// The kernel's file systems, and then the container's own mounts.
+fn mounts(
+    pod_dir: &Path,
     sandbox: &SandboxRecord,
     spec: &ContainerSpec,
     limits: Vec<Value>,
@@ -332,9 +358,6 @@ fn mounts(
             "options": ["rbind", access, propagation],
         })
     };
-    let bind = |target: &str, source: PathBuf, read_only: bool| {
-        bound(target, &source, if read_only { "ro" } else { "rw" }, "rprivate")
-    };
     let sys = if spec.privileged { "rw" } else { "ro" };
     let mut mounts = vec![
         special("/proc", "proc", &["nosuid", "noexec", "nodev"]),
@@ -346,19 +369,10 @@ fn mounts(
         ),
         special("/dev/mqueue", "mqueue", &["nosuid", "noexec", "nodev"]),
         special("/sys", "sysfs", &["nosuid", "noexec", "nodev", sys]),
-        bind("/dev/shm", shared_memory(pod_dir, sandbox), false),
+        bound("/dev/shm", &shared_memory(pod_dir, sandbox), "rw", "rprivate"),
     ];
-    mounts.extend(limits);
-    let taken =
-        |target: &str| spec.mounts.iter().any(|mount| mount.target.trim_end_matches('/') == target);
-    for file in POD_FILES {
-        let target = format!("/etc/{file}");
-        if !taken(&target) {
-            mounts.push(bind(&target, pod_dir.join(file), false));
-        }
-    }
-    if !spec.termination_path.is_empty() && spec.termination_path.starts_with('/') {
-        mounts.push(bind(&spec.termination_path, dir.join(TERMINATION_FILE), false));
+    if !has_mount_at(spec, cgroup::CGROUPS) {
+        mounts.extend(limits);
     }
     mounts.extend(spec.mounts.iter().map(|mount| {
         // A device stays writable on a read-only mount, but its owner and mode cannot be changed.
@@ -386,7 +400,7 @@ pub fn write_pod_files(dir: &Path, sandbox: &SandboxRecord) -> Result<(), String
     write_etc_files(dir, &sandbox.spec, &sandbox.ips).map_err(failed)
 }
 
-/// Writes the [`POD_FILES`].
+/// Writes the files that each container has in `/etc`.
 pub(super) fn write_etc_files(
     dir: &Path,
     pod: &SandboxSpec,
@@ -432,11 +446,11 @@ fn hostname(spec: &SandboxSpec) -> String {
 }
 
 fn resolv_conf(dns: &node::runtime::Dns) -> String {
-    let mut text: String =
-        dns.servers.iter().map(|server| format!("nameserver {server}\n")).collect();
+    let mut text = String::new();
     if !dns.searches.is_empty() {
         text += &format!("search {}\n", dns.searches.join(" "));
     }
+    text.extend(dns.servers.iter().map(|server| format!("nameserver {server}\n")));
     if !dns.options.is_empty() {
         text += &format!("options {}\n", dns.options.join(" "));
     }

@@ -48,9 +48,11 @@ pub fn resolve(spec: &ContainerSpec, image: &Image) -> Result<(u32, u32, Vec<u32
         }
     };
     if spec.must_not_be_root && user == 0 {
-        return Err(RuntimeError::Config(
-            "container has runAsNonRoot and image will run as root".into(),
-        ));
+        let message = match spec.user {
+            Some(_) => "container's runAsUser breaks non-root policy",
+            None => "container has runAsNonRoot and image will run as root",
+        };
+        return Err(RuntimeError::Config(message.into()));
     }
 
     // Never empty: without groups of its own a process would keep those of the agent.

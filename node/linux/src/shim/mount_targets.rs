@@ -23,6 +23,7 @@ pub(super) fn check(rootfs: &Path, shm: &Path, spec: &ContainerSpec) -> Result<(
     let mut tree = Tree { mounts: vec![("/".into(), Some(rootfs))] };
     tree.mounts.extend(["/dev", "/proc", "/sys"].map(|path| (path.into(), None)));
     tree.mounts.push(("/dev/shm".into(), Some(shm)));
+    // Only an agent of version 0.1.0 leaves this file out of the mounts, and mounts it first.
     let termination = Mount { target: spec.termination_path.clone(), ..Mount::default() };
     let has_termination = spec.termination_path.starts_with('/');
     for mount in has_termination.then_some(&termination).into_iter().chain(&spec.mounts) {

@@ -8,6 +8,8 @@ use std::path::Path;
 // linux/mount.h
 const MOVE_MOUNT_F_EMPTY_PATH: libc::c_uint = 0x04;
 const MOVE_MOUNT_T_SYMLINKS: libc::c_uint = 0x10;
+const MOVE_MOUNT_T_EMPTY_PATH: libc::c_uint = 0x40;
+const MOVE_MOUNT_SET_GROUP: libc::c_uint = 0x100;
 const MOUNT_ATTR_RDONLY: u64 = 1;
 const MOUNT_ATTR_IDMAP: u64 = 0x10_0000;
 
@@ -32,6 +34,29 @@ pub(super) fn make_read_only(copy: &OwnedFd) -> nix::Result<()> {
 /// Makes the top mount of a copy show each owner as the user with that id in the namespace `users`.
 pub(super) fn map_ids(copy: &OwnedFd, users: &std::fs::File) -> nix::Result<()> {
     set_attributes(copy, [MOUNT_ATTR_IDMAP, 0, 0, users.as_raw_fd().unsigned_abs().into()])
+}
+
+/// Takes the top mount of a copy out of its peer group, so that no mount propagates from it.
+pub(super) fn make_private(copy: &OwnedFd) -> nix::Result<()> {
+    set_attributes(copy, [0, 0, libc::MS_PRIVATE, 0])
+}
+
+/// Puts a private mount into the peer group of another one of its directory. It needs Linux 5.15.
+pub(super) fn join_peer_group(private: &OwnedFd, peer: &OwnedFd) -> nix::Result<()> {
+    let flags = MOVE_MOUNT_SET_GROUP | MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH;
+    let empty = c"".as_ptr();
+    // SAFETY: the call reads two C strings.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_move_mount,
+            peer.as_raw_fd(),
+            empty,
+            private.as_raw_fd(),
+            empty,
+            flags,
+        )
+    };
+    Errno::result(result).map(drop)
 }
 
 /// `attributes` is a `struct mount_attr`.

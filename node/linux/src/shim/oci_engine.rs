@@ -179,6 +179,9 @@ impl OciEngine {
         // An absent limit would stay as it is.
         resources["cpu"]["quota"] = limits.cpu_quota.unwrap_or(-1).into();
         resources["memory"]["limit"] = limits.memory_bytes.unwrap_or(-1).into();
+        if self.sandbox.limits_swap {
+            resources["memory"]["swap"] = resources["memory"]["limit"].clone();
+        }
 
         let scratch = Scratch::create(&self.dir)?;
         let file = scratch.0.join("resources.json");

@@ -52,6 +52,10 @@ pub struct SandboxRecord {
     pub netns: Option<PathBuf>,
     /// The sandbox was stopped, and no container may start in it again.
     pub stopped: bool,
+    /// A container cannot exceed its memory limit by swapping. This is false if the kernel does not
+    /// count swap, and for a shim of version 0.1.0, which could not resize such a container.
+    #[serde(default)]
+    pub limits_swap: bool,
 }
 
 impl SandboxRecord {

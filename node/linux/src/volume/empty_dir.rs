@@ -11,7 +11,7 @@ use std::path::Path;
 /// it.
 const STICKY: u32 = 0o1000;
 
-/// Creates an emptyDir volume.
+/// Creates an emptyDir volume. One in memory is no larger than `memory_bytes_max`.
 ///
 /// # Errors
 /// If the medium is unsupported, the size limit is invalid, or a system call fails.
@@ -19,6 +19,7 @@ pub(super) fn make(
     mount_point: &Path,
     empty: &EmptyDir,
     group: Option<u32>,
+    memory_bytes_max: Option<u64>,
 ) -> Result<(), VolumeError> {
     let fresh = std::fs::symlink_metadata(mount_point).is_err();
     let made = || directory(mount_point, group).at(mount_point);
@@ -26,6 +27,7 @@ pub(super) fn make(
         "" => Ok(made()?),
         "Memory" => {
             let limit = empty.size_limit.as_ref().map(bytes).transpose()?;
+            let limit = limit.into_iter().chain(memory_bytes_max).filter(|bytes| *bytes > 0).min();
             made()?;
             if mount::is_root()
                 && !mount::mounted(mount_point)?

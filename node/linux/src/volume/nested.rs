@@ -8,7 +8,7 @@ use node::pod::spec::Volume;
 use node::runtime::Mount;
 use node::volume::{SubPathError, VolumeError};
 use std::collections::BTreeMap;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 /// One of a container's mounts, with its volume.
 pub(super) struct MountedVolume<'a> {
@@ -23,7 +23,7 @@ pub(super) struct MountedVolume<'a> {
 /// image is never changed, so it must have the mount point already.
 pub(super) fn make_mount_points(mounts: &[MountedVolume<'_>]) -> Result<(), VolumeError> {
     let by_target: BTreeMap<PathBuf, _> =
-        mounts.iter().map(|one| (clean(&one.mount.target), one)).collect();
+        mounts.iter().map(|one| (one.mount.clean_target(), one)).collect();
     for (target, inner) in &by_target {
         let mut parents = target.ancestors().skip(1).take(VOLUME_DEPTH_MAX);
         let around = parents
@@ -48,19 +48,4 @@ fn make(outer: &MountedVolume<'_>, path: &Path, kind: PointKind) -> Result<(), S
         subpath::make_mount_point(source, path, kind)?;
     }
     Ok(())
-}
-
-/// The absolute path without `.` and `..`.
-pub(super) fn clean(target: &str) -> PathBuf {
-    let mut path = PathBuf::from("/");
-    for component in Path::new(target).components() {
-        match component {
-            Component::Normal(name) => path.push(name),
-            Component::ParentDir => {
-                path.pop();
-            }
-            Component::RootDir | Component::CurDir | Component::Prefix(_) => {}
-        }
-    }
-    path
 }

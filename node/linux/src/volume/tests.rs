@@ -424,9 +424,9 @@ fn a_sub_path_cannot_leave_its_volume() {
         ("e", "../m", "", "must not contain '..'"),
         ("e", "a/../../m", "", "must not contain '..'"),
         ("e", "/etc", "", "absolute path"),
-        ("e", "", "$(NONE)/x", "missing value for \"NONE\""),
+        ("e", "", "$(NONE)/x", "missing value for NONE"),
         ("e", "", "../$(POD)", "must not contain '..'"),
-        ("e", "", "$(EMPTY)", "missing value for \"EMPTY\""),
+        ("e", "", "$(EMPTY)", "missing value for EMPTY"),
         ("other", "", "", "has no volume"),
     ];
     for (volume, sub_path, expression, expected) in table {
@@ -559,4 +559,13 @@ fn a_log_is_linked_under_the_name_that_collectors_parse_until_it_is_removed() {
 
     fixture.volumes.remove_logs(&logs).expect("removed");
     assert!(links().is_empty() && !logs.exists());
+}
+
+#[test]
+fn a_volume_without_its_source_does_not_keep_the_next_one_outdated() {
+    let fixture = Fixture::new();
+    let volumes = ["deleted", "m"].map(|name| json!({"name": name, "configMap": {"name": name}}));
+    let pod = pod(json!(volumes), json!([]), json!({}));
+    assert!(fixture.volumes.make(&pod, &sources(json!({"a": "new"}))).is_err());
+    assert_eq!(text(&fixture.of("m/a")), "new");
 }

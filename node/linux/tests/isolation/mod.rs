@@ -357,11 +357,16 @@ pub(super) async fn propagation(fixture: &RuntimeFixture, runtime: &dyn Runtime)
         propagation,
         ..Mount::default()
     });
-    let script = "mount -t tmpfs x /both/in && : > /both/in/made; until [ -e /from/out/made ]; do \
+    // The container sees a volume within the shared one.
+    let inner = fixture.dir().join("inner");
+    std::fs::create_dir_all(inner.join("own")).expect("made");
+    let mut mounts = Vec::from(mounts);
+    mounts.push(Mount { source: inner, target: "/both/inner".into(), ..Mount::default() });
+    let script = "[ -e /both/inner/own ] && \
+        mount -t tmpfs x /both/in && : > /both/in/made; until [ -e /from/out/made ]; do \
         sleep 0.05; done; \
         [ -e /none/out/made ] || echo private";
-    let spec =
-        ContainerSpec { mounts: mounts.into(), privileged: true, ..shell(fixture, "c", script) };
+    let spec = ContainerSpec { mounts, privileged: true, ..shell(fixture, "c", script) };
     let made = runtime.create(&id, spec).await.expect("creates");
     runtime.start(&made).await.expect("starts");
     // A timeout must not panic here, because the mounts would stay.
@@ -372,15 +377,17 @@ pub(super) async fn propagation(fixture: &RuntimeFixture, runtime: &dyn Runtime)
         rt::sleep(Duration::from_millis(25)).await;
     }
     let seen = source.join("in/made").exists();
+    let has_leaked = source.join("inner/own").exists();
     mount(Some("x"), &source.join("out"), Some("tmpfs"), MsFlags::empty(), none).expect("mounts");
     std::fs::write(source.join("out/made"), "").expect("writes");
     let done = until(runtime, &uid, "ends", |view| view.containers[0].end.is_some()).await;
     let log = std::fs::read_to_string(&done.containers[0].log).expect("a log");
     runtime.remove_sandbox(&id).await.expect("removes");
-    for namespace in [source.join("in"), source.join("out"), source] {
+    for namespace in [source.join("in"), source.join("inner"), source.join("out"), source] {
         let _ = umount2(&namespace, MntFlags::MNT_DETACH);
     }
     assert!(seen && log.ends_with(" stdout F private\n"), "{seen} {log}");
+    assert_eq!(has_leaked, runtime.info().name == "cri", "only containerd lets that volume out");
 }
 
 #[tokio::test]

@@ -24,11 +24,13 @@ pub(crate) struct ProbeTarget<'a> {
 pub(crate) enum ProbeError {
     #[error("no answer within {} s", .0.as_secs())]
     Timeout(Duration),
-    #[error("the probe's port is not one of the container's")]
+    #[error("the port is not one of the container's")]
     UnknownPort,
     #[error("{0}")]
     TooLarge(String),
-    #[error("command exited with {code}: {output}")]
+    /// As with a kubelet, only the Event of a probe shows the output, because that of a hook may
+    /// contain secrets.
+    #[error("command exited with {code}")]
     Exit { code: i32, output: String },
     #[error("dial tcp {host}:{port}: {source}")]
     Tcp { host: String, port: u16, source: std::io::Error },
@@ -82,7 +84,11 @@ pub(crate) async fn run_hook(target: ProbeTarget<'_>, hook: &Handler) -> Result<
         return Ok(());
     }
     if let Some(exec) = &hook.exec {
-        target.exec(exec.command.clone()).await?;
+        let result = target.exec(exec.command.clone()).await;
+        if let Err(ProbeError::Exit { code, output }) = &result {
+            tracing::info!(container = target.id, code, output, "the command of a hook failed");
+        }
+        result?;
     } else if let Some(get) = &hook.http_get {
         target.get(get, "kube-lifecycle").await?;
     } else if let Some(socket) = &hook.tcp_socket {
@@ -99,11 +105,8 @@ impl ProbeTarget<'_> {
         if done.code == 0 {
             return Ok(());
         }
-        let output = if done.stdout.is_empty() { &done.stderr } else { &done.stdout };
-        Err(ProbeError::Exit {
-            code: done.code,
-            output: String::from_utf8_lossy(output).trim().into(),
-        })
+        let output = [done.stdout, done.stderr].concat();
+        Err(ProbeError::Exit { code: done.code, output: String::from_utf8_lossy(&output).into() })
     }
 
     async fn get(self, get: &HttpGet, agent: &str) -> Result<http::Response, ProbeError> {

@@ -1,9 +1,11 @@
 //! Converts a pod and its containers into the runtime's sandbox and container specs (kubelet:
 //! `kuberuntime`). Pure.
 use crate::agent::resolver::{self, PodDefaults};
+use crate::limits::NODE_CRITICAL_PRIORITY;
 use crate::pod::plan::RunCounts;
 use crate::pod::resources::{
-    Qos, container_limits, memory_bytes, overhead, pod_limits, qos, total_limits,
+    Qos, container_limits, memory_bytes, overhead, pod_limits, qos, requested_by_containers,
+    total_limits,
 };
 use crate::pod::spec::{Container, Pod, SecurityProfile};
 use crate::pod::sysctl;
@@ -201,7 +203,8 @@ pub(crate) fn container(
         termination_path: match container.termination_message_path.as_deref() {
             // Charts name this device to have no message. A file must not replace it.
             None | Some("/dev/null") => "/dev/termination-log".into(),
-            Some(path) => path.into(),
+            Some("") => String::new(),
+            Some(path) => format!("/{}", path.trim_start_matches('/')),
         },
         termination_log: container.termination_message_policy == "FallbackToLogsOnError",
         log_path: PathBuf::from(&container.name).join(format!("{}.log", start.counts.attempt)),
@@ -220,14 +223,31 @@ fn profile(requested: &SecurityProfile) -> Confinement {
 /// Returns the container's `oom_score_adj` (kubelet: `GetContainerOOMScoreAdjust`).
 fn oom_score(pod: &Pod, container: &Container, memory: u64) -> i32 {
     match qos(pod) {
+        _ if pod.spec.priority >= NODE_CRITICAL_PRIORITY => -997,
         Qos::Guaranteed => -997,
         Qos::BestEffort => 1_000,
         Qos::Burstable => {
-            let requested = memory_bytes(&container.resources.requests).unwrap_or(0);
+            let requested = protected_memory(pod, container);
             let share = requested.saturating_mul(1_000).checked_div(memory).unwrap_or(0).min(998);
             (1_000 - i32::try_from(share).unwrap_or(998)).clamp(3, 999)
         }
     }
+}
+
+/// Returns the bytes of requested memory that lower the container's OOM score.
+fn protected_memory(pod: &Pod, container: &Container) -> u64 {
+    let spec = &pod.spec;
+    let request = |container: &Container| memory_bytes(&container.resources.requests).unwrap_or(0);
+    let mut own = request(container);
+    // A sidecar must not be killed before the containers that need it.
+    if container.is_sidecar() {
+        own = own.max(spec.containers.iter().map(request).min().unwrap_or(0));
+    }
+
+    // The containers share equally what only the pod has requested.
+    let of_pod = memory_bytes(&spec.resources.requests).unwrap_or(0);
+    let rest = of_pod.saturating_sub(requested_by_containers(pod, "memory"));
+    own.saturating_add(rest / (spec.init_containers.len() + spec.containers.len()) as u64)
 }
 
 #[cfg(test)]

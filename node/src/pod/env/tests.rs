@@ -31,8 +31,7 @@ fn variables(spec: Value, container: Value) -> Result<Vec<(String, String)>, Str
         node_name: "n1".into(),
         host_ip: "192.0.2.1".into(),
         pod_ips: vec!["10.244.200.5".into()],
-        cpu_milli: 2_000,
-        memory_bytes: 1 << 30,
+        allocatable: serde_json::from_value(json!({"cpu": "2", "memory": "1Gi"})).expect("amounts"),
         ..Sources::default()
     };
     resolve(&pod, &pod.spec.containers[0], &sources)
@@ -106,7 +105,7 @@ fn missing_sources_are_errors() {
         ),
         (
             json!([{"name": "A", "valueFrom": {"secretKeyRef": {"name": "s", "key": "z"}}}]),
-            "couldn't find key z in secret d/s",
+            "couldn't find key z in Secret d/s",
         ),
         (
             json!([{"name": "A", "valueFrom": {"fieldRef": {"fieldPath": "spec.secrets"}}}]),

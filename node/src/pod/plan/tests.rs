@@ -324,16 +324,10 @@ fn an_unhealthy_container_is_stopped_and_an_old_run_removed() {
     );
     assert_eq!(actions[1], Action::Discard { id: "a0".into() });
     let probe = pod.spec.containers[0].liveness_probe.clone().expect("there");
-    probe::record(
-        &probe,
-        &mut observed.probes_mut("a", "a2").liveness,
-        false,
-        "refused",
-        Millis(4),
-    );
+    probe::record(&probe, &mut observed.probes_mut("a", "a2").liveness, false, Millis(4));
     assert!(matches!(
         &plan(&pod, &observed, Millis(5)).actions[0],
-        Action::Stop { id, reason, .. } if id == "a2" && reason.contains("refused")
+        Action::Stop { id, reason, .. } if id == "a2" && reason.contains("failed liveness")
     ));
 }
 
@@ -465,13 +459,7 @@ fn a_probe_has_its_own_grace_period_and_readiness_is_probed_while_stopping() {
     let mut observed =
         with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: Millis(0) })]);
     let probe = pod.spec.containers[0].liveness_probe.clone().expect("there");
-    probe::record(
-        &probe,
-        &mut observed.probes_mut("a", "a0").liveness,
-        false,
-        "refused",
-        Millis(0),
-    );
+    probe::record(&probe, &mut observed.probes_mut("a", "a0").liveness, false, Millis(0));
     let readiness =
         Action::Probe { container: "a".into(), id: "a0".into(), kind: ProbeKind::Readiness };
     let failed_probe = plan(&pod, &observed, Millis(20_000)).actions;
@@ -716,8 +704,41 @@ fn a_new_image_replaces_a_running_container_and_ends_its_back_off() {
     let actions = plan(&one(), &running, Millis(9)).actions;
     assert!(matches!(actions[..], [Action::Stop { .. }]), "{actions:?}");
     let once = pod(json!({"restartPolicy": "Never", "containers": [{"name": "a", "image": "i"}]}));
-    assert_eq!(plan(&once, &running, Millis(9)).actions, []);
+    assert_eq!(plan(&once, &running, Millis(9)).actions, actions);
 
-    let stopped = with(up(), "a", vec![old(exited(1, 5))]);
+    let mut stopped = with(up(), "a", vec![old(exited(1, 5))]);
     assert_eq!(plan(&one(), &stopped, Millis(9)).actions, [start("a", 5, 0)]);
+    // Under the policy Never, only a container that the agent has stopped gets the new image.
+    assert_eq!(stage(&once, &stopped, Millis(9)), Stage::Done { failed: true });
+    backoff::note_stop(&once, &mut stopped, "a");
+    assert_eq!(plan(&once, &stopped, Millis(9)).actions, [start("a", 5, 0)]);
+}
+
+#[test]
+fn a_restarted_sidecar_must_pass_its_startup_probe_again() {
+    let probe = json!({"tcpSocket": {"port": 1}, "initialDelaySeconds": 9});
+    let side = json!({"name": "side", "restartPolicy": "Always", "startupProbe": probe});
+    let pod = pod(json!({"initContainers": [side], "containers": [{"name": "a"}]}));
+    let run = attempt("side", 1, 1, ContainerState::Running { since: Millis(0) });
+    let mut observed = with(up(), "side", vec![run]);
+    for (passed, actions) in [("side0", 0), ("side1", 1)] {
+        observed.probes_mut("side", passed).startup.verdict = Some(true);
+        assert_eq!(plan(&pod, &observed, Millis(1)).actions.len(), actions, "{passed}");
+    }
+}
+
+#[test]
+fn readiness_is_probed_while_the_volumes_cannot_be_set_up_again() {
+    let pod = pod(json!({"containers": [{"name": "a", "readinessProbe": {"tcpSocket": {}}}]}));
+    let run = attempt("a", 0, 0, ContainerState::Running { since: Millis(0) });
+    let observed = Observed { volumes_ready: false, ..with(up(), "a", vec![run]) };
+    let actions = plan(&pod, &observed, Millis(1)).actions;
+    assert!(matches!(actions[..], [Action::Probe { .. }, Action::Volumes]), "{actions:?}");
+}
+
+#[test]
+fn a_sandbox_that_keeps_failing_is_retried_every_ten_seconds() {
+    let mut observed = Observed { sandbox: None, ..up() };
+    observed.failures.insert(ActionKey::Sandbox, Failure { count: 99, ..Failure::default() });
+    assert_eq!(plan(&one(), &observed, Millis(1)).wake_at, Some(Millis(10_000)));
 }

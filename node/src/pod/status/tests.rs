@@ -457,3 +457,15 @@ fn a_restart_counts_only_when_the_container_has_started() {
         assert_eq!(status["containerStatuses"][0]["restartCount"], count);
     }
 }
+
+#[test]
+fn a_pod_is_neither_pending_nor_ended_while_the_run_with_a_new_image_is_created() {
+    let pod = pod(json!({"restartPolicy": "Never", "containers": [{"name": "a", "image": "i"}]}));
+    let mut observed = up();
+    let runs = vec![attempt(0, 0, exited(0, 5)), attempt(1, 0, ContainerState::Created)];
+    observed.containers.insert("a".into(), runs);
+    observed.outdated_runs.insert("a".into(), "id0".into());
+    let status = generate(&pod, &observed, None, &host(), Millis(9));
+    assert_eq!(status["phase"], "Running");
+    assert!(status["containerStatuses"][0]["state"]["waiting"].is_object(), "{status}");
+}

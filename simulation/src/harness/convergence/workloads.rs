@@ -10,7 +10,12 @@ use store::view::View;
 /// Returns the objects that have not converged: tainted nodes, terminating namespaces, unready
 /// workloads and pods.
 pub(crate) fn unconverged(view: &View) -> BTreeSet<Uid> {
-    let unconverged = |object: &&Object| match &*object.key.resource {
+    view.all().filter(|object| is_unconverged(view, object)).map(|object| object.uid).collect()
+}
+
+/// Applies the check of the object's kind.
+fn is_unconverged(view: &View, object: &Object) -> bool {
+    match &*object.key.resource {
         "nodes" => !ready(object),
         "namespaces" => object.facet.deleting.is_some(),
         "deployments.apps" => {
@@ -22,8 +27,7 @@ pub(crate) fn unconverged(view: &View) -> BTreeSet<Uid> {
         "persistentvolumes" => awaits_reclaim(object),
         "pods" => is_unconverged_pod(object),
         _ => in_deleted_namespace(view, object),
-    };
-    view.all().map(|object| &**object).filter(unconverged).map(|object| object.uid).collect()
+    }
 }
 
 /// Returns whether a pod has neither terminated, nor runs and is ready.

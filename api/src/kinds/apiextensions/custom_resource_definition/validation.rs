@@ -13,8 +13,13 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// Internal storage resources, whose names no CRD may use.
-const RESERVED: [&str; 3] =
-    [model::cluster::RESOURCE, "ingresshosts.rutter.dev", "nodeports.rutter.dev"];
+const RESERVED: [&str; 5] = [
+    model::cluster::RESOURCE,
+    "memories.rutter.dev",
+    "bindreviews.rutter.dev",
+    "ingresshosts.rutter.dev",
+    "nodeports.rutter.dev",
+];
 
 pub(crate) fn validate(value: &Value, errors: &mut FieldErrors) {
     let spec = &value["spec"];

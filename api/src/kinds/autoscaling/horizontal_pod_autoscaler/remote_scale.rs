@@ -1,10 +1,9 @@
 //! The scale of a target on an aggregated API server. A controller reads and writes only the log,
-//! so the leader copies between that server and an annotation of the autoscaler.
+//! so the leader copies between that server and the autoscaler's memory.
+use crate::controller_memory::TARGET_SCALE;
 use crate::typed::autoscaling_v2::HorizontalPodAutoscaler;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-
-const ANNOTATION: &str = "rutter.dev/target-scale";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RemoteScale {
@@ -22,12 +21,12 @@ impl RemoteScale {
     #[must_use]
     pub fn read(autoscaler: HorizontalPodAutoscaler<'_>) -> Option<Self> {
         let metadata = autoscaler.metadata();
-        let scale: Self = serde_json::from_str(metadata.annotations().get(ANNOTATION)?).ok()?;
+        let scale: Self = serde_json::from_str(metadata.annotations().get(TARGET_SCALE)?).ok()?;
         (scale.generation == metadata.generation()).then_some(scale)
     }
 
     pub fn write(&self, autoscaler: &mut Value) {
         let annotations = HorizontalPodAutoscaler::FIELD.metadata().annotations();
-        annotations.insert(autoscaler, ANNOTATION, json!(self).to_string());
+        annotations.insert(autoscaler, TARGET_SCALE, json!(self).to_string());
     }
 }

@@ -1,11 +1,13 @@
 //! Binds a stored pod to a node without decoding the pod. The scheduler does this thousands of
 //! times a second.
+use super::conditions::mark_scheduled;
 use crate::admission::pod_topology_labels::LABELS;
 use model::command::{Change, Condition, Write};
 use model::limits::OBJECT_BYTES_MAX;
 use model::object::edit::{self, Edit};
 use model::object::{Object, raw};
 use model::revision::Millis;
+use serde_json::{Value, json};
 use std::sync::Arc;
 
 const NODE_NAME: &str = "spec.nodeName";
@@ -43,6 +45,25 @@ pub fn bind(pod: &Object, node: &Object, now: Millis) -> Option<Write> {
         condition: Condition::Revision(pod.revision),
         change: Change::Put(body),
     })
+}
+
+/// Gives a decoded pod its node, and the labels and annotations of `binding`.
+pub fn assign(pod: &mut Value, binding: &Value, node: &str, now: Millis) {
+    pod["spec"]["nodeName"] = node.into();
+    for field in ["annotations", "labels"] {
+        for (key, value) in
+            binding["metadata"].get(field).and_then(Value::as_object).into_iter().flatten()
+        {
+            // Existing labels are not overwritten.
+            if field == "annotations" || pod["metadata"][field][key].is_null() {
+                pod["metadata"][field][key] = value.clone();
+            }
+        }
+    }
+    if !pod["status"].is_object() {
+        pod["status"] = json!({"phase": "Pending"});
+    }
+    mark_scheduled(pod, now);
 }
 
 /// Whether the change from `old` to `new` bound a pod. Only a binding can set the node of an

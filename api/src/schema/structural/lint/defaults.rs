@@ -13,7 +13,7 @@ pub(super) fn check(node: &SchemaNode, path: &str, errors: &mut FieldErrors) {
         if pruned != *default {
             errors.invalid(at.as_str(), default, "must not have unknown fields");
         }
-        check::at_path(node, default, &at, errors);
+        check::validate(node, default, None, &at, errors);
     }
     if let Some(inner) = &node.items {
         check(inner, &format!("{path}.items"), errors);

@@ -3,6 +3,7 @@ use super::super::seccomp::LOCAL_PROFILES;
 use super::super::{cgroup, oci, termination};
 use super::messages as cri;
 use crate::limits::{CRI_ANNOTATION_BYTES_MAX, CRI_SANDBOX_BYTES_MAX};
+use crate::runtime::mounts::with_pod_files;
 use model::revision::Millis;
 use node::pod::resources::Limits;
 use node::runtime::{
@@ -134,18 +135,6 @@ pub(super) fn container(
     spec: &ContainerSpec,
     extra: &ContainerFiles,
 ) -> Result<cri::ContainerConfig, SystemError> {
-    let mut mounts = Vec::new();
-    let mut bind = |target: &str, source: &Path, readonly: bool, propagation: i32| {
-        let container_path = target.to_owned();
-        let host_path = source.display().to_string();
-        mounts.push(cri::CriMount { container_path, host_path, readonly, propagation });
-    };
-    for file in oci::POD_FILES {
-        let target = format!("/etc/{file}");
-        if !spec.mounts.iter().any(|mount| mount.target.trim_end_matches('/') == target) {
-            bind(&target, &extra.etc.join(file), false, 0);
-        }
-    }
     let mut annotations = BTreeMap::from([
         (LEVEL.to_owned(), spec.level.to_string()),
         (ROUND.to_owned(), spec.round.to_string()),
@@ -154,7 +143,6 @@ pub(super) fn container(
         (LIMITS.to_owned(), serde_json::to_string(&spec.limits()).unwrap_or_default()),
     ]);
     if let Some(last) = &extra.termination_file {
-        bind(&spec.termination_path, last, false, 0);
         annotations.insert(TERMINATION_FILE.into(), last.display().to_string());
     }
     if spec.termination_log {
@@ -163,13 +151,20 @@ pub(super) fn container(
     if spec.tty {
         annotations.insert(TTY.into(), "true".into());
     }
-    for mount in spec.mounts.iter().filter(|mount| !mount.device) {
+    let all = with_pod_files(spec, &extra.etc, extra.termination_file.as_deref());
+    let mut mounts = Vec::new();
+    for mount in all.into_iter().filter(|mount| !mount.device) {
         let propagation = match mount.propagation {
             Propagation::None => cri::PROPAGATION_PRIVATE,
             Propagation::HostToContainer => cri::PROPAGATION_FROM_HOST,
             Propagation::Bidirectional => cri::PROPAGATION_BOTH_WAYS,
         };
-        bind(&mount.target, &mount.source, mount.read_only, propagation);
+        mounts.push(cri::CriMount {
+            container_path: mount.target,
+            host_path: mount.source.display().to_string(),
+            readonly: mount.read_only,
+            propagation,
+        });
     }
     for (name, value) in spec.devices.iter().flat_map(|grant| grant.annotations.clone()) {
         annotations.entry(name).or_insert(value);
