@@ -15,7 +15,10 @@ find / \( -path /proc -o -path /sys -o -name observe \) -prune -o -type f -size 
   -exec grep -H '' {} +
 
 echo "== process"
-grep -E '^(Umask|[UG]id|Groups|Sig(Blk|Ign)|Cap...|NoNewPrivs|Seccomp):' /proc/$$/status
+grep -E '^(Umask|[UG]id|Groups|SigBlk|Cap...|NoNewPrivs|Seccomp):' /proc/$$/status
+# Only the signals 1 to 28 count. Under `make`, containerd inherits that the C library's signal 32
+# is ignored, and passes that on to its containers.
+sed -nE 's/^(SigIgn:.).{9}/\1/p' /proc/$$/status
 sed 's/  /:/' /proc/$$/limits
 printf 'arguments:[%s]\n' "$@"
 echo "directory:$PWD"
