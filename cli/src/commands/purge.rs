@@ -5,7 +5,8 @@ use crate::directory::folders;
 use crate::failure::{Failure, Output};
 use crate::output;
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Purge {
@@ -32,8 +33,9 @@ pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
         )
     })?;
     let below = folders(&flags.dir.join("nodes"))?;
-    for node in std::iter::once(flags.dir.clone()).chain(below) {
-        let purged = node_linux::agent::purge(&node, &binary).await;
+    let nodes: Vec<PathBuf> = std::iter::once(flags.dir.clone()).chain(below).collect();
+    for node in &nodes {
+        let purged = node_linux::agent::purge(node, &binary).await;
         removed.extend(purged.map_err(|error| {
             Failure::new(
                 format!("{}: {error}", node.display()),
@@ -41,6 +43,7 @@ pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
             )
         })?);
     }
+    nodes.iter().try_for_each(|node| require_no_foreign_mount(node))?;
     output::print(output, &json!({"removed": removed}), |result| {
         let removed: Vec<&str> =
             result["removed"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
@@ -51,4 +54,21 @@ pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
         }
     });
     Ok(())
+}
+
+/// Fails if something is mounted in a local volume. People delete the directory after a purge, and
+/// would then delete those files too. The mount may be their own, so it is left to them.
+fn require_no_foreign_mount(node: &Path) -> Result<(), Failure> {
+    let mounts = node_linux::volume::mounts_in_local_volumes(node)
+        .map_err(|error| Failure::new(error, "purge as the user who ran the node"))?;
+    if mounts.is_empty() {
+        return Ok(());
+    }
+    let paths: BTreeSet<String> = mounts.iter().map(|path| path.display().to_string()).collect();
+    let paths = Vec::from_iter(paths).join(", ");
+    Err(Failure::new(
+        format!("the pods are removed, but these are still mounted in volumes: {paths}"),
+        "do not delete the directory yet; for the outermost path, run `mount --make-rslave PATH && \
+         umount --lazy PATH` and purge again, because a plain umount can reach the host's mounts",
+    ))
 }

@@ -1,7 +1,9 @@
 //! Removes a directory tree, or changes its group. A pod or an image decides how deep the tree is,
 //! so nothing here is recursive. A container may change the tree meanwhile, so every step goes
-//! through an open handle and no symlink is followed. It also has the helpers that tell a missing
-//! file from an unreadable one.
+//! through an open handle and no symlink is followed. Nor is a mount entered: a privileged pod can
+//! leave one in a volume, and its files belong to somebody else.
+//!
+//! This module also has the helpers that tell a missing file from an unreadable one.
 use crate::context::Context as _;
 use crate::limits::{REMOVAL_DEPTH_MAX, VOLUME_DEPTH_MAX};
 use nix::fcntl::OFlag;
@@ -40,6 +42,7 @@ pub(crate) fn set_group(root: &Path, group: u32) -> io::Result<()> {
         return root.set_group(group);
     }
 
+    let mount = root.mount_id()?;
     let mut levels = vec![Level::list(root)?];
     while let Some(mut level) = levels.pop() {
         let Some(entry) = level.entries.next().transpose()? else {
@@ -53,6 +56,10 @@ pub(crate) fn set_group(root: &Path, group: u32) -> io::Result<()> {
             )));
         }
         ignore_missing(Handle::open(&entry.path()).and_then(|file| {
+            let is_done = !file.meta.is_dir() && has_group(&file.meta, group);
+            if is_done || file.mount_id()? != mount {
+                return Ok(());
+            }
             if !file.meta.is_dir() {
                 return file.set_group(group);
             }
@@ -128,7 +135,8 @@ fn group_mode(meta: &Metadata) -> u32 {
 /// Removes the content of `root` down to `REMOVAL_DEPTH_MAX` levels. Deeper directories move to
 /// `root`. Returns their number.
 fn remove_upper_levels(root: &Path) -> io::Result<usize> {
-    let root = Handle::open_for_removal(root)?;
+    let root = Handle::open(root)?.prepare_removal()?;
+    let mount = root.mount_id()?;
     let top = root.path();
     let mut moved = 0;
     let mut levels = vec![Level::list(root)?];
@@ -144,7 +152,13 @@ fn remove_upper_levels(root: &Path) -> io::Result<usize> {
             if !kind.is_dir() {
                 return fs::remove_file(entry.path());
             }
-            let directory = Handle::open_for_removal(&entry.path())?;
+            let directory = Handle::open(&entry.path())?;
+            if directory.mount_id()? != mount {
+                let name = entry.file_name();
+                let what = format!("a file system is mounted at {name:?} within it; unmount it");
+                return Err(io::Error::new(ErrorKind::ResourceBusy, what));
+            }
+            let directory = directory.prepare_removal()?;
             if levels.len() < REMOVAL_DEPTH_MAX {
                 return Level::list(directory).map(|level| levels.push(level));
             }
@@ -170,17 +184,24 @@ impl Handle {
         Ok(Self { meta: file.metadata()?, file, opened_as: path.to_owned() })
     }
 
-    fn open_for_removal(path: &Path) -> io::Result<Self> {
-        let directory = Self::open(path)?;
-        if !directory.meta.is_dir() {
+    /// Identifies the mount that has the file (proc_pid_fdinfo(5)). The device would not do,
+    /// because a bind mount can have that of its parent.
+    fn mount_id(&self) -> io::Result<Option<String>> {
+        let facts = fs::read_to_string(format!("/proc/self/fdinfo/{}", self.file.as_raw_fd()))?;
+        Ok(facts.lines().find_map(|line| line.strip_prefix("mnt_id:")).map(str::to_owned))
+    }
+
+    /// Makes sure that this is a directory whose entries can be removed.
+    fn prepare_removal(self) -> io::Result<Self> {
+        if !self.meta.is_dir() {
             return Err(ErrorKind::NotADirectory.into());
         }
         // An agent without root cannot delete files in a read-only directory.
-        let mode = directory.meta.mode();
+        let mode = self.meta.mode();
         if mode & 0o700 != 0o700 {
-            fs::set_permissions(directory.path(), Permissions::from_mode(mode | 0o700))?;
+            fs::set_permissions(self.path(), Permissions::from_mode(mode | 0o700))?;
         }
-        Ok(directory)
+        Ok(self)
     }
 
     fn path(&self) -> PathBuf {

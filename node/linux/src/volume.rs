@@ -47,6 +47,20 @@ pub struct Directory {
     layout: Layout,
 }
 
+/// Lists the mounts within the local volumes of an agent's directory. A pod with `Bidirectional`
+/// propagation can leave one there. A disk for a whole volume, or for all, is not listed.
+///
+/// # Errors
+/// If the mounts cannot be read.
+pub fn mounts_in_local_volumes(agent_dir: &Path) -> Result<Vec<PathBuf>, VolumeError> {
+    let mut found = Vec::new();
+    for volume in tree::entries(&agent_dir.join(local::DIR))? {
+        let within = mount::below(&volume)?.into_iter().filter(|(_, is_volume)| !is_volume);
+        found.extend(within.map(|(path, _)| path));
+    }
+    Ok(found)
+}
+
 impl Directory {
     /// Uses the layout of the agent in `agent_dir`.
     #[must_use]

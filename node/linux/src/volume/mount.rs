@@ -123,23 +123,39 @@ pub(super) fn mounted(mount_point: &Path) -> Result<bool, SystemError> {
 /// # Errors
 /// If a mount remains.
 pub(super) fn unmount_below(dir: &Path) -> Result<(), VolumeError> {
-    let mounts = below(dir)?;
-    // A mount within a bind mount may be a copy of the machine's own, which must stay.
-    let above: BTreeSet<_> = mounts.iter().flat_map(|(path, _)| path.ancestors().skip(1)).collect();
-    for (outer, _) in mounts.iter().filter(|(path, _)| above.contains(path.as_path())) {
-        let none = None::<&str>;
-        match mount(none, outer, none, MsFlags::MS_SLAVE, none) {
-            Err(Errno::EINVAL | Errno::ENOENT) => {}
-            done => done.cannot_on("stop the propagation of", outer)?,
+    let mut mounts = below(dir)?;
+    // A path names only the top one of several mounts, so each round removes one layer.
+    while !mounts.is_empty() {
+        let paths: BTreeSet<&Path> = mounts.iter().map(|(path, _)| path.as_path()).collect();
+        let above: BTreeSet<&Path> =
+            paths.iter().flat_map(|path| path.ancestors().skip(1)).collect();
+        for path in &paths {
+            if path.ancestors().skip(1).any(|outer| paths.contains(outer)) {
+                // It is detached together with the outer mount.
+                continue;
+            }
+            // A mount within a bind mount may be a copy of the machine's own, which must stay.
+            if above.contains(path) {
+                stop_propagation(path)?;
+            }
+            detach(path)?;
         }
+
+        let left = below(dir)?;
+        if left.len() >= mounts.len() {
+            return Err(VolumeError::StillMounted(left[0].0.clone()));
+        }
+        mounts = left;
     }
-    // The table is in the order of mounting.
-    for (mount_point, _) in mounts.iter().rev() {
-        detach(mount_point)?;
-    }
-    match below(dir)?.first() {
-        Some((mount_point, _)) => Err(VolumeError::StillMounted(mount_point.clone())),
-        None => Ok(()),
+    Ok(())
+}
+
+/// Keeps the unmounts within this mount, at any depth, from reaching its peers.
+fn stop_propagation(mount_point: &Path) -> Result<(), SystemError> {
+    let none = None::<&str>;
+    match mount(none, mount_point, none, MsFlags::MS_SLAVE | MsFlags::MS_REC, none) {
+        Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
+        done => done.cannot_on("stop the propagation of", mount_point),
     }
 }
 

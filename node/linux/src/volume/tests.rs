@@ -525,6 +525,53 @@ fn mount_propagation_requires_a_shared_mount() {
     }
 }
 
+/// Bind-mounts a tree at a directory, which is created if necessary.
+fn bind_tree(source: &Path, target: &Path) {
+    use nix::mount::{MsFlags, mount};
+    std::fs::create_dir_all(target).expect("made");
+    let none = None::<&str>;
+    mount(Some(source), target, none, MsFlags::MS_BIND | MsFlags::MS_REC, none).expect("mounts");
+}
+
+#[test]
+fn unmounting_stacked_copies_of_a_tree_leaves_the_machines_own_mounts() {
+    if !require(&[Need::Mounts]) {
+        return;
+    }
+    let fixture = Fixture::new();
+    let [host, pod] = ["host", "pod"].map(|name| fixture.dir.path().join(name));
+    std::fs::create_dir_all(host.join("disk")).expect("made");
+    mount::share(&host).expect("shared");
+    mount::tmpfs(&host.join("disk"), 0o755, None, None).expect("mounts");
+    std::fs::write(host.join("disk/data"), "kept").expect("written");
+    // Each start of a container adds one copy.
+    for _ in 0..2 {
+        bind_tree(&host, &pod.join("inner"));
+    }
+
+    mount::unmount_below(&pod).expect("unmounts");
+    assert_eq!(mount::below(&pod).expect("listed"), []);
+    assert!(host.join("disk/data").exists());
+}
+
+#[test]
+fn a_mount_in_a_volume_is_reported_and_its_files_are_neither_changed_nor_removed() {
+    if !require(&[Need::Mounts]) {
+        return;
+    }
+    let fixture = Fixture::new();
+    let [host, volume] = ["host", "storage/v"].map(|name| fixture.dir.path().join(name));
+    std::fs::create_dir(&host).expect("made");
+    std::fs::write(host.join("data"), "kept").expect("written");
+    bind_tree(&host, &volume.join("sub/inner"));
+    assert_eq!(mounts_in_local_volumes(fixture.dir.path()).expect("listed").len(), 1);
+
+    tree::set_group(&volume, 4_242).expect("changes the group");
+    assert_eq!(volume.join("sub").metadata().expect("it exists").gid(), 4_242);
+    assert!(tree::remove(&volume).is_err());
+    assert_ne!(host.join("data").metadata().expect("it still exists").gid(), 4_242);
+}
+
 #[test]
 fn the_removal_of_a_pod_leaves_the_volumes_of_plug_ins_alone() {
     let fixture = Fixture::new();
