@@ -57,6 +57,10 @@ pub fn check(kind: &Kind, change: Change<'_>, effort: &Effort) -> Result<Vec<Str
     if !kind.stored() {
         return Ok(Vec::new());
     }
+    // Patterns can take seconds, so they must not run on a thread that serves other requests.
+    if kinds::custom::may_use_patterns(kind) && !effort.allows(cel::limits::EXPRESSION_COST_MAX) {
+        return Ok(Vec::new());
+    }
     let Change { old, new, subresource } = change;
     let strategy = kinds::strategy(kind);
     let mut errors = FieldErrors::default();

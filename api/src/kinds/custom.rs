@@ -57,6 +57,12 @@ fn validate(kind: &Kind, old: Option<&Value>, new: &Value, errors: &mut FieldErr
     validate_embedded(schema, old, new, errors);
 }
 
+/// Whether validating an object of this kind may compile or match the patterns of a schema.
+pub(crate) fn may_use_patterns(kind: &Kind) -> bool {
+    matches!(&kind.schema, Schema::Custom(schema) if schema.has_patterns())
+        || &*kind.resource == outline::DEFINITIONS
+}
+
 fn validate_status(kind: &Kind, old: &Value, new: &Value, errors: &mut FieldErrors) {
     let Schema::Custom(schema) = &kind.schema else { return };
     schema.check_status(new, old, errors);

@@ -29,7 +29,8 @@ pub struct Structural {
     definition: Bytes,
     /// The index in `spec.versions`.
     version: usize,
-    root: OnceLock<SchemaNode>,
+    /// The parsed schema, and whether it has a pattern.
+    root: OnceLock<(SchemaNode, bool)>,
     digest: OnceLock<blake3::Hash>,
 }
 
@@ -59,8 +60,16 @@ impl Structural {
     /// The schema of the object itself.
     #[must_use]
     pub fn root(&self) -> &SchemaNode {
-        // `lint` refuses a definition with any of these errors, so a stored one has none.
-        self.root.get_or_init(|| node::read(&self.source(), "", &mut FieldErrors::default()))
+        &self.parsed().0
+    }
+
+    /// Whether any string must match a pattern.
+    pub(crate) fn has_patterns(&self) -> bool {
+        self.parsed().1
+    }
+
+    fn parsed(&self) -> &(SchemaNode, bool) {
+        self.root.get_or_init(|| node::read_accepted(&self.source()))
     }
 
     /// Removes unknown fields and returns their paths. Also normalizes numbers as Go does.

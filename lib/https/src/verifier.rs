@@ -185,6 +185,20 @@ fn check_issuers(
     Ok(())
 }
 
+/// The extensions that Go's crypto/x509 accepts as critical (RFC 5280, section 4.2.1).
+const MAY_BE_CRITICAL: [&str; 10] = [
+    "2.5.29.15", // key usage
+    "2.5.29.17", // subject alternative name
+    "2.5.29.19", // basic constraints
+    "2.5.29.30", // name constraints
+    "2.5.29.31", // CRL distribution points
+    "2.5.29.32", // certificate policies
+    "2.5.29.33", // policy mappings
+    "2.5.29.36", // policy constraints
+    "2.5.29.37", // extended key usage
+    "2.5.29.54", // inhibit anyPolicy
+];
+
 /// Makes the checks that apply to each certificate of a chain.
 fn check_certificate(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Error> {
     let validity = certificate.validity();
@@ -201,7 +215,7 @@ fn check_certificate(certificate: &X509Certificate<'_>, now: UnixTime) -> Result
         return Err(refuse(certificate, "has a negative serial number"));
     }
     for extension in certificate.extensions() {
-        if extension.critical && extension.parsed_extension().unsupported() {
+        if extension.critical && !MAY_BE_CRITICAL.contains(&&*extension.oid.to_id_string()) {
             let problem = format!("has the unknown critical extension {}", extension.oid);
             return Err(refuse(certificate, &problem));
         }

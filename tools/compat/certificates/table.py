@@ -46,6 +46,7 @@ CHAINS = {
     "for clients": [ROOT, Link(f"{NAMES} extendedKeyUsage=clientAuth")],
     "for any usage": [ROOT, Link(f"{NAMES} extendedKeyUsage=anyExtendedKeyUsage")],
     "unknown critical extension": [ROOT, Link(f"{NAMES} 1.2.3.4=critical,ASN1:NULL")],
+    "negative serial number": [ROOT, Link(NAMES, options="-set_serial -5")],
     "SHA-1": [ROOT, Link(NAMES, options="-sha1")],
     "RSA-PSS": [Link(CA, "rsa:2048"), Link(NAMES, options=PSS)],
     "Ed25519": [Link(CA, "ed25519"), Link(NAMES, "ed25519")],
@@ -60,6 +61,7 @@ CHAINS = {
     "CA without keyCertSign": [Link(f"{CA} keyUsage=digitalSignature"), SERVER],
     "CA for clients": [Link(f"{CA} extendedKeyUsage=clientAuth"), SERVER],
     "CA with an unknown critical extension": [Link(f"{CA} 1.2.3.4=critical,ASN1:NULL"), SERVER],
+    "CA with a critical nsCertType": [Link(f"{CA} nsCertType=critical,sslCA"), SERVER],
     "CA expired": [Link(CA, options="-days -1"), SERVER],
     "CA for other names": [Link(f"{CA} nameConstraints=permitted;DNS:other.test"), SERVER],
 }

@@ -185,7 +185,7 @@ impl Validator<'_> {
     }
 
     fn is_match(&mut self, pattern: &SchemaPattern, text: &str) -> Result<bool, String> {
-        pattern.compiled.as_ref()?.is_match(text, &mut self.pattern_budget).map_err(|_| {
+        pattern.compiled().as_ref()?.is_match(text, &mut self.pattern_budget).map_err(|_| {
             "the object's strings need too many steps; shorten them, or simplify the pattern".into()
         })
     }

@@ -7,8 +7,8 @@ use cel::pattern::Pattern;
 use cel::{Budget, Effort};
 use rule::{Expressions, ValidationRule};
 use serde_json::Value;
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
 
 /// Deeper schemas are cut off here; Kubernetes' own limit comes from the size of a request.
 const DEPTH_MAX: usize = 64;
@@ -80,49 +80,102 @@ pub struct Constraints {
 #[derive(Debug)]
 pub struct SchemaPattern {
     pub source: Box<str>,
-    /// A definition that an earlier version has stored may exceed today's limit. It then has the
-    /// reason here, and accepts no new value.
-    pub compiled: Result<Pattern, String>,
+    /// All patterns of the schema. They are compiled together, because they share one budget.
+    all: Arc<SchemaPatterns>,
 }
 
-/// Parses the schema at `path` of a CRD. Only parse errors are reported; `lint` checks the rest.
-#[must_use]
-pub fn read(source: &Value, path: &str, errors: &mut FieldErrors) -> SchemaNode {
-    let effort = Effort::unlimited();
-    let mut parser = SchemaParser {
-        errors,
-        patterns: BTreeMap::new(),
-        pattern_budget: Budget::new(SCHEMA_PATTERNS_COST_MAX, &effort),
-        expressions: Expressions::default(),
-    };
-    parse_node(source, path, &mut parser, 0)
+/// The distinct patterns of one schema. Compiling them can take seconds, so it waits for the first
+/// match. Reading, pruning and defaulting an object then never pay for it.
+#[derive(Debug, Default)]
+struct SchemaPatterns {
+    /// It is set when the whole schema has been read.
+    sources: OnceLock<BTreeSet<Box<str>>>,
+    compiled: OnceLock<BTreeMap<Box<str>, Result<Pattern, String>>>,
 }
 
-struct SchemaParser<'a> {
-    errors: &'a mut FieldErrors,
-    /// Generated schemas repeat a few patterns hundreds of times, such as that of a quantity.
-    patterns: BTreeMap<Box<str>, Arc<SchemaPattern>>,
-    pattern_budget: Budget<'a>,
-    expressions: Expressions,
+impl SchemaPattern {
+    /// Returns the compiled pattern. A definition that an earlier version has stored may exceed
+    /// today's limit. It then has the reason here, and accepts no new value.
+    pub(super) fn compiled(&self) -> &Result<Pattern, String> {
+        &self.all.compiled()[&self.source]
+    }
 }
 
-impl SchemaParser<'_> {
-    /// Compiles the pattern of the schema at `path`, and reports it if that fails.
-    fn pattern(&mut self, source: &str, path: &str) -> Arc<SchemaPattern> {
-        let pattern = self.patterns.entry(source.into()).or_insert_with(|| {
-            let compiled = Pattern::new(source, &mut self.pattern_budget).map_err(|error| {
+impl SchemaPatterns {
+    fn compiled(&self) -> &BTreeMap<Box<str>, Result<Pattern, String>> {
+        self.compiled.get_or_init(|| self.compile())
+    }
+
+    fn compile(&self) -> BTreeMap<Box<str>, Result<Pattern, String>> {
+        let effort = Effort::unlimited();
+        let mut budget = Budget::new(SCHEMA_PATTERNS_COST_MAX, &effort);
+        let mut compiled = BTreeMap::new();
+        for source in self.sources.get().into_iter().flatten() {
+            let pattern = Pattern::new(source, &mut budget).map_err(|error| {
                 if error.is_cost() {
                     return "the schema's patterns are too large; simplify some of them".into();
                 }
                 error.to_string()
             });
-            Arc::new(SchemaPattern { source: source.into(), compiled })
-        });
-        if let Err(reason) = &pattern.compiled {
+            compiled.insert(source.clone(), pattern);
+        }
+        compiled
+    }
+}
+
+/// Parses the schema at `path` of a CRD. Only parse errors are reported; `lint` checks the rest.
+#[must_use]
+pub fn read(source: &Value, path: &str, errors: &mut FieldErrors) -> SchemaNode {
+    let patterns = Arc::<SchemaPatterns>::default();
+    let root = parse(source, path, errors, &patterns);
+    if patterns.compiled().values().all(Result::is_ok) {
+        return root;
+    }
+    // Only a second reading has the paths of the invalid patterns.
+    let mut found = FieldErrors::default();
+    parse(source, path, &mut found, &patterns);
+    errors.causes.extend(found.causes.into_iter().filter(|one| one.field.ends_with(".pattern")));
+    root
+}
+
+/// Parses a schema that `lint` has accepted, and compiles no pattern. Also says whether it has one.
+pub(super) fn read_accepted(source: &Value) -> (SchemaNode, bool) {
+    let patterns = Arc::<SchemaPatterns>::default();
+    let root = parse(source, "", &mut FieldErrors::default(), &patterns);
+    (root, patterns.sources.get().is_some_and(|sources| !sources.is_empty()))
+}
+
+/// Parses a schema, and tells `patterns` which it has.
+fn parse(
+    source: &Value,
+    path: &str,
+    errors: &mut FieldErrors,
+    patterns: &Arc<SchemaPatterns>,
+) -> SchemaNode {
+    let expressions = Expressions::default();
+    let mut parser = SchemaParser { errors, sources: BTreeSet::new(), patterns, expressions };
+    let root = parse_node(source, path, &mut parser, 0);
+    patterns.sources.get_or_init(|| parser.sources);
+    root
+}
+
+struct SchemaParser<'a> {
+    errors: &'a mut FieldErrors,
+    /// Generated schemas repeat a few patterns hundreds of times, such as that of a quantity.
+    sources: BTreeSet<Box<str>>,
+    patterns: &'a Arc<SchemaPatterns>,
+    expressions: Expressions,
+}
+
+impl SchemaParser<'_> {
+    /// Records the pattern of the schema at `path`, and reports it if it is known to be invalid.
+    fn pattern(&mut self, source: &str, path: &str) -> Arc<SchemaPattern> {
+        self.sources.insert(source.into());
+        if let Some(Err(reason)) = self.patterns.compiled.get().and_then(|all| all.get(source)) {
             let detail = format!("must be a valid regular expression, but isn't: {reason}");
             self.errors.invalid_text(format!("{path}.pattern"), source, &detail);
         }
-        pattern.clone()
+        Arc::new(SchemaPattern { source: source.into(), all: self.patterns.clone() })
     }
 }
 

@@ -131,3 +131,28 @@ fn a_pattern_without_a_result_refuses_the_value_even_below_not() {
     let last = errors.causes.last().expect("the value is refused");
     assert!(last.message.contains("cannot be checked against its pattern"));
 }
+
+#[test]
+fn patterns_are_not_matched_on_a_thread_that_serves_other_requests() {
+    let field = json!({"type": "string", "pattern": "^a$"});
+    let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"s": field}}});
+    let names = json!({"kind": "T", "plural": "ts"});
+    let definition = json!({
+        "metadata": {"name": "ts.example.com"},
+        "spec": {
+            "group": "example.com", "scope": "Cluster", "names": names,
+            "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+        },
+        "status": {
+            "acceptedNames": names, "conditions": [{"type": "Established", "status": "True"}],
+        },
+    });
+    let kind = &crate::kinds::custom::from_crd(&definition)[0];
+    let new = json!({"metadata": {"name": "t"}, "s": "b"});
+    let change = crate::validation::Change { old: None, new: &new, subresource: "" };
+
+    let inline = cel::Effort::inline();
+    assert!(crate::validation::check(kind, change, &inline).is_ok() && inline.is_exhausted());
+    let refusal = crate::validation::check(kind, change, &cel::Effort::unlimited());
+    assert!(refusal.is_err_and(|status| status.message.contains("^a$")));
+}

@@ -13,6 +13,8 @@ use regex_syntax::hir::Hir;
 
 /// To ignore case, the parser visits each character of a class. So many visits cost 1.
 const FOLDED_CHARACTERS_PER_COST: u64 = 22;
+/// The parser sorts each item of a class into the earlier ones. So many such pairs cost 1.
+const CLASS_PAIRS_PER_COST: u64 = 100;
 /// Looking up a Unicode class such as `\p{L}`, which has hundreds of ranges.
 const UNICODE_CLASS_COST: u64 = 1_000;
 /// Go lets a pattern name these codes, although no text contains them.
@@ -26,8 +28,9 @@ pub(super) fn parse(source: &str, meter: &mut Meter) -> Result<Hir, Error> {
     let classes = source.matches("\\p").chain(source.matches("\\P")).count();
     meter.charge(UNICODE_CLASS_COST * classes as u64)?;
 
-    let mut translator = Translator { rest: source, class_characters: 0 };
+    let mut translator = Translator { rest: source, class_characters: 0, class_pairs: 0 };
     let rewritten = translator.pattern();
+    meter.charge(translator.class_pairs / CLASS_PAIRS_PER_COST)?;
     if ignores_case(&rewritten) {
         meter.charge(translator.class_characters / FOLDED_CHARACTERS_PER_COST)?;
     }
@@ -47,6 +50,8 @@ struct Translator<'p> {
     rest: &'p str,
     /// At least the number of characters in the ranges and the large classes so far.
     class_characters: u64,
+    /// The number of pairs of items within one class, summed over the classes so far.
+    class_pairs: u64,
 }
 
 impl Translator<'_> {
@@ -150,7 +155,10 @@ impl Translator<'_> {
     /// Reads a class after its opening bracket.
     fn class(&mut self) -> String {
         let mut class = String::from(if self.skip("^") { "[^" } else { "[" });
+        let mut items = 0;
         while !self.rest.is_empty() {
+            self.class_pairs += items;
+            items += 1;
             // The first item may be a closing bracket.
             class += &self.class_item();
             if self.skip("]") {

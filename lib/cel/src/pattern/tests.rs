@@ -72,3 +72,9 @@ fn ignoring_case_is_charged_by_the_size_of_classes_however_the_flag_is_written()
     }
     assert_eq!(find(&format!("(?i){}", r"\x{41}".repeat(201)), ""), Ok(None));
 }
+
+#[test]
+fn a_class_is_charged_by_the_square_of_its_length() {
+    let descending: String = ('\u{10000}'..char::MAX).rev().step_by(2).take(60_000).collect();
+    assert_eq!(find(&format!("[{descending}]"), ""), Err(Error::BudgetSpent));
+}
