@@ -13,6 +13,7 @@ export CARGO_TARGET_DIR := $(TARGET)
 
 .PHONY: help build release up quick test-build test test-all compat check docs bench simulate
 .PHONY: test-part scheduler-equality fuzz cgroup2 install uninstall package package-test dist clean
+.PHONY: simulate-score
 
 help:          ## list the targets
 	@grep -E '^[a-z0-9-]+: .*##' $(MAKEFILE_LIST) | \
@@ -83,6 +84,12 @@ simulate:      ## simulate SEEDS=10 clusters from FROM=1; options: SCENARIO=name
 	@$(TARGET)/$(if $(RELEASE),release,debug)/rutter simulate --keep-going \
 	  --seed $(FROM) --runs $(SEEDS) $(if $(NODES),--nodes $(NODES)) \
 	  $(if $(SCENARIO),--scenario simulation/scenarios/$(SCENARIO).txt)
+
+simulate-score: ## time the search for each injected bug (hours); options: BUGS="…" SEARCHES=guided
+	@tools/scripts/install build
+	@$(if $(RUTTER),,cargo build --locked --release -p rutter-cli --features model/injected-bugs)
+	@python3 -B tools/bench/simulator_score.py $(or $(RUTTER),$(TARGET)/release/rutter) \
+	  --corpus $(or $(CORPUS),$(TARGET)/corpus) --bugs $(BUGS) --searches $(SEARCHES) $(SCORE)
 
 scheduler-equality: ## compare the fast scheduler with the plain one on CASES=100000 random clusters
 	@tools/scripts/install build

@@ -86,7 +86,7 @@ pub fn store(
 /// Returns the memory of `object`, if it has one.
 #[must_use]
 pub fn find(cluster: &dyn ObjectReader, object: &Object) -> Option<Arc<Object>> {
-    if annotations_of(object).is_empty() {
+    if annotations_of(&object.key.resource).is_empty() {
         return None;
     }
     cluster.get(RESOURCE, &object.key.namespace, &object.uid.to_string())
@@ -102,12 +102,38 @@ pub fn owner(memory: &Object) -> Option<Key> {
 /// Whether the stored object may have annotations that belong into its memory.
 #[must_use]
 pub fn is_in_annotations(object: &Object) -> bool {
-    annotations_of(object).iter().any(|name| object.mentions(&["metadata", "annotations"], name))
+    annotations_of(&object.key.resource)
+        .iter()
+        .any(|name| object.mentions(&["metadata", "annotations"], name))
 }
 
-/// The annotations that belong into the memory of such an object.
-fn annotations_of(object: &Object) -> &'static [&'static str] {
-    let found = REMEMBERED.iter().find(|(resource, _)| **resource == *object.key.resource);
+/// Undoes what a user has written to the annotations of the memory, in the object `new` that
+/// replaces `old`. Returns a warning for each. Such a value would otherwise move into the memory,
+/// where it would steer the controller, and nobody could see or remove it.
+pub fn discard_user_values(resource: &str, old: Option<&Value>, new: &mut Value) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for name in annotations_of(resource) {
+        let annotations = new.get_mut("metadata").and_then(|all| all.get_mut("annotations"));
+        let Some(Value::Object(annotations)) = annotations else { break };
+        let stored = old.and_then(|old| old["metadata"]["annotations"].get(name));
+        if annotations.get(*name).is_none_or(|value| Some(value) == stored) {
+            continue;
+        }
+        match stored {
+            Some(stored) => annotations.insert((*name).to_owned(), stored.clone()),
+            None => annotations.remove(*name),
+        };
+        if annotations.is_empty() {
+            AnyObject::FIELD.metadata().annotations().remove(new);
+        }
+        warnings.push(format!("the annotation {name} is ignored, because a controller owns it"));
+    }
+    warnings
+}
+
+/// The annotations that belong into the memory of this resource's objects.
+fn annotations_of(resource: &str) -> &'static [&'static str] {
+    let found = REMEMBERED.iter().find(|(name, _)| *name == resource);
     found.map_or(&[], |(_, names)| names)
 }
 
@@ -116,7 +142,7 @@ fn take_values(object: &Object, value: &mut Value) -> Map<String, Value> {
     let Some(Value::Object(annotations)) = value.pointer_mut("/metadata/annotations") else {
         return Map::new();
     };
-    let names = annotations_of(object).iter();
+    let names = annotations_of(&object.key.resource).iter();
     let values = names.filter_map(|name| annotations.remove_entry(*name)).collect();
     if annotations.is_empty() {
         AnyObject::FIELD.metadata().annotations().remove(value);

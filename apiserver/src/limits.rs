@@ -308,3 +308,6 @@ pub const NEW_SERIES_MAX: u64 = 256;
 /// The pause before the first message of an exec or attach with WebSocket protocol 5. Older
 /// versions of client-go read before they have created their streams, and discard what comes early.
 pub(crate) const CLIENT_GO_STREAMS_DELAY: Duration = Duration::from_millis(50);
+
+/// The delay of a rare branch in the simulator. It lets several other writes commit first.
+pub(crate) const RARE_DELAY: Duration = Duration::from_millis(200);

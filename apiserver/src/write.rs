@@ -45,6 +45,7 @@ use crate::authorization::escalation;
 use crate::request::options::WriteOptions;
 use crate::resource::{ResourceRequest, conversion, metadata, object};
 use api::admission::request::Operation;
+use api::controller_memory::discard_user_values;
 use api::kind::Kind;
 use api::kinds::excerpt::{self, Ownership, PodRemainder};
 use api::kinds::strategy::Allocation;
@@ -84,6 +85,7 @@ async fn create_object(
 
     // 3. Mutating admission.
     admission.mutate(&mut object).await?;
+    let mut warnings = discard_user_values(&request.kind.resource, None, &mut object);
 
     // 4. Prevent escalation.
     escalation::create(request, &view, &object)?;
@@ -100,7 +102,7 @@ async fn create_object(
     let withheld = preparation::prepare(&attempt, &mut object)?;
 
     // 6. Validate.
-    let mut warnings = validation::validate(request, None, &object).await?;
+    warnings.extend(validation::validate(request, None, &object).await?);
     let kind_warnings = warnings_of_kind(&request.kind, None, &object);
 
     // Another request may take the same random address or port first. The last three steps then
@@ -124,6 +126,7 @@ async fn create_object(
             || (admission.is_dynamic() && request.origin.admission.webhook_called());
         let mut view = view.clone();
         if may_have_waited {
+            model::mark!("create-rechecked-after-webhook");
             view = Box::pin(view_for_create(request, &object)).await?;
         }
         if options.dry_run {
@@ -252,6 +255,7 @@ async fn before_update(
     if admission.mutate(new).await?.is_empty() {
         before_mutation = None;
     }
+    warnings.extend(discard_user_values(&kind.resource, Some(old), new));
 
     // 4. Prevent escalation.
     escalation::update(request, view, old, new)?;

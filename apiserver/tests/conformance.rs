@@ -332,6 +332,40 @@ async fn unimplemented_fields_cause_a_warning() {
 }
 
 #[tokio::test]
+async fn a_client_cannot_write_the_memory_of_a_controller() {
+    let server = standalone().await;
+    let jobs = "/apis/batch/v1/namespaces/default/jobs";
+    let pod = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]});
+    let annotations = json!({"rutter.dev/job-back-off": "9 2099-01-01T00:00:00Z", "own": "kept"});
+    let metadata = json!({"name": "j", "annotations": annotations});
+    let job = json!({"metadata": metadata, "spec": {"template": {"spec": pod}}}).to_string();
+    for (method, path, content_type) in [
+        ("POST", "", "Content-Type: application/json"),
+        ("PATCH", "/j", "Content-Type: application/strategic-merge-patch+json"),
+        ("PATCH", "/j/status", "Content-Type: application/merge-patch+json"),
+    ] {
+        let path = format!("{jobs}{path}");
+        let reply = ask(&server, method, &path, &[content_type], job.clone()).await;
+        let stored: Value = serde_json::from_str(&reply.body).expect("the response is JSON");
+        assert_eq!(stored["metadata"]["annotations"], json!({"own": "kept"}), "{stored}");
+        assert!(path.ends_with("status") || reply.headers.contains_key("warning"), "{path}");
+    }
+}
+
+#[tokio::test]
+async fn an_update_to_a_taken_node_port_is_invalid_and_no_conflict() {
+    let server = standalone().await;
+    let spec = |port: u16| json!({"type": "NodePort", "ports": [{"port": 80, "nodePort": port}]});
+    for (name, port) in [("a", 30_001), ("b", 30_002)] {
+        made(&server, SERVICES, json!({"metadata": {"name": name}, "spec": spec(port)})).await;
+    }
+    let headers = ["Content-Type: application/merge-patch+json"];
+    let patch = json!({"spec": spec(30_001)}).to_string();
+    let reply = ask(&server, "PATCH", &format!("{SERVICES}/b"), &headers, patch).await;
+    assert!(reply.code == 422 && reply.body.contains("already allocated"), "{}", reply.body);
+}
+
+#[tokio::test]
 async fn an_unscheduled_pod_has_an_empty_log() {
     let (server, _) = with_pod().await;
     let pod = json!({

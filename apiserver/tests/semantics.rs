@@ -208,6 +208,7 @@ async fn update_and_delete_errors_match_kubernetes() {
 
 #[tokio::test]
 async fn read_errors_match_kubernetes() {
+    let _marks = model::marks::ExpectedMarks::new(&["requested-revision-ahead-of-member"]);
     let one = format!("{CM}/c0");
     check_errors(vec![
         (

@@ -23,6 +23,11 @@ fn run(line: &str) -> Output {
 /// The arguments, the expected exit code, and text that the error must contain.
 const INVALID: &[(&str, i32, &str)] = &[
     ("upp", 2, "rutter help"),
+    ("simulate --search 1h", 2, "--corpus"),
+    ("simulate --search 1h --corpus c --nodes 5", 2, "--nodes"),
+    ("simulate --corpus missing", 1, "does not exist"),
+    ("simulate --corpus c --merge missing", 1, "not a corpus"),
+    ("simulate --inject nothing", 2, "no such bug"),
     ("up --members 2", 2, "1, 3 or 5"),
     ("up --runtime docker", 2, "cri=SOCKET"),
     ("up --api-port 1", 2, "rutter help up"),

@@ -18,6 +18,8 @@ pub(crate) struct Console {
     host: String,
     /// The random path, with its leading slash.
     prefix: String,
+    /// The end of the printed URL, from its `#` on.
+    fragment: String,
 }
 
 struct Reply {
@@ -41,15 +43,18 @@ impl Console {
 
     fn spawn(command: &mut Command) -> Self {
         let child = Process::spawn(command.args(["--output", "json"]).stdout(Stdio::piped()));
-        let mut console = Self { child, host: String::new(), prefix: String::new() };
+        let mut console =
+            Self { child, host: String::new(), prefix: String::new(), fragment: String::new() };
         let mut line = String::new();
         let stdout = console.child.0.stdout.as_mut().expect("the stream is piped");
         BufReader::new(stdout).read_line(&mut line).expect("a line");
 
         let printed: Value = serde_json::from_str(&line).expect("the console has started");
         let url = printed["url"].as_str().expect("a URL");
-        let base = url.strip_prefix("http://").and_then(|url| url.strip_suffix("/console/"));
-        let (host, secret) = base.and_then(|base| base.split_once('/')).expect(url);
+        let (base, fragment) = url.split_once("/console/").expect(url);
+        let (host, secret) =
+            base.strip_prefix("http://").and_then(|base| base.split_once('/')).expect(url);
+        console.fragment = fragment.to_owned();
         console.host = host.to_owned();
         console.prefix = format!("/{secret}");
         console
@@ -295,6 +300,7 @@ fn the_console_opens_a_simulated_run_with_its_faults_and_its_violation() {
         let console = Console::start("--dir", &dir.path().join(folder));
         let session = console.get("/console/session.json", &[]).json();
         assert_eq!(session["mode"], "stopped");
+        assert_eq!(console.fragment, "", "an `expect` line has no moment");
         let marks = session["marks"].as_array().expect("marks");
         let [fault, violation] = marks.as_slice() else { panic!("{session}") };
         assert_eq!((&fault["type"], &fault["name"]), (&json!("fault"), &json!("stop")));
@@ -315,4 +321,20 @@ fn the_console_opens_a_simulated_run_with_its_faults_and_its_violation() {
         let path = format!("{}{NAMESPACES}/kube-public", console.prefix);
         assert!(console.ask("DELETE", &path, &[]).code >= 400, "the directory is read-only");
     }
+}
+
+#[test]
+fn the_console_opens_a_simulated_run_at_the_revision_of_its_violation() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let scenario = "members 1\nnodes 1\nfor 1s\nnetwork 200us\ndisk 5ms\nkeep all\n\
+                    client-pause 10ms\nclients 3 counters\nfaults none\n";
+    std::fs::write(dir.path().join("scenario"), scenario).expect("writes");
+    let line = "simulate --threads 1 --scenario scenario --inject patch-conflict-ignored --log run";
+    let output = Command::new(rutter()).args(line.split(' ')).current_dir(dir.path()).output();
+    let printed = text(&output.expect("rutter runs").stdout);
+
+    let console = Console::start("--dir", &dir.path().join("run"));
+    let revision = console.fragment.strip_prefix("#/?at=").expect(&printed);
+    assert!(printed.contains(&format!("began, revision {revision}, entry")), "{printed}");
+    assert_eq!(console.get(&format!("/asof/{revision}{NAMESPACES}"), &[]).code, 200);
 }

@@ -34,6 +34,7 @@ mod readme_tour;
 mod real_faults;
 mod recovery;
 mod runtime_classes;
+mod search;
 mod secrets;
 mod space;
 mod tokens;

@@ -201,9 +201,16 @@ impl Calls {
             // The calls that ran beside it are throttled too, and count as one failure.
             Err(CallError::Cloud(CloudError::Throttled(_))) if self.throttled.waits(*ended) => {}
             Err(CallError::Cloud(CloudError::Throttled(_))) => {
+                model::mark!("cloud-calls-throttled");
                 self.throttled.fail(*ended, CLOUD_SHORT_PAUSE_MAX);
             }
             Err(_) => {
+                model::mark!("cloud-deletion-failed", if call.deletes());
+                model::mark!("drain-eviction-refused", if subject.0 == Topic::Eviction);
+                model::mark!(
+                    "machine-creation-failed",
+                    if matches!(call, Call::CreateInstance { .. })
+                );
                 let is_eviction = subject.0 == Topic::Eviction;
                 let longest =
                     if is_eviction { CLOUD_SHORT_PAUSE_MAX } else { CLOUD_RETRY_PAUSES.1 };

@@ -271,10 +271,14 @@ impl Instances {
             // A user may have deleted the Node by mistake, so a machine with data stays.
             match drain::local_volume(context.view, name) {
                 Some(volume) => {
+                    model::mark!("machine-without-node-kept-for-volume");
                     kept.push(&*machine.group);
                     report_kept(context, name, &volume, writes);
                 }
-                None => calls.extend(self.deletion(name, &machine.id, &machine.group)),
+                None => {
+                    model::mark!("machine-without-node-found");
+                    calls.extend(self.deletion(name, &machine.id, &machine.group))
+                }
             }
         }
         kept
@@ -300,6 +304,7 @@ impl Instances {
         }
         let Some(machine) = machine else {
             let is_missing = self.missing.contains(&node.object.uid);
+            model::mark!("machine-declared-missing", if is_missing);
             return Ok(
                 is_missing.then_some(InstanceRecord { state: InstanceState::Missing, ..old })
             );
@@ -317,6 +322,10 @@ impl Instances {
             ..placed(machine.placement.as_ref())
         };
         if record != old {
+            model::mark!(
+                "machine-replaced-under-its-name",
+                if !old.id.is_empty() && old.id != record.id
+            );
             check(machine, &node.object.key.name)?;
         }
         Ok(Some(record))

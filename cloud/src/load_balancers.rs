@@ -139,7 +139,11 @@ impl LoadBalancers {
         self.deleted.retain(|uid| self.services.get(uid).is_some_and(|one| !is_wanted(one)));
         let targets = targets.unwrap_or_default().to_vec();
         let shared = LoadBalancerSpec { targets, ..LoadBalancerSpec::default() };
-        let targets_hash = blake3::hash(&shared.encode_to_vec());
+        let targets_hash = if injected(Bug::LoadBalancerTargetsKept) {
+            blake3::hash(&[])
+        } else {
+            blake3::hash(&shared.encode_to_vec())
+        };
         let shared: Arc<[Target]> = shared.targets.into();
 
         for (uid, service) in self.services.iter().filter(|(_, service)| service.is_claimed) {
@@ -159,8 +163,11 @@ impl LoadBalancers {
             match found.and_then(ingress) {
                 Some(entries) => write_addresses(context, service, entries, writes),
                 // A new leader first looks at what exists.
-                None if !self.has_listed && !service.ingress.is_empty() => {}
+                None if !self.has_listed && !service.ingress.is_empty() => {
+                    model::mark!("load-balancer-waits-for-first-list")
+                }
                 None => {
+                    model::mark!("load-balancer-outdated", if self.existing.contains_key(uid));
                     let spec = Arc::new(LoadBalancerSpec { digest, ..spec.clone() });
                     calls.push(Call::EnsureLoadBalancer {
                         service: key,

@@ -340,6 +340,7 @@ impl Scaler {
         let view = context.view;
         let mut decision = Decision::default();
         if self.nodes.values().any(|node| node.stage == Stage::Draining && !node.is_empty) {
+            model::mark!("scale-down-waits-for-other-drain");
             return decision;
         }
         let mut due: Vec<_> =
@@ -374,6 +375,7 @@ impl Scaler {
         if InstanceRecord::of(&node).is_none() {
             // It is only a request. A machine that appears all the same is deleted as a leftover.
             let is_request = cloud::has_taint(&node, UNINITIALIZED_TAINT);
+            model::mark!("node-request-withdrawn", if is_request);
             return (Vec::from_iter(is_request.then(|| remove(object))), is_request);
         }
         let checked = drain::check_removal(view, &node)
@@ -386,6 +388,7 @@ impl Scaler {
             message,
         };
         if let Err(obstacle) = checked {
+            model::mark!("scale-down-blocked");
             let message = format!("The node is idle but stays, because {obstacle}");
             let write = events::write_once(view, &node, event("ScaleDownBlocked", &message), now);
             return (Vec::from_iter(write), false);

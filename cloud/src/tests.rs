@@ -443,6 +443,7 @@ fn a_node_stays_if_its_removal_would_lose_something() {
 
 #[test]
 fn a_drain_ends_when_a_local_volume_appears_or_its_time_is_up() {
+    let _marks = model::marks::ExpectedMarks::new(&["node-drain-abandoned"]);
     for (reason, seconds) in [("is local to it", 1), ("ten minutes", 600)] {
         let mut leader = Leader::with_added_node();
         leader.scale(10);
@@ -488,6 +489,7 @@ fn a_wrong_node_name_in_a_list_deletes_no_machine() {
 
 #[test]
 fn a_machine_without_a_node_is_deleted_if_rutter_created_it_and_it_has_no_volume() {
+    let _marks = model::marks::ExpectedMarks::new(&["machine-without-node-kept-for-volume"]);
     let mut leader = Leader::new();
     leader.put("persistentvolumes", local_volume("a-2"));
     let calls =

@@ -215,9 +215,17 @@ pub(crate) const HASHES_KEPT: usize = 4_096;
 pub(crate) const COMPARE_EVERY: Duration = Duration::from_secs(1);
 /// Pause before a membership change is retried while another is in progress.
 pub(crate) const MEMBERSHIP_RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// A joint membership that lasts so long counts as abandoned, and the leader completes its change.
+pub(crate) const JOINT_MEMBERSHIP_MAX: Duration = Duration::from_secs(3);
 /// Timeout of a membership change. After it the outcome is reported as unknown.
 pub(crate) const MEMBERSHIP_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Entries that `Member::log` returns at once.
 pub(crate) const LOG_LINES_MAX: usize = 10_000;
 /// Events handed to a watch at once.
 pub(crate) const WATCH_BATCH_EVENTS_MAX: usize = 1_024;
+
+/// The delay of a rare branch in the simulator. It is short, because later batches wait behind it.
+pub(crate) const RARE_DELAY: Duration = Duration::from_millis(30);
+
+/// The timeout of a rare branch in the simulator. It usually ends while the command is in flight.
+pub(crate) const RARE_TIMEOUT: Duration = Duration::from_millis(1);

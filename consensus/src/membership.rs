@@ -5,7 +5,8 @@
 //! A change may need several entries, and the leader may fail between them. So each change can be
 //! repeated, and continues from the membership that it finds. Each proposal is conditional on the
 //! membership that was checked, so two concurrent changes cannot bypass each other's checks.
-use crate::limits::{MEMBERSHIP_RETRY_PAUSE, MEMBERSHIP_WAIT_MAX};
+use crate::limits::{JOINT_MEMBERSHIP_MAX, MEMBERSHIP_RETRY_PAUSE, MEMBERSHIP_WAIT_MAX};
+use crate::raft::role::RoleWatch;
 use crate::raft::state_machine::Raft;
 use crate::raft::types::{MemberInfo, Membership, StoredMembership};
 use crate::rpc::codec::MembershipChange;
@@ -68,7 +69,10 @@ pub(crate) async fn change(
                 Err(ChangeBlocked::Error(error)) => return Err(error),
                 // Start from the beginning, because the other change may have made this one
                 // invalid.
-                Err(ChangeBlocked::ConcurrentChange) => rt::sleep(MEMBERSHIP_RETRY_PAUSE).await,
+                Err(ChangeBlocked::ConcurrentChange) => {
+                    model::mark!("membership-change-waits-for-another");
+                    rt::sleep(MEMBERSHIP_RETRY_PAUSE).await
+                }
             }
         }
     };
@@ -77,6 +81,38 @@ pub(crate) async fn change(
         None => Err(ChangeError::Unknown(
             "the change timed out; check that the new member is running and reachable".into(),
         )),
+    }
+}
+
+/// Completes each change of the voters that was interrupted halfway, until Raft stops.
+///
+/// Such a change first writes a joint membership, which needs a majority of the old voters and one
+/// of the new. openraft leaves the second entry to the caller, who may be gone. While the old
+/// voters include a lost member, the cluster would then survive no further failure.
+pub(crate) async fn finish_interrupted_changes(raft: Raft, mut role: RoleWatch) {
+    loop {
+        let now = role.borrow_and_update().clone();
+        let membership = now.membership_config;
+        let new_voters = match membership.membership().get_joint_config().as_slice() {
+            [_, .., last] if now.state.is_leader() => Some(last.clone()),
+            _ => None,
+        };
+        let changed = match new_voters {
+            Some(_) => rt::timeout(JOINT_MEMBERSHIP_MAX, role.changed()).await,
+            None => Some(role.changed().await),
+        };
+        match (changed, new_voters) {
+            (Some(Err(_)), _) => return,
+            (None, Some(voters)) => {
+                // After a failure, the next round tries again.
+                let changes = ChangeMembers::ReplaceAllVoters(voters);
+                if propose(&raft, &membership, changes).await.is_ok() {
+                    model::mark!("interrupted-membership-change-finished");
+                    tracing::info!("completed a change of the members that was interrupted");
+                }
+            }
+            _ => {}
+        }
     }
 }
 
@@ -181,6 +217,7 @@ async fn add_learner(
         }
         // The member repeats an interrupted join, perhaps from another address.
         Some(_) => {
+            model::mark!("adding-of-member-resumed");
             update(raft, info).await?;
             return Ok(wait_until_caught_up(raft, info.id).await?);
         }
@@ -212,6 +249,7 @@ async fn wait_until_caught_up(raft: &Raft, id: u64) -> Result<(), ChangeError> {
         {
             let now = metrics.borrow_and_update();
             let Some(reached) = &now.replication else {
+                model::mark!("leader-lost-while-learner-catches-up");
                 return Err(ChangeError::Unavailable("the leader was lost".into()));
             };
             if reached.get(&id).cloned().flatten().map(|matched| matched.index) >= wanted {

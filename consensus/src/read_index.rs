@@ -5,7 +5,9 @@
 //! A *read index* is a log index at or before which all acknowledged writes lie. A read obtains
 //! one, waits until its own member has applied that entry, and then takes the newest view. Many
 //! reads share one round of messages, but a read must never use a round that began before it.
-use crate::limits::{READ_ROUND_INTERVAL_MAX, READ_ROUND_MAX, READ_TIMEOUT, RETRY_PAUSE};
+use crate::limits::{
+    RARE_DELAY, READ_ROUND_INTERVAL_MAX, READ_ROUND_MAX, READ_TIMEOUT, RETRY_PAUSE,
+};
 use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
 use crate::rpc::codec::{Request, Response};
@@ -69,8 +71,10 @@ impl ReadIndexClient {
                 Some(Err(error)) => error,
                 Some(Ok(index)) => {
                     // The entry is committed, but this member may not have applied it yet.
+                    let index = if injected(Bug::ReadIndexNotAwaited) { 0 } else { index };
                     let applied = self.shared.applied.wait(index);
                     if rt::timeout(deadline.since(rt::now()), applied).await.is_none() {
+                        model::mark!("read-index-not-applied-in-time");
                         return Err(Unavailable(format!(
                             "this member has not reached log index {index}"
                         )));
@@ -120,6 +124,9 @@ async fn rounds(
         let peers = peers.clone();
         let mut answering = Box::pin(async move {
             let index = round(me, &shared, &raft, &peers).await;
+            if model::rare_branch!("read-index-delayed") {
+                rt::sleep(RARE_DELAY).await;
+            }
             for sender in asked {
                 sender.send(index.clone()).ignore_error("the read may have timed out");
             }
@@ -142,14 +149,20 @@ async fn round(me: u64, shared: &MemberState, raft: &Raft, peers: &Peers) -> Res
             // Another member may have been elected without this one's knowledge.
             let confirmed = raft.get_read_linearizer(ReadPolicy::ReadIndex);
             match rt::timeout(READ_ROUND_MAX, confirmed).await {
-                None => Err("no majority confirmed in time".into()),
+                None => {
+                    model::mark!("leader-read-found-no-majority");
+                    Err("no majority confirmed in time".into())
+                }
                 Some(Err(error)) => Err(error.to_string()),
                 Some(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
             }
         }
         None => Err("there is no leader".into()),
         // Until it has applied an entry of its term, a leader does not know what is committed.
-        Some(leader) if leader == me => Err("the leader is not ready yet".into()),
+        Some(leader) if leader == me => {
+            model::mark!("read-before-new-leader-caught-up");
+            Err("the leader is not ready yet".into())
+        }
         Some(leader) => {
             let response = shared
                 .until_leader_changes(

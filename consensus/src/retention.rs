@@ -161,6 +161,7 @@ impl RetentionTask {
             .map_err(|_| io::Error::other("the task that deletes old segments was stopped"))??;
 
         if deleted > 0 {
+            model::mark!("old-segments-deleted");
             let first = self.history.oldest();
             tracing::info!(
                 segments = deleted, %first,
@@ -188,6 +189,7 @@ impl RetentionTask {
             )
         };
         if covered {
+            model::mark!("purge-held-back-by-slow-follower", if slowest < upto);
             self.raft.trigger().purge_log(upto.min(slowest)).await.map_err(io::Error::other)
         } else {
             self.snapshots.request_checkpoint();

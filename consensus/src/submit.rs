@@ -15,7 +15,8 @@ pub(crate) mod timestamps;
 
 use crate::limits::{
     BATCH_BYTES_LARGE, BATCH_BYTES_MAX, COMMAND_BYTES_MAX, FORWARD_WAIT_MAX,
-    LARGE_BATCHES_IN_FLIGHT_MAX, PACED_WRITES_MAX, QUEUE_COMMANDS_MAX, RETRY_PAUSE, SUBMIT_TIMEOUT,
+    LARGE_BATCHES_IN_FLIGHT_MAX, PACED_WRITES_MAX, QUEUE_COMMANDS_MAX, RARE_DELAY, RARE_TIMEOUT,
+    RETRY_PAUSE, SUBMIT_TIMEOUT,
 };
 use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
@@ -28,6 +29,7 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, Stream, StreamExt};
 use model::command::{Command, Entry, Outcome};
+use model::injected_bugs::{Bug, injected};
 use model::limits::{COMMAND_WRITES_MAX, ENTRY_COMMANDS_MAX};
 use model::record;
 use model::revision::Millis;
@@ -222,7 +224,8 @@ impl Submitter {
         let commands = || earlier.iter().chain([command]);
         let bytes = commands().map(checked_size).sum::<Result<usize, _>>()?;
         let stored = as_stored(commands(), &self.shared.published.view());
-        let deadline = rt::now().after(SUBMIT_TIMEOUT);
+        let ends_early = model::rare_branch!("submit-times-out-early");
+        let deadline = rt::now().after(if ends_early { RARE_TIMEOUT } else { SUBMIT_TIMEOUT });
         // The wait begins before the first attempt, so that no outcome is missed.
         let mut waiter = self.shared.pending.wait(command.id);
         let mut leaderships = self.shared.leaderships();
@@ -236,6 +239,7 @@ impl Submitter {
                 return Err(give_up(unknown, reason));
             }
             if proposer.has_lost_term(lead) {
+                model::mark!("proposer-lost-its-term");
                 return Err(give_up(unknown, "this member no longer leads in that term".into()));
             }
 
@@ -252,6 +256,10 @@ impl Submitter {
                     // The entry is committed, so it will reach this member unless the network is
                     // partitioned.
                     Some(Progress::Proposal(ProposalResult::Applied { index })) => {
+                        model::mark!(
+                            "command-committed-after-unknown-attempt",
+                            if unknown.is_some()
+                        );
                         unknown = Some(format!(
                             "the command is committed at log index {index}, which this member has \
                              not reached"
@@ -275,12 +283,14 @@ impl Submitter {
 
             let left = deadline.since(rt::now());
             if left.is_zero() {
+                model::mark!("submit-ended-with-unknown-outcome", if unknown.is_some());
                 return Err(give_up(unknown, refusal));
             }
             // An earlier attempt may still be committed during the pause.
             let outcome = (&mut waiter.outcome).map(Result::ok);
             let pause = rt::race(outcome, leaderships.changed().map(|_| None));
             if let Some(Some(outcome)) = rt::timeout(left.min(RETRY_PAUSE), pause).await {
+                model::mark!("outcome-arrived-between-attempts");
                 return Ok(outcome);
             }
         }
@@ -425,6 +435,9 @@ impl Batcher {
             let lead = self.shared.leadership();
             let batch = self.gather(lead);
             let large = batch.iter().map(|group| group.bytes).sum::<usize>() >= BATCH_BYTES_LARGE;
+            if model::rare_branch!("batch-delayed") {
+                rt::sleep(RARE_DELAY).await;
+            }
             in_flight.extend(self.send(lead, batch).await);
             // An entry costs as much CPU as a dozen commands, so the next one collects commands
             // until this one is applied.
@@ -479,20 +492,25 @@ impl Batcher {
         let mut commands = 0;
         while let Some(group) = self.taken.pop_front().or_else(|| self.queue.try_recv().ok()) {
             // Its caller has given up. On a leader that was cut off, that may have been hours ago.
-            if group.result.is_closed() {
+            if group.result.is_closed() && !injected(Bug::TimedOutCommandSent) {
                 continue;
             }
             if let Some(error) = group.refusal(self.me, lead) {
+                model::mark!("forwarded-command-reached-non-leader", if group.forwarded);
                 notify(vec![group.result], &ProposalResult::NotAccepted(error.into()));
                 continue;
             }
             bytes += group.bytes;
             commands += group.commands.len();
             if !batch.is_empty() && (bytes > BATCH_BYTES_MAX || commands > ENTRY_COMMANDS_MAX) {
+                model::mark!("entry-batch-full");
                 self.taken.push_front(group);
                 break;
             }
             batch.push(group);
+            if model::rare_branch!("entry-of-one-submission") {
+                break;
+            }
         }
         batch
     }
@@ -551,6 +569,7 @@ impl Batcher {
                 // The entry may have reached other members, so its outcome is unknown after any
                 // error.
                 Ok(Err(error)) => {
+                    model::mark!("leadership-lost-before-commit");
                     tracing::debug!(
                         %error,
                         "lost leadership before an entry was committed; its commands are retried"
@@ -577,12 +596,14 @@ impl Batcher {
     ) -> InFlightBatch {
         let entry = Entry::new(Millis(0), 0, commands);
         let record = record::encode(&entry);
-        let response =
-            self.peers.call_id(leader, &Request::Forward { epoch: None, record }, FORWARD_WAIT_MAX);
+        let ends_early = model::rare_branch!("forward-times-out-early");
+        let limit = if ends_early { RARE_TIMEOUT } else { FORWARD_WAIT_MAX };
+        let response = self.peers.call_id(leader, &Request::Forward { epoch: None, record }, limit);
         let shared = self.shared.clone();
         let flight = async move {
             // A dead leader never answers, and the callers can retry as soon as there is a new one.
             let response = shared.until_leader_changes(lead, response).await;
+            model::mark!("leader-changed-during-forward", if response.is_none());
             let result = match response
                 .unwrap_or_else(|| Ok(Response::Unknown("the leader was lost".into())))
             {

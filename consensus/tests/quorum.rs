@@ -507,3 +507,20 @@ async fn a_standalone_member_serves_past_revisions() -> Test {
     assert_eq!(member.leading(), Some(1));
     Ok(())
 }
+
+/// On one thread, all commands are queued before the first batch is gathered.
+#[tokio::test]
+async fn commands_that_exceed_one_batch_are_all_applied() {
+    let _marks = model::marks::ExpectedMarks::new(&["entry-batch-full"]);
+    let network = Network::default();
+    let member = network.start(1, MemoryDisk::default()).await;
+    member.bootstrap().await.expect("founds");
+    done(&member.submit(put(1, "first", "x", Condition::Absent)).await.expect("it leads"));
+
+    let value = "x".repeat(1 << 20);
+    let submits =
+        (2..7).map(|id| member.submit(put(id, &format!("m{id}"), &value, Condition::Absent)));
+    for outcome in futures::future::join_all(submits).await {
+        done(&outcome.expect("it is in the log"));
+    }
+}

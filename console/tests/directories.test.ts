@@ -1,5 +1,5 @@
 // `rutter console --dir`: a stopped member, a backup and a simulated run.
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { button, expect, testInNewTab as test, visit } from "./browser";
 import { kubectl, rutter, startCluster, startConsole, variable } from "./programs";
@@ -14,6 +14,18 @@ clients 1 rollouts
 at 2s for 3s stop m2
 at 4s for 4s reboot n1
 expect at least 1000000 evictions granted
+`;
+
+/** With the bug `patch-conflict-ignored`, these clients lose an update. */
+const COUNTERS = `members 1
+nodes 1
+for 1s
+network 200us
+disk 5ms
+keep all
+client-pause 10ms
+clients 3 counters
+faults none
 `;
 
 test("a stopped member and a backup are shown, with their past and without actions", async ({
@@ -64,5 +76,23 @@ test("a simulated run has its faults and its violation on the timeline", async (
     await expect(page.getByRole("row", { name }).locator("[data-lane] > div")).toBeVisible();
   }
   await expect(page.getByRole("row", { name: /^Deployment / }).first()).toBeVisible();
+  await stop();
+});
+
+test("a simulated run opens at the moment of its earliest violation", async ({ page }) => {
+  const [dir, scenario] = [join(variable("WORK"), "lost"), join(variable("WORK"), "counters.txt")];
+  writeFileSync(scenario, COUNTERS);
+  const flags = ["--scenario", scenario, "--inject", "patch-conflict-ignored", "--log", dir];
+  expect(() => rutter("simulate", "--threads", "1", ...flags)).toThrow();
+  const marks: { revision: number }[] = JSON.parse(readFileSync(join(dir, "marks.json"), "utf8"));
+  const revision = `revision ${Math.min(...marks.map((mark) => mark.revision))}`;
+
+  const { url, stop } = await startConsole("--dir", dir);
+  await page.goto(url);
+  const past = page.getByRole("region", { name: "The past" });
+  await expect(past.getByText(revision, { exact: true })).toBeVisible();
+  await expect(page.getByRole("region", { name: "Simulated run" })).toContainText(revision);
+  await past.getByRole("button", { name: "Back to the end" }).click();
+  await expect(past).toHaveCount(0);
   await stop();
 });

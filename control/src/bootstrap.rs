@@ -20,6 +20,7 @@ use apiserver::server::ApiServer;
 use consensus::{Leader, Member};
 use controllers::service_load_balancer::ports::LINK_PORTS;
 use model::command::{Change, Command, CommandId, Condition, Write};
+use model::injected_bugs::{Bug, injected};
 use model::revision::Revision;
 use pki::authority::Lineage;
 use reconciler::MEMBER_ACTOR;
@@ -164,7 +165,9 @@ impl ClusterBootstrap {
         let mut serving = leader.serving_members(assumed);
         let members = self.member.members();
         // Raft still sends heartbeats to a member whose removal is not committed.
-        serving.retain(|id| members.iter().any(|entry| entry.info.id == *id));
+        serving.retain(|id| {
+            members.iter().any(|entry| entry.info.id == *id) || injected(Bug::RemovedMemberListed)
+        });
 
         // 2. Resolve the members' addresses, because an endpoint needs an IP address and a real
         //    port. A member that was configured with port 0 knows only its own bound port: `own` is

@@ -6,7 +6,9 @@
 //! cannot learn again.
 use crate::authority::CurrentAuthority;
 use crate::join_tokens;
-use crate::limits::{CLOUD_CALL_TIMEOUT, CLOUD_COMMANDS_MAX, CLOUD_POLL, SETUP_RETRY_PAUSE};
+use crate::limits::{
+    CLOUD_CALL_TIMEOUT, CLOUD_COMMANDS_MAX, CLOUD_POLL, RARE_DELAY, SETUP_RETRY_PAUSE,
+};
 use crate::metrics::{CLOUD_ERRORS, MACHINES_MISSING};
 use crate::submit::{self, Actor};
 use api::event_recorder::KubernetesEvent;
@@ -197,6 +199,10 @@ impl CloudManager {
             leader.submit(command)
         });
         let outcomes = futures::future::join_all(submissions).await;
+        model::mark!(
+            "leadership-lost-during-cloud-writes",
+            if !outcomes.is_empty() && !leader.is_current()
+        );
         is_whole && outcomes.iter().all(|outcome| matches!(outcome, Ok(Outcome::Done { .. })))
     }
 
@@ -211,6 +217,9 @@ impl CloudManager {
     /// The provider is another program, and its answers end up in the log. So its description, a
     /// new machine and a load balancer are checked here, and an invalid one fails the call.
     async fn call_without_limit(&self, call: Call) -> Result<Answer, CallError> {
+        if model::rare_branch!("cloud-call-delayed") {
+            rt::sleep(RARE_DELAY).await;
+        }
         let provider = &self.provider;
         let cluster = &*self.cluster;
         Ok(match call {

@@ -30,7 +30,7 @@ mod work_queue;
 use crate::leader::{panic_message, tick, while_leading};
 use crate::limits::{
     CLOCK_POLL, CONTROLLER_PAUSE_MAX, DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX,
-    EVENTS_BEFORE_TERM_AGE, EVENTS_BEFORE_TERM_MAX, SLOW_WORK,
+    EVENTS_BEFORE_TERM_AGE, EVENTS_BEFORE_TERM_MAX, RARE_DELAY, RARE_END_AGE_MIN, SLOW_WORK,
 };
 use crate::stop::Stop;
 use apiserver::server::ApiServer;
@@ -224,6 +224,10 @@ async fn run_term(
     let mut previous_round = rt::now();
     loop {
         if !leader.is_current() {
+            model::mark!(
+                "leadership-lost-with-decisions-in-flight",
+                if manager.queue.in_flight() > 0
+            );
             return "leadership was lost";
         }
 
@@ -231,7 +235,11 @@ async fn run_term(
         let now = leader.now();
         let log_time = leader.view().time();
         if now + CLOCK_TOLERANCE < previous_now || log_time < previous_log_time {
+            model::mark!("controllers-restarted-by-clock");
             return "the time was set back";
+        }
+        if log_time > began + RARE_END_AGE_MIN && model::rare_branch!("controllers-restart-early") {
+            return "the simulator chose a restart";
         }
         previous_now = now;
         previous_log_time = log_time;
@@ -248,6 +256,8 @@ async fn run_term(
         // follows the tick, which may have waited for the end of the outage.
         let was_paused = rt::now().since(previous_round) > CONTROLLER_PAUSE_MAX;
         if was_paused || matches!(member.freshness(), Freshness::Stale(_)) {
+            model::mark!("controllers-resumed-after-pause", if was_paused);
+            model::mark!("controllers-run-on-stale-view", if !was_paused);
             manager.reviews.leading_since = leader.now();
         }
         previous_round = rt::now();
@@ -505,6 +515,7 @@ impl Manager<'_> {
             &*write.key.resource == api::quota::RESOURCE && write.key.namespace == item.1.namespace
         });
         if charges && !self.queue.take_quota_turn(&item) {
+            model::mark!("decision-waits-for-quota-turn");
             return;
         }
 
@@ -538,6 +549,9 @@ impl Manager<'_> {
         let leader = self.leader.clone();
         let completions = self.completions.clone();
         let submitting = async move {
+            if model::rare_branch!("decision-delayed") {
+                rt::sleep(RARE_DELAY).await;
+            }
             let result = submit_all(&leader, &origin, &item.1, commands).await;
             completions
                 .send(Completion::Submitted { item, wake_at, result })
@@ -686,6 +700,7 @@ async fn submit_all(
             // Only the first failure of a decision is logged.
             Err(_) if result == SubmitResult::Failed => {}
             Err(error) => {
+                model::mark!("controller-command-failed");
                 tracing::warn!(
                     %agent, ?error, "failed to submit a controller's command; will retry"
                 );
@@ -697,10 +712,12 @@ async fn submit_all(
     // After a conflict, the next decision uses the webhooks' answers again. They contain the uids
     // of new objects, and no uid may be used twice, so a failure is reported, which drops them.
     if has_used_identity && result == SubmitResult::Conflict {
+        model::mark!("reviewed-decision-applied-in-part");
         result = SubmitResult::Failed;
     }
 
     if let Some(message) = no_space {
+        model::mark!("controller-command-found-no-space");
         let notice = Notice { id: unused_id, agent, about, message: &message };
         // Boxed, because few decisions need it.
         Box::pin(limit_events::record(leader, notice)).await;

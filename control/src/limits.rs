@@ -358,3 +358,10 @@ pub(crate) const STRANGER_LINES_A_MINUTE: usize = 60;
 pub(crate) const POD_STREAM_START_MAX: Duration = Duration::from_secs(200);
 /// The reports of one node that are written at the same time.
 pub(crate) const REPORTS_AT_ONCE: usize = 64;
+
+/// The delay of a rare branch in the simulator. It lets several other writes commit first.
+pub(crate) const RARE_DELAY: Duration = Duration::from_millis(200);
+
+/// How long the controllers or a session run before a rare branch of the simulator may end them, so
+/// that they still make progress.
+pub(crate) const RARE_END_AGE_MIN: Duration = Duration::from_secs(3);

@@ -47,7 +47,8 @@ use crate::leader::while_leading;
 use crate::limits::{
     BACKLOGGED_STREAMS_MAX, CONNECT_REQUESTS_MAX, FIRST_SYNCS_MAX, HELLO_TIMEOUT,
     MACHINE_SESSIONS_MAX, MAJORITY_GRACE, MAJORITY_GRACE_ELECTIONS, NODE_QUEUE_BYTES_MAX,
-    NODE_QUEUE_MAX, SESSION_END_KEPT, SESSIONS_MAX, VERSION_BYTES_MAX, WELCOME_READ_MAX,
+    NODE_QUEUE_MAX, RARE_END_AGE_MIN, SESSION_END_KEPT, SESSIONS_MAX, VERSION_BYTES_MAX,
+    WELCOME_READ_MAX,
 };
 use crate::member_protocol::NodeSession;
 use crate::peers::Peers;
@@ -327,6 +328,7 @@ impl Nodes {
         //    certificate can be judged only on a current view. Here and below, a future is boxed if
         //    each session would otherwise keep its memory.
         if !Box::pin(self.can_welcome(generation)).await {
+            model::mark!("node-redirected-to-other-member");
             return self.redirect(session, sender).await;
         }
         // `seen` becomes 0 if this member cannot continue from there, as after a recovery.
@@ -335,6 +337,7 @@ impl Nodes {
         let guard = Arc::new(NodeGuard::new(&self.member, session, node)?);
         let refusal = guard.check(&self.member.view()).err();
         if let Some(refusal) = refusal {
+            model::mark!("node-session-refused");
             // A machine whose Node was deleted or replaced still gets a welcome. `true` announces
             // all objects, and none follows, so the machine stops its pods.
             let welcome = delivery::welcome(&self.member, &self.name, true, &features);
@@ -572,6 +575,12 @@ async fn receive(
         };
         if let Err(error) = handled {
             return error;
+        }
+        // The age comes second, so that production does not read the clock for each message.
+        if model::rare_branch!("node-session-ends-early")
+            && rt::now().since(connected.began) > RARE_END_AGE_MIN
+        {
+            return LinkError::Closed("the simulator chose to end the session".into());
         }
     }
 }

@@ -71,6 +71,10 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, ObjectError> {
             .as_ref()
             .is_some_and(|storage| *attachment.key.name == storage.attachment_name(node));
         let pods = if is_current { waiting.remove(node) } else { None };
+        model::mark!(
+            "volume-wanted-again-while-detaching",
+            if pods.is_some() && attachment.facet.deleting.is_some()
+        );
         match pods {
             Some(pods) if attachment.facet.deleting.is_none() => {
                 decision.push(report(context, attachment, &pods)?, "attached");
@@ -161,6 +165,7 @@ fn attach(
             same_name => same_name,
         };
         if let Some(obstacle) = obstacle {
+            model::mark!("attach-waits-for-other-attachment");
             let message = multi_attach_error(name, storage, obstacle);
             decision.push(pod_events(context, &pods, Some(&message), name), "attached elsewhere");
 

@@ -163,6 +163,7 @@ impl CronJobSync<'_> {
         let names = self.cron_job.status().active().iter().map(|job| job.name());
         for name in names.collect::<BTreeSet<_>>() {
             if self.view.get(Job::RESOURCE, &self.object.key.namespace, name).is_none() {
+                model::mark!("cron-job-lost-active-job");
                 self.record_event(false, "MissingJob", &format!("Active job went missing: {name}"));
             }
         }
@@ -258,6 +259,7 @@ impl CronJobSync<'_> {
         match spec.concurrency_policy() {
             // The run stays due, and is tried again when the end of the active Job queues the key.
             ConcurrencyPolicy::Forbid if !active.is_empty() => {
+                model::mark!("cron-job-held-back-by-active-job");
                 let message = "Not starting job because prior execution is running and concurrency \
                     policy is Forbid";
                 self.record_once(false, "JobAlreadyActive", message);
@@ -265,6 +267,7 @@ impl CronJobSync<'_> {
             }
             ConcurrencyPolicy::Replace => {
                 for (job, _) in active.drain(..) {
+                    model::mark!("cron-job-replaced-active-job");
                     self.delete_job(&job)?;
                 }
             }
@@ -323,6 +326,7 @@ impl CronJobSync<'_> {
         let metadata = Job::FIELD.metadata();
         fields::copy(metadata.labels(), template.json(), &mut job);
         fields::copy(metadata.annotations(), template.json(), &mut job);
+        api::controller_memory::discard_user_values(Job::RESOURCE, None, &mut job);
         metadata.annotations().insert(&mut job, SCHEDULED_AT, due);
         if let Some(kind) = *KIND {
             api::kinds::default(kind, &mut job);

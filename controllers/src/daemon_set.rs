@@ -342,6 +342,7 @@ impl DaemonSetSync<'_> {
             let node = &pod.node;
             match pod.phase {
                 PodPhase::Failed => {
+                    model::mark!("failed-daemon-pod-replaced");
                     let message = format!(
                         "Found failed daemon pod {name} on node {node}, will try to kill it"
                     );
@@ -431,6 +432,7 @@ impl DaemonSetSync<'_> {
 
         self.record_pod_events("SuccessfulCreate", "Created pod", &names);
         if let Some((message, millis)) = rejection {
+            model::mark!("daemon-pod-creation-refused");
             self.retry_later(&message, millis);
         }
         if !names.is_empty() {

@@ -33,6 +33,7 @@ use api::typed::core_v1::Pod;
 use api::unstructured::{annotation, bump_generation};
 use model::command::Write;
 use model::decision::Decision;
+use model::injected_bugs::{Bug, injected};
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Millis;
@@ -145,14 +146,14 @@ struct OwnedSet {
 impl OwnedSet {
     fn new(object: &Arc<Object>, value: Value) -> Self {
         let wanted = ReplicaSet::new(&value).spec().replicas().unwrap_or(1);
+        let mut available = ReplicaSet::new(&value).status().available_replicas().unwrap_or(0);
+        // The status of a set that was just scaled down still counts pods that will be deleted.
+        if available > wanted && !injected(Bug::DeletedPodsCounted) {
+            available = wanted;
+        }
         let numbers = SetSize {
             wanted,
-            // The status of a set that was just scaled down still counts pods that will be deleted.
-            available: ReplicaSet::new(&value)
-                .status()
-                .available_replicas()
-                .unwrap_or(0)
-                .min(wanted),
+            available,
             known_max: annotation(&value, history::MAX).parse().unwrap_or(0),
             known_desired: annotation(&value, history::DESIRED).parse().ok(),
         };

@@ -55,7 +55,10 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     // The dependents follow when their owner is removed, or when its deletion begins. A second
     // deletion can change the policy.
     let policy = |object: &Object| is_finalizing(object).then(|| has_finalizer(object, FOREGROUND));
-    if deleted || (is_finalizing(object) && before.and_then(policy) != policy(object)) {
+    let has_new_policy = is_finalizing(object)
+        && before.and_then(policy) != policy(object)
+        && !(before.is_some_and(is_finalizing) && injected(Bug::DeletionPolicyChangeMissed));
+    if deleted || has_new_policy {
         keys.extend(view.list_by_owner(object.uid).map(|dependent| dependent.key.clone()));
     }
 
@@ -128,6 +131,7 @@ fn finalize_owner(view: &View, object: &Arc<Object>, now: Millis) -> Decision {
                 "all dependents are orphaned",
             );
         }
+        model::mark!("dependents-orphaned");
         let mut decision = Decision::default();
         for _ in 0..SWEEP_COMMANDS {
             decision.push(batch(&mut writes), format!("orphaned by {}", object.key));
@@ -136,6 +140,7 @@ fn finalize_owner(view: &View, object: &Arc<Object>, now: Millis) -> Decision {
     }
 
     if has_finalizer(object, FOREGROUND) && !is_blocked(view, object) {
+        model::mark!("foreground-deletion-finished");
         return Decision::one(
             drop_finalizer(object, FOREGROUND).into_iter().collect(),
             "no dependents left",
@@ -207,6 +212,7 @@ fn collect_dependent(
         if deleted.is_empty() && waiting.is_empty() {
             return Ok(Decision::idle());
         }
+        model::mark!("dependent-kept-by-other-owner");
         let left = without_owners(object, |uid| deleted.contains(uid) || waiting.contains(uid));
         return Ok(Decision::one(
             replace(object, &left)?.into_iter().chain(events).collect(),
@@ -225,6 +231,7 @@ fn collect_dependent(
         ));
     }
 
+    model::mark!("foreground-deletion-cascaded");
     // Delete this object in the foreground too. If one of its dependents is already in foreground
     // deletion, the owner references may form a cycle. To break it, this object stops blocking its
     // owners.

@@ -171,9 +171,12 @@ fn awaits_aggregated_servers(view: &View, namespace: &Value) -> bool {
 /// leave one behind.
 fn delete_leftovers(view: &View, name: &str, now: Millis) -> Decision {
     let content = view.resources().flat_map(|resource| view.list(resource, Some(name)));
-    let content = content.filter(|object| object.facet.deleting.is_none());
+    let content = content.filter(|object| {
+        object.facet.deleting.is_none() && !injected(Bug::ObjectOutlivesNamespace)
+    });
     let due = |object: &Object| leftover_due(view, object);
     let (late, young): (Vec<_>, Vec<_>) = content.partition(|object| due(object) <= now);
+    model::mark!("objects-outlived-their-namespace", if !late.is_empty() || !young.is_empty());
     let mut decision = Decision::default();
     for object in young {
         decision.wake(due(object));
@@ -234,6 +237,7 @@ fn set_conditions(
     let content = left.iter().flat_map(|(resource, _)| view.list(resource, Some(name)));
     let mut names = BTreeSet::new();
     for object in content.filter(|object| object.facet.finalizers) {
+        model::mark!("namespace-deletion-waits-for-finalizer");
         let finalizers = AnyObject::FIELD.metadata().finalizers().decode(object);
         names.extend(List::<&str>::from_json(&finalizers).iter().map(str::to_owned));
     }

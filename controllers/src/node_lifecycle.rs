@@ -158,8 +158,11 @@ fn decide(Context { view, now, leading_since, .. }: Context<'_>, key: &Key) -> D
 
         let value = pod.value();
         if pod.facet.deleting.is_some() {
+            model::mark!("pod-terminates-on-unready-node", if !readiness.is_ready());
             // A Service without other endpoints uses terminating pods that are still ready.
-            mark_ready(view, pod, value, readiness.is_ready(), now, &mut decision);
+            if !injected(Bug::TerminatingPodStaysReady) {
+                mark_ready(view, pod, value, readiness.is_ready(), now, &mut decision);
+            }
             continue;
         }
         // The last argument is the earliest time from which a lost node's taint counts, so `EPOCH`
@@ -169,7 +172,10 @@ fn decide(Context { view, now, leading_since, .. }: Context<'_>, key: &Key) -> D
                 // The node may have returned while the members were down. So a new leader waits for
                 // the whole toleration again, as a new kube-controller-manager does.
                 match eviction_time(view, Pod::new(&value), &execute, leading_since) {
-                    Some(later) if later > now => decision.wake(later),
+                    Some(later) if later > now => {
+                        model::mark!("taint-eviction-postponed-by-new-leader");
+                        decision.wake(later)
+                    }
                     _ => evict(view, pod, &value, now, &mut decision),
                 }
             }
@@ -177,6 +183,7 @@ fn decide(Context { view, now, leading_since, .. }: Context<'_>, key: &Key) -> D
                 // The pod stays for now. If it is overdue, evictions are paused because all nodes
                 // are lost. The return of another node does not queue this key, so a timer does.
                 if let Some(due) = due {
+                    model::mark!("taint-eviction-paused-with-all-nodes-lost", if due <= now);
                     let paused = Millis(now.0.saturating_add(PAUSED_EVICTION_MILLIS));
                     decision.wake(if due <= now { paused } else { due });
                 }
@@ -317,6 +324,7 @@ fn may_evict(view: &View, taints: &[Taint<'_>]) -> bool {
 /// Deletes the pod. The same write marks it as disrupted, so that a Job's failure policy can tell
 /// the eviction from a failure of the pod.
 fn evict(view: &View, pod: &Arc<Object>, value: &Value, now: Millis, decision: &mut Decision) {
+    model::mark!("pod-evicted-by-taint");
     let message = format!("Marking for deletion Pod {}/{}", pod.key.namespace, pod.key.name);
     let report = KubernetesEvent {
         component: "taint-eviction-controller",
@@ -373,6 +381,7 @@ fn mark_ready(
         };
         event = events::write(view, &value, report, now);
     } else if node_ready && marked {
+        model::mark!("pod-readiness-restored-with-node");
         // The mark has left `ContainersReady` as the node last reported it.
         let gates = Pod::new(&value).spec().readiness_gates().iter();
         let are_open = gates.map(|gate| gate.condition_type()).all(|kind| is_true(&value, kind));

@@ -107,9 +107,11 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
         return Ok(Decision { wake_at: Some(due), ..Decision::default() });
     }
     if !pod.facet.finalizers {
+        model::mark!("stranded-pod-removed");
         return Ok(Decision::one(vec![remove(pod)], "no node will terminate the pod"));
     }
 
+    model::mark!("stranded-pod-kept-by-finalizer");
     // The owners of the finalizers need to see a terminal phase.
     let mut value = pod.value();
     if pod.facet.deleting.is_none() {

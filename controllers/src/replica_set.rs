@@ -165,6 +165,7 @@ impl SetKind {
         else {
             return Ok(Decision::idle());
         };
+        model::mark!("replica-set-adopted-pod");
         let write = replace(pod, &with_owner(pod, self.owner(set)))?;
         Ok(Decision::one(write.into_iter().collect(), format!("adopted by {}", set.key.name)))
     }
@@ -213,6 +214,7 @@ impl ReplicaSetSync<'_> {
             if self.selector.matches(&pod.facet) {
                 pods.push(PodSummary::read(pod));
             } else if pod.facet.deleting.is_none() {
+                model::mark!("replica-set-released-pod");
                 let uid = self.object.uid.to_string();
                 self.writes.put(replace(pod, &without_owners(pod, |owner| owner == uid))?);
             }
@@ -255,17 +257,21 @@ impl ReplicaSetSync<'_> {
         let mut retry_at = None;
         let lacks_pods = !deleting && active.len() < wanted;
         if lacks_pods && backoff_end.is_some() {
+            model::mark!("replica-set-waits-for-backoff");
             retry_at = backoff_end;
         } else if lacks_pods {
             let count = (wanted - active.len()).min(pods_max(self.context, BURST_PODS));
             note = format!("create {} of {wanted}", self.create_pods(count, failures));
         } else if !deleting && active.len() > wanted {
+            model::mark!("replica-set-shrinks-while-pods-terminate", if terminating > 0);
             let count = (active.len() - wanted).min(BURST_PODS);
             let deleted = self.scale_down(&active, count)?;
             note = format!("delete {}, keep {wanted}", deleted.len());
             // The status must not count the deleted pods, or a Deployment would treat them as
             // available.
-            active.retain(|pod| !deleted.contains(&*pod.object.key.name));
+            if !injected(Bug::DeletedPodsCounted) {
+                active.retain(|pod| !deleted.contains(&*pod.object.key.name));
+            }
             terminating += deleted.len();
         }
 
@@ -398,6 +404,7 @@ impl ReplicaSetSync<'_> {
             false,
         );
         if !known {
+            model::mark!("replica-creation-refused");
             let message = format!("Error creating: {message}");
             let report = KubernetesEvent {
                 component: self.sets.component,

@@ -339,6 +339,7 @@ impl<'a> StatefulSetSync<'a> {
                     }
                     continue;
                 }
+                model::mark!("ended-stateful-pod-replaced");
                 self.delete(&pod)?;
                 if self.ordered || self.is_full() {
                     return Ok(false);
@@ -452,6 +453,7 @@ impl<'a> StatefulSetSync<'a> {
         let name = identity::name(self.object, ordinal);
         let revision = self.revision_for(ordinal, history);
         if let Some(other) = view.get(Pod::RESOURCE, &self.object.key.namespace, &name) {
+            model::mark!("stateful-pod-name-still-taken");
             let ours = adoptable(other) && self.selector.matches(&other.facet);
             if other.facet.deleting.is_none() && !ours {
                 self.record_failure(&name, "another pod has this name");
@@ -466,6 +468,7 @@ impl<'a> StatefulSetSync<'a> {
         let names = self.claims.names(self.object, ordinal);
         let mut existing = names.iter().filter_map(|claim| self.claim(claim));
         if existing.any(|claim| claims::is_stale(claim, &name)) {
+            model::mark!("stateful-pod-waits-for-stale-claim");
             return;
         }
 
@@ -547,6 +550,7 @@ impl<'a> StatefulSetSync<'a> {
 
         // Only one surplus pod may terminate at a time, even if a user deleted it.
         if self.ordered && condemned.iter().any(|(_, pod)| pod.object.facet.deleting.is_some()) {
+            model::mark!("stateful-scale-down-waits-for-termination");
             return Ok(false);
         }
 
@@ -582,6 +586,7 @@ impl<'a> StatefulSetSync<'a> {
             if pod.object.facet.deleting.is_none()
                 && identity::revision(&pod.object) != history.update()
             {
+                model::mark!("stateful-pod-replaced-by-update");
                 return self.delete(&pod);
             }
             if !self.healthy(&pod) {

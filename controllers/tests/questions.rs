@@ -271,6 +271,43 @@ fn a_refused_deletion_keeps_only_its_own_object_in_a_namespace() {
 }
 
 #[test]
+fn a_status_follows_the_pods_while_their_deletion_is_refused() {
+    let mut job = jobs::job(json!({"parallelism": 3}));
+    job["metadata"]["name"] = "web".into();
+    let mut parallel_set = stateful_set("web", 3);
+    parallel_set["spec"]["podManagementPolicy"] = "Parallel".into();
+    for (controller, resource, object, ready) in [
+        ("replica_set", SETS, replica_set("web", 3), "readyReplicas"),
+        ("stateful_set", "statefulsets.apps", parallel_set, "readyReplicas"),
+        ("daemon_set", "daemonsets.apps", daemon_set("web"), "numberReady"),
+        ("job", "jobs.batch", job, "ready"),
+    ] {
+        let mut cluster = cluster(&["DELETE"]);
+        cluster.create(resource, object);
+        cluster.settle();
+        cluster.update(resource, "default", "web", |web| match controller {
+            "job" => web["spec"]["parallelism"] = 1.into(),
+            "daemon_set" => web["spec"]["template"]["spec"]["containers"][0]["image"] = "b".into(),
+            _ => web["spec"]["replicas"] = 1.into(),
+        });
+        let failing = jobs::name(&cluster.active("default")[0]);
+        cluster.update("pods", "default", &failing, |pod| pod["status"]["conditions"] = json!([]));
+
+        let mut sync = Reconciliation::new(controller, resource, "default", "web");
+        for _ in 0..3 {
+            while !sync.decide(&cluster).1.is_empty() {
+                sync.ask(&cluster, |_| Err("this pod must stay".into()));
+            }
+            sync.submit(&mut cluster);
+        }
+        assert!(!sync.answers.refused.is_empty(), "{controller} has tried no deletion");
+        assert_eq!(cluster.active("default").len(), 3, "{controller}");
+        let web = cluster.get(resource, "default", "web").expect("the workload exists");
+        assert_eq!(web["status"][ready], 2, "{controller}");
+    }
+}
+
+#[test]
 fn pods_that_no_longer_fit_into_the_quota_are_asked_about_again() {
     let mut cluster = cluster(&["CREATE"]);
     cluster.create(SETS, replica_set("web", 3));

@@ -153,6 +153,7 @@ impl Storage {
 
 #[test]
 fn a_claim_gets_the_smallest_volume_that_fits_and_a_retained_volume_can_be_reused() {
+    let _marks = model::marks::ExpectedMarks::new(&["claim-lost-its-volume"]);
     let mut storage = Storage::new();
     storage.volume("too-small", "1Gi", json!({}));
     storage.volume("large", "9Gi", json!({}));
@@ -259,6 +260,7 @@ fn the_volume_of_a_deleted_node_waits_for_the_node_or_for_the_user() {
 
 #[test]
 fn a_static_volume_is_recycled_by_its_only_node_and_never_deleted() {
+    let _marks = model::marks::ExpectedMarks::new(&["no-node-can-reclaim-volume"]);
     let mut storage = Storage::new();
     for (name, policy, affinity, phase) in [
         ("delete", "Delete", on_node("n2"), "Failed"),

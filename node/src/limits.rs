@@ -259,3 +259,6 @@ pub(crate) const JOIN_CLOCK_ERROR_MAX: Duration = Duration::from_secs(60);
 
 /// The lowest priority of a pod that the system needs (`system-cluster-critical`).
 pub(crate) const CRITICAL_PRIORITY: i64 = 2_000_000_000;
+
+/// The delay of a rare branch in the simulator. It lets the pod change in the meantime.
+pub(crate) const RARE_DELAY: Duration = Duration::from_millis(200);

@@ -190,6 +190,7 @@ impl<'a> Pass<'a> {
             }
             let would_overtake = postponed.is_some_and(|priority| pod.priority() < priority);
             if self.commands.is_full() || would_overtake {
+                model::mark!("scheduling-pass-cut-short");
                 return self.commands.continue_later();
             }
 
@@ -254,7 +255,10 @@ impl<'a> Pass<'a> {
                     reserved.push(pod);
                 }
                 _ if self.commands.is_full() => self.commands.continue_later(),
-                _ => self.commands.drop_review(object),
+                _ => {
+                    model::mark!("obsolete-bind-review-dropped");
+                    self.commands.drop_review(object)
+                }
             }
         }
         reserved
@@ -298,6 +302,7 @@ impl<'a> Pass<'a> {
         for pod in together {
             let (review, _) = self.commands.reviews.open[&pod.id];
             if !written.contains(&review.key) {
+                model::mark!("bind-review-ended-without-bind");
                 self.commands.drop_review(review);
             }
         }
@@ -388,7 +393,10 @@ impl<'a> Pass<'a> {
             }
             // A second preemption must see the first one's victims, so it waits for the next
             // decision.
-            Attempt::Preempts { .. } if self.planner.has_preempted => Progress::Idle,
+            Attempt::Preempts { .. } if self.planner.has_preempted => {
+                model::mark!("second-preemption-postponed");
+                Progress::Idle
+            }
             Attempt::Preempts { plan, message, .. } => self.preempt(pod, plan, &message),
             Attempt::Refused { message, keeps_nomination } => {
                 self.commands.refuse(pod, &message, keeps_nomination)
@@ -405,6 +413,7 @@ impl<'a> Pass<'a> {
         node: &NodeInfo,
         mut writes: Vec<Write>,
     ) -> Progress {
+        model::mark!("pod-waits-for-volume-provisioning");
         let message = provisioning_message(node);
         if writes.is_empty() && pod.pending.nominated == Some(node.id) {
             return self.commands.refuse(pod, &message, true);
@@ -440,6 +449,7 @@ impl<'a> Pass<'a> {
                 format!("{message} preemption: the victims are too large for one atomic command.");
             return self.commands.refuse(pod, &message, false);
         };
+        model::mark!("pod-preempted-others");
         self.commands.push_nominations(writes, note);
         self.planner.assume(pod, node, Presence::Nominated);
         self.planner.has_preempted = true;

@@ -1,7 +1,7 @@
 //! Searches for a seed that finds each injected bug, and records it in `injected-bugs.txt` and
 //! `docs/internals/simulation.md`. Optional arguments: the number of seeds to try, and names of
 //! bugs.
-use simulation::find_bug::{Detection, with_table};
+use simulation::search::find_bug::{Detection, with_table};
 use std::fs::{read_to_string, write};
 
 #[global_allocator]

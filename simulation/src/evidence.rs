@@ -7,14 +7,18 @@
 pub mod api_calls;
 pub(crate) mod autoscaling;
 pub mod commands;
+pub mod counterexample;
 pub(crate) mod counters;
 pub mod log;
 pub mod log_calls;
 pub mod member_logs;
+pub(crate) mod placement;
+pub(crate) mod pods;
 mod recovery;
 pub(crate) mod scheduling;
 pub mod storage;
 pub mod versions;
+pub mod violation;
 
 use crate::adapters::cloud::CloudHistory;
 use crate::adapters::machine::ContainerRun;
@@ -22,12 +26,16 @@ use crate::adapters::volume_plugin::MountEvent;
 use crate::adapters::volumes::VolumeUse;
 use crate::evidence::api_calls::ApiCall;
 use crate::evidence::commands::AppliedCommand;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use crate::evidence::log::LogEvidence;
 use crate::scenario::size::Size;
-use crate::world::clock::Nanos;
-use model::revision::Revision;
+use crate::world::clock::{Nanos, Timed};
+use model::revision::{Millis, Revision};
+use model::watch_event::WatchEvent;
 use parking_lot::{Mutex, MutexGuard};
+use serde_json::Value;
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,13 +58,13 @@ pub struct ApiWatch {
     pub namespace: Option<&'static str>,
     /// The revision after which the watch started.
     pub from: u64,
-    pub seen: Vec<ReceivedEvent>,
+    pub seen: Vec<Timed<ReceivedEvent>>,
     pub connections: u32,
     /// The last revision received, in an event or a bookmark, when the client closed the watch.
     /// `None` if it stayed open.
     pub left: Option<u64>,
-    /// The watch ended with 410 Gone.
-    pub expired: bool,
+    /// When the watch ended with 410 Gone, if it did.
+    pub expired_at: Option<Nanos>,
 }
 
 /// One event as a client read it.
@@ -127,7 +135,7 @@ pub struct RecoveryEvidence {
     /// The container runs that lost changes may have caused. They are not in `Evidence::lives`.
     pub lost_runs: Vec<ContainerRun>,
     /// The generations that each node had saved, in the order in which they were observed.
-    pub saved_generations: Vec<(String, Vec<u64>)>,
+    pub saved_generations: Vec<(String, Vec<Timed<u64>>)>,
     /// The former members that were told of their removal, and those that still run.
     pub removed: u64,
     pub not_removed: Vec<String>,
@@ -137,7 +145,7 @@ pub struct RecoveryEvidence {
 #[derive(Clone, Debug, Default)]
 pub struct ServiceEvidence {
     /// The first request or check that failed during the permanent faults.
-    pub error: Option<String>,
+    pub error: Option<Timed<String>>,
     /// The nodes that no fault touches after the revision `from`.
     pub healthy_nodes: BTreeSet<String>,
     pub from: Revision,
@@ -153,6 +161,7 @@ pub struct SessionEvidence {
 /// The first `revision` that an agent got in a session, and the newest that it had `before`.
 #[derive(Clone, Debug)]
 pub struct SessionStart {
+    pub time: Nanos,
     pub node: String,
     pub before: u64,
     pub revision: u64,
@@ -169,6 +178,7 @@ pub struct HeardNode {
 /// A member served a request although its view was too old.
 #[derive(Clone, Debug)]
 pub struct StaleService {
+    pub time: Nanos,
     pub member: String,
     pub path: String,
     /// The revision that another member had published `seconds` earlier.
@@ -179,6 +189,7 @@ pub struct StaleService {
 /// What a running container has found at one moment after the faults.
 #[derive(Clone, Debug, Default)]
 pub struct PodCare {
+    pub time: Nanos,
     /// The pod's `namespace/name`.
     pub pod: String,
     /// How long the container had run.
@@ -215,19 +226,58 @@ pub struct Evidence {
     /// The changes of all processes, and also the start (`Up`) and the end (`Down`) of the fault
     /// phase.
     pub process_events: Vec<ProcessEvent>,
-    /// The reason why the cluster did not converge in time, if any.
-    pub convergence_error: Option<String>,
+    /// The reason why the cluster did not converge in time, and since when that reason has held.
+    pub convergence_error: Option<Timed<String>>,
     /// The commands that were written after the cluster had converged.
-    pub idle_writes: Vec<String>,
+    pub idle_writes: Vec<Counterexample>,
+    /// A decision that the leader has not made, although it had a minute without faults.
+    pub missed_work: Option<Timed<String>>,
+    /// The first member that called itself healthy during a long stall.
+    pub hidden_stall: Option<Timed<String>>,
+    /// When the only member worked on write requests. `None` if that is not known on the log's
+    /// clock.
+    pub write_periods: Option<Vec<RangeInclusive<Millis>>>,
     pub service: ServiceEvidence,
     pub sessions: SessionEvidence,
     pub versions: versions::Versions,
     /// Statements about timers after the fault `wrong-clocks`, each with its truth.
-    pub timers: Vec<(&'static str, bool)>,
+    pub timers: Vec<(&'static str, Timed<bool>)>,
     pub pod_care: Vec<PodCare>,
     /// The number of workload requests that got a response.
     pub answered: u64,
     pub unanswered: u64,
     /// The facts about the last recovery; `None` if the cluster was not recovered.
     pub recovery: Option<RecoveryEvidence>,
+}
+
+impl Evidence {
+    /// Calls `check` for each change that the controller with this name has made, in order.
+    pub(crate) fn check_changes_by(
+        &self,
+        controller: &str,
+        mut check: impl FnMut(&AppliedCommand, &WatchEvent) -> Result<(), String>,
+    ) -> Result<(), Counterexample> {
+        let actor = format!("system:controller:{controller}");
+        for command in self.commands.iter().filter(|command| *command.actor == actor) {
+            for event in &command.changes {
+                check(command, event).at_revision(event.revision)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether `event` certainly happened less than `seconds` after the timestamp `start`. That is
+    /// never certain if a fault has moved a clock.
+    pub(crate) fn is_early(&self, event: &WatchEvent, start: &Value, seconds: u64) -> bool {
+        let Some(start) = start.as_str().and_then(Millis::parse) else { return false };
+        !self.clocks_were_wrong && event.time < start + Duration::from_secs(seconds)
+    }
+
+    /// Returns when the fault phase began, or `None` if the run did not get that far.
+    pub(crate) fn faults_began(&self) -> Option<Nanos> {
+        let mut events = self.process_events.iter();
+        let start =
+            events.find(|event| event.process == FAULT_PHASE && event.what == Transition::Up);
+        start.map(|event| event.time)
+    }
 }

@@ -30,7 +30,7 @@ pub(crate) use certificates::ROTATE_AUTHORITY;
 pub(crate) use clocks::WRONG_CLOCKS;
 pub(crate) use disk::DAMAGED_HISTORY;
 pub use disk::IGNORED_FSYNC_UNREPLACED;
-use fault::draw_fault;
+pub(crate) use fault::draw_fault;
 pub(crate) use fault::{AGENTS, Disaster, FaultTarget, MEMBERS_MIN, REPLACEMENT_OFFSET};
 pub use fault::{Fault, Plan, PlannedFault, Process};
 pub(crate) use migration::{MIGRATE_ALL, MIGRATE_ONE};

@@ -27,11 +27,13 @@ mod cluster_api;
 pub(crate) mod convergence;
 mod damaged_backup;
 mod fault_target;
+mod health;
 pub(crate) mod ingress;
 mod keys;
 pub(crate) mod log_client;
 pub(crate) mod log_endpoint;
 mod migration;
+pub(crate) mod missed_work;
 mod node_sessions;
 mod observation;
 mod operator_state;
@@ -40,9 +42,10 @@ mod recovery;
 pub(crate) mod service;
 mod shutdown;
 mod staleness;
-mod storage;
+pub(crate) mod storage;
 mod versions;
 pub(crate) mod watch_client;
+mod write_periods;
 
 use super::evidence::api_calls::ApiCalls;
 use super::evidence::{ProcessEvent, Transition};
@@ -75,7 +78,7 @@ use crate::evidence::log::Record;
 use crate::evidence::log_calls::Recorder;
 use crate::evidence::versions::Versions;
 use crate::world::World;
-use crate::world::clock::Nanos;
+use crate::world::clock::{Nanos, Timed};
 use crate::world::trace::Node;
 use consensus::{Health, Member, RetentionPolicy, Tuning};
 use control::directory::MemberIdentity;
@@ -116,11 +119,12 @@ pub(crate) struct Harness {
     pub(crate) log_endpoints: LogEndpoints,
     pub(crate) recorder: Recorder,
     pub(crate) api_calls: ApiCalls,
+    write_periods: write_periods::WritePeriods,
     recording: recording::SimulatedRecording,
     pub(crate) ingress: ingress::IngressPods,
     pub(crate) cloud: Option<SimulatedCloud>,
     webhooks: SimulatedWebhooks,
-    scenario: Arc<Scenario>,
+    pub(crate) scenario: Arc<Scenario>,
     authority: Arc<Authority>,
     certificates: certificate_files::Certificates,
     quic: Arc<Quic>,
@@ -153,8 +157,15 @@ struct HarnessState {
     down: BTreeMap<Node, u32>,
     shutdowns: BTreeMap<Node, tokio::sync::oneshot::Sender<()>>,
     failed: BTreeMap<Node, String>,
-    diverged: Vec<String>,
+    diverged: Vec<Timed<String>>,
+    /// Since when each poll after the faults has found no leader, or unequal members.
+    unavailable_since: Option<Nanos>,
+    /// Since when a member has lacked the history that it did not fetch in time.
+    history_incomplete_since: Option<Nanos>,
     stale_services: Arc<Mutex<Vec<crate::evidence::StaleService>>>,
+    hidden_stall: Option<Timed<String>>,
+    /// The lag of each member, as of its last start.
+    lags: BTreeMap<Node, std::sync::Weak<staleness::Staleness>>,
     process_events: Vec<ProcessEvent>,
     /// Every committed record, from the first member that applied it. At the end, possibly no
     /// member retains them all.
@@ -164,7 +175,7 @@ struct HarnessState {
     /// The only member whose disk may corrupt data.
     corruptible: Option<Node>,
     outcomes: BTreeMap<&'static str, u64>,
-    full_disk_stops: BTreeSet<String>,
+    full_disk_stops: Vec<Timed<String>>,
     /// When agents whose Node was deleted got a new token.
     rejoined_at: BTreeMap<Node, Nanos>,
     /// For each member, the term in which it was leading when last observed.
@@ -183,6 +194,7 @@ struct RunningProcess {
     life: u32,
     /// The running member; `None` for an agent, and for a member that is starting.
     member: Option<Member>,
+    log: Option<Log>,
     operator: Option<control::operator::Operator>,
     /// Keeps the sources of the member's metrics.
     registrations: Vec<rt::monitor::Registration>,
@@ -282,6 +294,7 @@ impl Harness {
             network,
             recorder: Recorder::default(),
             api_calls: ApiCalls::default(),
+            write_periods: write_periods::WritePeriods::default(),
             recording: Default::default(),
             ingress: ingress::IngressPods::default(),
             cloud,
@@ -464,7 +477,7 @@ impl Harness {
             identity,
             authority,
             authority_store: self.certificates.of_member(node),
-            log,
+            log: log.clone(),
             disk,
             checkpoints: None,
             index: None,
@@ -496,6 +509,8 @@ impl Harness {
             return wired.begin(api(node), Vec::new());
         }
 
+        rt::spawn("health", self.clone().watch_health(node, wired.member.clone()));
+
         // Let clients in. Without nodes there is only the log, and no API or controller runs.
         if self.scenario.uses_log_endpoints() {
             self.log_endpoints.open(node, wired.member.clone());
@@ -503,7 +518,10 @@ impl Harness {
         if !self.scenario.size.members_only() {
             let endpoint = Endpoint::new(&self.addresses, node, peer, Some(&api(node).to_string()));
             let staleness = self.measure_staleness(node, &wired.member);
-            rt::spawn("api", serve(endpoint, wired.api.clone(), staleness));
+            rt::spawn(
+                "api",
+                serve(endpoint, wired.api.clone(), staleness, self.write_periods.clone()),
+            );
             wired.begin(api(node), Vec::new());
         }
 
@@ -512,6 +530,7 @@ impl Harness {
         inner.entered.insert(node);
         if let Some(running) = inner.running.get_mut(&node).filter(|running| running.life == life) {
             running.member = Some(wired.member);
+            running.log = Some(log);
             running.operator = Some(wired.operator);
             running.registrations = wired.registrations;
         }

@@ -5,6 +5,10 @@
 //! whole history, cannot disturb the run, and can be tested with evidence that is written by hand.
 //! It must accept all that a correct cluster may do under faults: for example, a request without a
 //! response may or may not have taken effect.
+//!
+//! A check also says where its counterexample first held (`evidence/counterexample.rs`). If it does
+//! not examine the evidence in the order of time, it passes its results through `earliest`.
+mod api_endpoints;
 mod api_fresh;
 mod api_linearizable;
 mod api_watch;
@@ -21,26 +25,35 @@ mod cloud_node_scaling;
 mod cloud_own_load_balancers;
 mod cloud_zone_first;
 mod command_applied_once;
+mod container_lifecycle;
 mod container_runs_once;
 mod convergence;
+mod cron_schedule;
+mod daemon_pods;
 mod decisions_reproducible;
 mod disruption_budget;
 mod dry_run;
 mod durability;
 mod field_ownership;
+mod finalizers_respected;
 mod full_disk;
 mod garbage_collection;
 pub(crate) mod history_kept;
+mod indexes_complete;
 mod ingress_exposure;
 mod ingress_hosts;
 mod isolated_at_start;
 mod job_counts;
+mod job_policies;
 #[cfg(test)]
 mod log_example;
 mod log_linearizable;
 mod log_matching;
 mod log_watch;
+mod lost_pods_unready;
+mod no_late_write;
 mod no_lost_update;
+mod no_missed_work;
 mod no_panic_no_livelock;
 mod node_capacity;
 mod node_heard;
@@ -51,6 +64,7 @@ mod outage_evicts_nothing;
 mod pod_bound_once;
 mod pod_group;
 mod pod_looked_after;
+mod pod_placement;
 mod pod_stays_ended;
 mod predecessor_stopped;
 mod preemption;
@@ -59,11 +73,14 @@ mod recovery;
 mod resource_quota;
 mod revision_monotonic;
 mod rollout_surge;
+mod rollout_waits;
 mod secrets_encrypted;
 mod service;
+mod stall_reported;
 mod state_machine_safety;
 mod stateful_set_identity;
 mod stateful_set_order;
+mod taint_eviction;
 mod transaction_atomic;
 pub(crate) mod undo_exact;
 mod unique_identity;
@@ -76,7 +93,8 @@ mod webhook_admission;
 pub(crate) mod api_example;
 
 use super::evidence::Evidence;
-use crate::evidence::log::Violation;
+use crate::evidence::counterexample::Counterexample;
+use crate::evidence::violation::Violation;
 use crate::scenario::expectations::EXPECTED;
 
 /// The invariant under which a run is reported that the watchdog gave up on.
@@ -90,8 +108,8 @@ pub struct Invariant {
     pub name: &'static str,
     /// One line for reports and for the documentation.
     pub description: &'static str,
-    /// Returns a counterexample as the error.
-    check: fn(&Evidence) -> Result<(), String>,
+    /// Returns the earliest counterexample as the error.
+    check: fn(&Evidence) -> Result<(), Counterexample>,
 }
 
 /// The invariant whose `check` in the module `$file` reads all evidence.
@@ -311,6 +329,67 @@ pub const ALL: &[Invariant] = &[
         node_termination,
         "a node evicts only hogs, and a pod that it ends is a DisruptionTarget that is not ready"
     ),
+    invariant!(
+        no_missed_work,
+        "no controller and no scheduler has a command that stays undone for a minute without \
+         faults"
+    ),
+    invariant!(
+        indexes_complete,
+        "the view finds the same objects by label, field and owner as a scan does"
+    ),
+    invariant!(
+        no_late_write,
+        "a single member puts no write into the log after its request has ended"
+    ),
+    invariant!(
+        stall_reported,
+        "a member that has applied none of its entries for 15 seconds does not call itself \
+         healthy"
+    ),
+    invariant!(
+        api_endpoints,
+        "the Endpoints `kubernetes` have one ready address for each member that they name as \
+         serving"
+    ),
+    invariant!(lost_pods_unready, "the decision about a lost node leaves none of its pods ready"),
+    invariant!(
+        finalizers_respected,
+        "no client's delete skips a finalizer, and a stopped pod that one keeps has a final phase"
+    ),
+    invariant!(
+        pod_placement,
+        "a bind respects node selectors, affinities, anti-affinities and spread constraints"
+    ),
+    invariant!(
+        taint_eviction,
+        "a taint evicts a pod only when the pod does not tolerate it, or no longer"
+    ),
+    invariant!(
+        daemon_pods,
+        "a DaemonSet adds a pod only to a selected node that lacks one, and updates within its \
+         strategy"
+    ),
+    invariant!(
+        cron_schedule,
+        "a CronJob starts each run once and not early, and obeys its concurrency policy and \
+         history limits"
+    ),
+    invariant!(
+        job_policies,
+        "a Job ends and expires only as its spec says, and obeys its backoff limit, indexes and \
+         replacement policy"
+    ),
+    invariant!(
+        rollout_waits,
+        "a rollout waits while it is paused, for minReadySeconds, and with Recreate for the old \
+         pods"
+    ),
+    invariant!(
+        container_lifecycle,
+        "containers start in order and restart by their policy, and a pod's phase and readiness \
+         follow from them"
+    ),
 ];
 
 /// Runs every check, and returns one violation for each invariant that does not hold.
@@ -318,7 +397,7 @@ pub const ALL: &[Invariant] = &[
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     ALL.iter()
         .filter_map(|invariant| {
-            Some(Violation::new(invariant.name, (invariant.check)(evidence).err()?))
+            Some(Violation::new(invariant.name, (invariant.check)(evidence).err()?, evidence))
         })
         .collect()
 }

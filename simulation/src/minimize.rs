@@ -1,20 +1,24 @@
-//! Reduces a failing scenario. Tries fewer faults, fewer clients, a shorter fault phase, fewer
-//! nodes and simpler settings, in that order. Keeps a reduction only if the same invariant still
-//! fails.
+//! Reduces a failing scenario. Tries fewer faults, rare branches, reseeds and clients, a shorter
+//! fault phase, fewer nodes and simpler settings, in that order. Keeps a reduction only if the same
+//! invariant still fails. At last it tries the result without each remaining fault and rare branch,
+//! to learn which are necessary.
 //!
 //! Any change of a scenario changes the order of all later events, so a smaller scenario can miss
 //! the bug by chance. Each candidate therefore gets several seeds, and the result may have another
 //! seed than the original. The best scenario so far has always failed in a real run, so the search
 //! can stop at any time. Its result is small, but need not be the smallest.
-use super::faults::Process;
 use super::scenario::expectations::EXPECTED;
+use super::scenario::file::ScenarioFile;
 use super::scenario::{ClientGroup, Scenario, SessionKind};
+use crate::world::marks;
 
 /// The number of seeds to try for each candidate, because removing a fault changes everything after
 /// it.
-const SEEDS_PER_CANDIDATE: u64 = 6;
-/// The search stops after this number of runs.
+pub(crate) const SEEDS_PER_CANDIDATE: u64 = 6;
+/// The reductions stop after this number of runs.
 const RUNS_MAX: u32 = 120;
+/// The further runs for the test of necessity. They suffice for ten faults.
+const NECESSITY_RUNS_MAX: u32 = 60;
 /// The shortest fault phase to try, in milliseconds.
 const SPAN_MIN: u64 = 1_000;
 
@@ -23,6 +27,18 @@ pub struct Minimal {
     pub scenario: Scenario,
     /// One line that describes the reduction.
     pub summary: String,
+    pub causes: Vec<Cause>,
+}
+
+/// A fault or a rare branch that remains in the smallest scenario.
+#[derive(Clone, Debug, serde::Serialize)]
+pub struct Cause {
+    /// Its line in the scenario file.
+    pub line: String,
+    pub description: String,
+    /// The smallest scenario without this line has kept the invariant, with each seed of a
+    /// candidate. `false` if the search had no runs left to try that.
+    pub is_necessary: bool,
 }
 
 /// Reduces `scenario`. `breaks` runs a candidate and returns the names of the violated invariants.
@@ -32,8 +48,18 @@ pub fn minimize(
     breaks: &dyn Fn(&Scenario) -> Vec<String>,
     progress: &dyn Fn(&str, &Scenario),
 ) -> Minimal {
-    let mut search = Search { best: scenario.clone(), invariant, breaks, progress, runs: 0 };
+    let mut search = Search {
+        best: scenario.clone(),
+        invariant,
+        breaks,
+        progress,
+        runs: 0,
+        runs_max: RUNS_MAX,
+        passed: Vec::new(),
+    };
     search.faults();
+    search.rare_branches();
+    search.reseeds();
     // With fewer clients or less time, an `expect` line would fail for that reason alone.
     if invariant != EXPECTED {
         search.clients();
@@ -41,9 +67,10 @@ pub fn minimize(
         search.nodes();
     }
     search.simplify();
+    let causes = search.test_necessity();
     let summary =
         format!("{} after {} runs", describe_reduction(scenario, &search.best), search.runs);
-    Minimal { summary, scenario: search.best }
+    Minimal { summary, causes, scenario: search.best }
 }
 
 fn clients(scenario: &Scenario) -> u16 {
@@ -58,6 +85,8 @@ fn describe_reduction(from: &Scenario, to: &Scenario) -> String {
     let wrong = |scenario: &Scenario| scenario.clocks.iter().any(|clock| *clock != (0, 0));
     let quic = |scenario: &Scenario| scenario.sessions == SessionKind::Quic;
     let simplify = [
+        still(", no rare branches", !from.rare_branches.is_empty(), !to.rare_branches.is_empty()),
+        still(", no reseeds", !from.reseeds.is_empty(), !to.reseeds.is_empty()),
         still(", no runtime failures", crashes(from), crashes(to)),
         still(", exact clocks", wrong(from), wrong(to)),
         still(", simulated sessions", quic(from), quic(to)),
@@ -83,13 +112,23 @@ struct Search<'a> {
     breaks: &'a dyn Fn(&Scenario) -> Vec<String>,
     progress: &'a dyn Fn(&str, &Scenario),
     runs: u32,
+    runs_max: u32,
+    /// The candidates that have kept the invariant with all their seeds.
+    passed: Vec<Scenario>,
 }
 
 impl Search<'_> {
     /// Runs the candidate under a few seeds, and keeps it if the invariant still fails.
     fn attempt(&mut self, candidate: &Scenario) -> bool {
+        if *candidate == self.best || self.passed.contains(candidate) {
+            return false;
+        }
+        // An impossible scenario could fail for that reason, and its file would be refused.
+        if ScenarioFile::read(&candidate.to_string()).and_then(ScenarioFile::validate).is_err() {
+            return false;
+        }
         for roll in 0..SEEDS_PER_CANDIDATE {
-            if self.runs >= RUNS_MAX {
+            if self.runs >= self.runs_max {
                 return false;
             }
             self.runs += 1;
@@ -108,7 +147,42 @@ impl Search<'_> {
                 return true;
             }
         }
+        self.passed.push(candidate.clone());
         false
+    }
+
+    /// Tries the best scenario without each of its causes. If one can go, the earlier trials say
+    /// nothing about the new scenario, so all are repeated.
+    fn test_necessity(&mut self) -> Vec<Cause> {
+        self.runs_max += NECESSITY_RUNS_MAX;
+        loop {
+            let removals = self.removals();
+            if !removals.iter().any(|(_, without)| self.attempt(without)) {
+                return self.removals().into_iter().map(|(cause, _)| cause).collect();
+            }
+        }
+    }
+
+    /// Returns each fault and rare branch of the best scenario, with the scenario that lacks it.
+    fn removals(&self) -> Vec<(Cause, Scenario)> {
+        let mut removals = Vec::new();
+        let mut add = |line, description, without| {
+            let is_necessary = self.passed.contains(&without);
+            removals.push((Cause { line, description, is_necessary }, without));
+        };
+        for (position, step) in self.best.plan.iter().enumerate() {
+            let mut without = self.best.clone();
+            without.plan.remove(position);
+            add(step.to_string(), step.description(), without);
+        }
+        for mark in marks::all() {
+            let Some(chance) = self.best.rare_branches.get(mark.name) else { continue };
+            let mut without = self.best.clone();
+            without.rare_branches.remove(mark.name);
+            let description = format!("{} takes this branch {chance} of 1,000 times", mark.file);
+            add(format!("rare-branch {} {chance}", mark.name), description, without);
+        }
+        removals
     }
 
     /// Removes as many faults as possible.
@@ -116,6 +190,22 @@ impl Search<'_> {
         delta_debug(self.best.plan.clone(), &mut |plan| {
             let candidate = Scenario { plan: plan.to_vec(), ..self.best.clone() };
             self.attempt(&candidate)
+        });
+    }
+
+    /// Removes as many rare branches as possible.
+    fn rare_branches(&mut self) {
+        delta_debug(Vec::from_iter(self.best.rare_branches.clone()), &mut |kept| {
+            let rare_branches = kept.iter().cloned().collect();
+            self.attempt(&Scenario { rare_branches, ..self.best.clone() })
+        });
+    }
+
+    /// Removes as many changes of the random numbers as possible.
+    fn reseeds(&mut self) {
+        delta_debug(Vec::from_iter(self.best.reseeds.clone()), &mut |kept| {
+            let reseeds = kept.iter().copied().collect();
+            self.attempt(&Scenario { reseeds, ..self.best.clone() })
         });
     }
 
@@ -155,10 +245,10 @@ impl Search<'_> {
             let members = usize::from(candidate.size.members);
             candidate.size.nodes = nodes;
             candidate.clocks.truncate(members + usize::from(nodes));
-            let within = |process: &Process| process.within(candidate.size);
-            if candidate.plan.iter().all(|step| step.targets.iter().all(within))
-                && self.attempt(&candidate)
-            {
+            // All pods must still fit, or the cluster would not converge for that reason alone.
+            let millicores = self.best.pod_millicores * u64::from(nodes);
+            candidate.pod_millicores = (millicores / u64::from(self.best.size.nodes)).max(1);
+            if self.attempt(&candidate) {
                 return;
             }
         }
@@ -245,7 +335,33 @@ mod tests {
             minimal.summary
         );
         assert_eq!(client_groups[0].workload, "leases");
+        assert_eq!(minimal.scenario.pod_millicores, scenario.pod_millicores / 3);
         assert!(size.fault_phase_millis < 5_000, "{}", minimal.summary);
+    }
+
+    #[test]
+    fn needless_rare_branches_and_reseeds_are_removed() {
+        let names = marks::branch_names();
+        let mut scenario = Scenario::draw(4, Size { nodes: 0, ..Size::default() });
+        scenario.rare_branches = names[..2].iter().map(|name| ((*name).to_owned(), 100)).collect();
+        scenario.reseeds = [(500, 1)].into();
+        let breaks = |candidate: &Scenario| {
+            Vec::from_iter(candidate.rare_branches.get(names[1]).map(|_| "durability".to_owned()))
+        };
+        let minimal = minimize(&scenario, "durability", &breaks, &|_, _| ());
+        let [cause] = minimal.causes.as_slice() else { panic!("{:?}", minimal.causes) };
+        assert_eq!(cause.line, format!("rare-branch {} 100", names[1]));
+        assert!(cause.is_necessary && minimal.scenario.reseeds.is_empty());
+    }
+
+    #[test]
+    fn a_fault_whose_removal_was_not_tried_is_not_called_necessary() {
+        let lines = (0..32).map(|at| format!("at {at}ms for 1ms stop m1"));
+        let file = ScenarioFile::read(&lines.collect::<Vec<_>>().join("\n")).expect("it is valid");
+        let scenario = Scenario::drawn(4, &file);
+        let minimal = minimize(&scenario, "durability", &|_| Vec::new(), &|_, _| ());
+        let necessary = minimal.causes.iter().filter(|cause| cause.is_necessary).count();
+        assert_eq!((necessary, minimal.causes.len()), (10, 32));
     }
 
     #[test]

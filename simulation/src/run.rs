@@ -15,11 +15,12 @@
 //! that to the invariants afterwards. So a check cannot change the run that it judges.
 use super::evidence::{ApiWatches, Evidence, PodCare, ServiceEvidence, Transition, idle_period};
 use super::evidence::{commands, counters};
-use super::faults::{self, FaultTarget, permanent};
+use super::faults::{self, FaultTarget, PlannedFault, permanent};
 use super::harness::Harness;
 use super::harness::addresses::{CLIENTS, LOG_WATCHERS, WATCH_SELECTORS, WATCHERS};
+use super::harness::storage::FETCH_MAX;
 use super::harness::watch_client::ApiWatcher;
-use super::harness::{convergence, service};
+use super::harness::{convergence, missed_work, service};
 use super::scenario::Scenario;
 use super::scenario::expectations;
 use super::workloads::log_watch::LogWatcher;
@@ -27,17 +28,23 @@ use super::workloads::{Counts, WorkloadClient, log, slow_deletions, timers};
 use super::{invariants, workloads};
 use crate::adapters::cloud::{IDLE_SECONDS, SimulatedCloud};
 use crate::adapters::disk::Files;
-use crate::evidence::log::{LogEvidence, Recovery, Violation};
-use crate::world::clock::Nanos;
+use crate::evidence::counterexample::{Counterexample, Onset};
+use crate::evidence::log::{LogEvidence, Recovery};
+use crate::evidence::violation::Violation;
+use crate::world::clock::{Nanos, Timed};
 use crate::world::log_capture::{self, CaptureMode};
-use crate::world::polling::{POLL_INTERVAL, until};
+use crate::world::marks::{MarkRecorder, ReachedMarks};
+use crate::world::polling::{POLL_INTERVAL, until, until_timed};
 use crate::world::trace::{Node, Trace};
 use crate::world::watchdog::Stuck;
 use crate::world::{Step, World};
 use consensus::Logged;
 use model::command::{Change, Command};
+use model::injected_bugs;
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -57,6 +64,10 @@ const MEMBERS_RECOVERY_MAX: Duration = Duration::from_secs(60);
 const RESUME_MAX: Duration = Duration::from_secs(40);
 /// The largest error that a seed draws for a clock without a fault.
 const CLOCK_ERROR_MAX: Duration = Duration::from_secs(2);
+
+/// The check for convergence can pass just after a change, while the controllers' reactions to it
+/// are still on their way through a webhook or to the disk. They get this much of the idle period.
+const LAST_REACTIONS: Duration = Duration::from_secs(1);
 
 /// The client that writes before and after the workloads.
 const SETUP_CLIENT: Node = Node(299);
@@ -91,15 +102,23 @@ pub struct Run {
     pub coverage: BTreeMap<&'static str, u64>,
     /// The files of each member, by member name, if they were captured.
     pub disks: BTreeMap<String, Files>,
+    /// The marks of rare states that it has reached.
+    pub marks: ReachedMarks,
+    /// How often it has reached the code of its injected bug.
+    pub bug_reached: u64,
+    /// Its real CPU time. Only this field differs between two runs of a scenario.
+    pub cpu_millis: u64,
 }
 
 impl Run {
     /// Returns the result of a run that the watchdog gave up on.
     pub(crate) fn stuck(stuck: &Stuck) -> Self {
+        let evidence = Evidence::default();
+        let found = Counterexample { onset: Onset::Time(stuck.time), text: stuck.to_string() };
         Self {
-            violations: vec![Violation::new(invariants::NO_PANIC_NO_LIVELOCK, stuck.to_string())],
+            violations: vec![Violation::new(invariants::NO_PANIC_NO_LIVELOCK, found, &evidence)],
             trace: Trace::default(),
-            evidence: Evidence::default(),
+            evidence,
             time: stuck.time,
             steps: 0,
             faults: 0,
@@ -107,6 +126,9 @@ impl Run {
             lines: Vec::new(),
             coverage: BTreeMap::new(),
             disks: BTreeMap::new(),
+            marks: ReachedMarks::default(),
+            bug_reached: 0,
+            cpu_millis: 0,
         }
     }
 }
@@ -115,10 +137,11 @@ impl Run {
 #[derive(Default)]
 struct RecoveryResult {
     recovery: Recovery,
-    convergence_error: Option<String>,
-    idle_writes: Vec<String>,
-    timers: Vec<(&'static str, bool)>,
+    convergence_error: Option<Timed<String>>,
+    idle_writes: Vec<Counterexample>,
+    timers: Vec<(&'static str, Timed<bool>)>,
     pod_care: Vec<PodCare>,
+    missed_work: Option<Timed<String>>,
     service: ServiceEvidence,
 }
 
@@ -126,11 +149,20 @@ struct RecoveryResult {
 /// would leak between runs.
 #[must_use]
 pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
+    injected_bugs::inject(scenario.bug);
     let world = World::new(scenario.seed, scenario.order);
     world.with_trace(|trace| trace.window = capture.window);
+    if let CaptureMode::Until(end) = capture.records {
+        world.with_trace(|trace| trace.last_until = Some(end));
+    }
     let harness = Harness::new(&world, scenario);
+    let marks = MarkRecorder::start(&world, scenario.rare_branches.clone());
     let ((mut evidence, steps, messages), lines) =
-        log_capture::capture(&world, capture.records, || run_world(&world, &harness, scenario));
+        log_capture::capture(&world, capture.records, || {
+            run_world(&world, &harness, scenario, &marks)
+        });
+    let marks = marks.finish();
+    let bug_reached = injected_bugs::times_reached();
     let disks = if capture.disks { harness.disks() } else { BTreeMap::new() };
     evidence.members.panics = world.panics();
     evidence.members.fold();
@@ -138,7 +170,9 @@ pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
         evidence.begin_at(recovery);
     }
     evidence.commands = commands::read(&evidence.members);
-    let mut violations = invariants::check(&evidence);
+    let violations = invariants::check(&evidence).into_iter();
+    let mut violations: Vec<_> =
+        violations.map(|violation| violation.with_faults(&scenario.plan)).collect();
     let trace = world.with_trace(|trace| trace.clone());
     let time = world.time();
     // The tasks and the world refer to each other. Dropping the tasks breaks the reference cycle.
@@ -148,13 +182,38 @@ pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
     harness.forget_processes();
     violations.extend(expectations::check(&scenario.expected, &coverage));
     let faults = scenario.plan.len() as u64;
-    Run { violations, trace, evidence, time, steps, faults, messages, lines, coverage, disks }
+    Run {
+        violations,
+        trace,
+        evidence,
+        time,
+        steps,
+        faults,
+        messages,
+        lines,
+        coverage,
+        disks,
+        marks,
+        bug_reached,
+        cpu_millis: thread_cpu_millis(),
+    }
+}
+
+/// Returns the CPU time of this thread so far.
+fn thread_cpu_millis() -> u64 {
+    let usage = getrusage(UsageWho::RUSAGE_THREAD).expect("a thread can read its own usage");
+    (usage.user_time() + usage.system_time()).num_milliseconds().unsigned_abs()
 }
 
 /// Drives the executor until the run's phases are over. Returns the evidence, the number of steps,
 /// and the numbers of delivered and lost messages. A run that ends in a livelock or exceeds its
 /// time still returns its evidence, so that the invariants can report it.
-fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence, u64, (u64, u64)) {
+fn run_world(
+    world: &World,
+    harness: &Harness,
+    scenario: &Scenario,
+    marks: &MarkRecorder,
+) -> (Evidence, u64, (u64, u64)) {
     let watches = ApiWatches::default();
     let counts = Counts::default();
     let over = Arc::new(AtomicBool::new(false));
@@ -167,10 +226,11 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
         let scenario = scenario.clone();
         let watches = watches.clone();
         let counts = counts.clone();
+        let marks = marks.clone();
         let over = over.clone();
         let found = found.clone();
         world.spawn_on(Node::default(), "scenario", async move {
-            let what = run_phases(&harness, &scenario, &watches, &counts).await;
+            let what = run_phases(&harness, &scenario, &watches, &counts, &marks).await;
             *found.lock() = what;
             over.store(true, Ordering::Relaxed);
         });
@@ -190,10 +250,17 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
     });
 
     // Collect the evidence. Calls into the members need the world, because they use `rt`.
-    let RecoveryResult { recovery, convergence_error, idle_writes, timers, pod_care, service } =
-        std::mem::take(&mut *found.lock());
+    let RecoveryResult {
+        missed_work,
+        recovery,
+        convergence_error,
+        idle_writes,
+        timers,
+        pod_care,
+        service,
+    } = std::mem::take(&mut *found.lock());
     let livelock = match last {
-        Step::Livelock(task) => Some(task.to_owned()),
+        Step::Livelock(task) => Some(Timed { time: world.time(), value: task.to_owned() }),
         _ => None,
     };
     let logs = world.enter(|| harness.logs());
@@ -239,6 +306,9 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
         timers,
         pod_care,
         service,
+        missed_work,
+        hidden_stall: harness.hidden_stall(),
+        write_periods: harness.write_periods(),
         versions: harness.versions(),
         sessions: harness.session_evidence(),
         answered: count(&counts.answered),
@@ -255,13 +325,13 @@ async fn run_phases(
     scenario: &Scenario,
     watches: &ApiWatches,
     counts: &Counts,
+    marks: &MarkRecorder,
 ) -> RecoveryResult {
     let nodes = usize::from(scenario.size.nodes);
     if let Err(error) = form(harness, nodes).await {
         return RecoveryResult {
-            // `false` says that no final write has succeeded.
-            recovery: observe_recovery(harness, false),
-            convergence_error: Some(format!("the cluster did not form: {error}")),
+            recovery: observe_recovery(harness, Err(harness.world.time())),
+            convergence_error: Some(Timed::now(format!("the cluster did not form: {error}"))),
             ..RecoveryResult::default()
         };
     }
@@ -278,6 +348,7 @@ async fn run_phases(
     let working = start_clients(harness, scenario, watches, counts);
     harness.set_failure_rates(scenario.failure_rates);
     schedule_faults(harness, scenario);
+    marks.begin_fault_phase(scenario.size.fault_phase_millis);
     // For node 0, `Up` and `Down` mark the beginning and the end of the fault phase.
     harness.record_event(Node::default(), Transition::Up);
     let (end, service) =
@@ -303,6 +374,13 @@ async fn run_phases(
         true => slow_deletions::observe(harness, &mut worker).await,
         false => Vec::new(),
     };
+    let mut missed_work = None;
+    if nodes > 0 {
+        await_log_time(harness).await;
+        missed_work::await_quiet(harness).await;
+        missed_work = missed_work::find(harness, marks).await;
+    }
+    let writes_began = harness.world.time();
     // `wrote` says whether the cluster has accepted a write after the faults.
     let (wrote, mut converged) = if scenario.size.members_only() {
         recover_members(harness, worker).await
@@ -316,13 +394,12 @@ async fn run_phases(
     } else {
         Vec::new()
     };
+    if nodes > 0 && converged.is_ok() && missed_work.is_none() {
+        missed_work = missed_work::find(harness, marks).await;
+    }
     // Retention reads old files from time to time, so it can find bit rot only now.
     if converged.is_ok() && harness.reports_injected_damage() {
-        let replaced = || {
-            harness.restart_failed();
-            convergence::check_members(harness)
-        };
-        converged = until(CONVERGE_MAX, replaced).await;
+        converged = await_convergence(harness, CONVERGE_MAX, convergence::check_members).await;
     }
 
     // Before the members are compared, they get time to fetch the history that they lack.
@@ -335,7 +412,8 @@ async fn run_phases(
     }
     harness.record_divergence();
     RecoveryResult {
-        recovery: observe_recovery(harness, wrote),
+        recovery: observe_recovery(harness, if wrote { Ok(()) } else { Err(writes_began) }),
+        missed_work,
         convergence_error: converged.err(),
         idle_writes,
         timers,
@@ -346,9 +424,7 @@ async fn run_phases(
 
 /// Acts as the operator until the last fault has ended, and returns the time of that end.
 async fn await_faults(harness: &Harness, scenario: &Scenario) -> rt::Instant {
-    let plan = permanent::with_durations(&scenario.plan);
-    let last = plan.iter().map(|step| step.at + step.lasts).max().unwrap_or(0);
-    let end = rt::now().after(Duration::from_millis(last.max(scenario.size.fault_phase_millis)));
+    let end = rt::now().after(Duration::from_millis(scenario.faults_end_millis()));
     while rt::now() < end {
         rt::sleep(POLL_INTERVAL).await;
         harness.record_divergence();
@@ -358,23 +434,43 @@ async fn await_faults(harness: &Harness, scenario: &Scenario) -> rt::Instant {
     end
 }
 
-/// Returns whether a write to the log succeeded, and whether the members then became equal.
+/// Returns whether a write to the log succeeded, and whether the members became equal before and
+/// after it.
 async fn recover_members(
     harness: &Harness,
     mut worker: WorkloadClient,
-) -> (bool, Result<(), String>) {
+) -> (bool, Result<(), Timed<String>>) {
     let has_leader = || {
         harness.restart_failed();
         harness.leader().map(drop).ok_or_else(|| "no member leads".to_owned())
     };
-    let wrote =
-        until(MEMBERS_RECOVERY_MAX, has_leader).await.is_ok() && log::probe(&mut worker.log).await;
+    let has_leader = until(MEMBERS_RECOVERY_MAX, has_leader).await.is_ok();
+    // A write would hide it if a member catches up only with the next entry.
+    let mut idle =
+        await_convergence(harness, MEMBERS_RECOVERY_MAX, convergence::check_members).await;
+    if idle.is_ok() && !harness.damages_history() {
+        idle = await_convergence(harness, FETCH_MAX, Harness::check_history).await;
+    }
+
+    let wrote = has_leader && log::probe(&mut worker.log).await;
     await_log_time(harness).await;
-    let converged = || {
+    let equal = await_convergence(harness, MEMBERS_RECOVERY_MAX, convergence::check_members).await;
+    (wrote, idle.and(equal))
+}
+
+/// Acts as the operator until `check` passes. After `limit`, returns its last reason, with the time
+/// since which that has held.
+async fn await_convergence(
+    harness: &Harness,
+    limit: Duration,
+    check: fn(&Harness) -> Result<(), String>,
+) -> Result<(), Timed<String>> {
+    let poll = || {
         harness.restart_failed();
-        convergence::check_members(harness)
+        harness.record_availability();
+        check(harness)
     };
-    (wrote, until(MEMBERS_RECOVERY_MAX, converged).await)
+    until_timed(limit, poll).await
 }
 
 /// Waits until the log's time is not ahead of the wall clock. After wrong clocks, the leader sets
@@ -392,8 +488,7 @@ async fn await_log_time(harness: &Harness) {
 async fn recover_cluster(
     harness: &Harness,
     mut worker: WorkloadClient,
-) -> (bool, Result<(), String>) {
-    await_log_time(harness).await;
+) -> (bool, Result<(), Timed<String>>) {
     let began = rt::now();
     let mut wrote = false;
     while !wrote && rt::now().since(began) < CONVERGE_MAX {
@@ -402,11 +497,7 @@ async fn recover_cluster(
         rt::sleep(POLL_INTERVAL).await;
         harness.restart_failed();
     }
-    let converged = || {
-        harness.restart_failed();
-        convergence::check(harness)
-    };
-    let mut result = until(CONVERGE_MAX, converged).await;
+    let mut result = await_convergence(harness, CONVERGE_MAX, convergence::check).await;
     // An idle node with pods is drained only after a while, and then the next one.
     let revision = || harness.view().map(|view| view.revision());
     while result.is_ok() && harness.has_added_machines() && rt::now().since(began) < CONVERGE_MAX {
@@ -415,7 +506,7 @@ async fn recover_cluster(
         if revision() == before {
             break;
         }
-        result = until(CONVERGE_MAX, converged).await;
+        result = await_convergence(harness, CONVERGE_MAX, convergence::check).await;
     }
     // A backup may contain pods that fit nowhere. The scheduler delays the last update of their
     // message.
@@ -466,8 +557,16 @@ pub(crate) async fn form(harness: &Harness, nodes: usize) -> Result<(), String> 
     .await
 }
 
-fn observe_recovery(harness: &Harness, wrote: bool) -> Recovery {
-    Recovery { leader: harness.leader().is_some(), wrote, members: harness.final_states() }
+/// Returns the final state of the members. If no write has succeeded after the faults, `write` has
+/// the time since which the run has waited for one.
+fn observe_recovery(harness: &Harness, write: Result<(), Nanos>) -> Recovery {
+    let failing_since = write.err().or_else(|| harness.record_availability());
+    Recovery {
+        leader: harness.leader().is_some(),
+        wrote: write.is_ok(),
+        failing_since: failing_since.unwrap_or_else(|| harness.world.time()),
+        members: harness.final_states(),
+    }
 }
 
 /// Returns whether the command only deletes Events. They expire after an hour even in an idle
@@ -487,21 +586,27 @@ fn repeats_ingress_event(command: &Command) -> bool {
 }
 
 /// Waits, and describes the commands that the idle cluster wrote in that time.
-async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<String> {
+async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<Counterexample> {
+    let now =
+        |text: &str| Counterexample { onset: Onset::Time(harness.world.time()), text: text.into() };
+    rt::sleep(LAST_REACTIONS).await;
     let Some(before) = harness.view().map(|view| view.index()) else {
-        return vec!["no member leads".into()];
+        return vec![now("no member leads")];
     };
-    rt::sleep(period).await;
-    let Some(leader) = harness.leader() else { return vec!["no member leads any more".into()] };
+    rt::sleep(period - LAST_REACTIONS).await;
+    let Some(leader) = harness.leader() else { return vec![now("no member leads any more")] };
     let lines = leader.log(before + 1, leader.view().index()).unwrap_or_default();
     let is_unexpected =
         |command: &Command| !only_expires_events(command) && !repeats_ingress_event(command);
-    let entries = lines.into_iter().filter_map(|line| match line.what {
-        Logged::Entry(entry) => Some(entry),
-        _ => None,
-    });
-    let commands = entries.flat_map(|entry| entry.commands);
-    commands.filter(is_unexpected).map(|command| describe_command(&command)).collect()
+    let mut writes = Vec::new();
+    for line in lines {
+        let Logged::Entry(entry) = line.what else { continue };
+        let onset = Onset::Index(line.index);
+        for command in entry.commands.into_iter().filter(is_unexpected) {
+            writes.push(Counterexample { onset, text: describe_command(&command) });
+        }
+    }
+    writes
 }
 
 /// Names the author of a command and the objects that it writes.
@@ -569,28 +674,50 @@ pub(crate) fn start_clients(
     working
 }
 
-/// Starts a task for each fault of the plan, which begins the fault at its time and later ends it.
+/// Begins each fault of the plan at its time, and changes the random numbers at the scenario's
+/// moments.
+///
+/// One task waits for all of these. A task for each would change the order of the other tasks from
+/// the start. This way, a search can add a fault to a run, which stays the same until then.
 pub(crate) fn schedule_faults(harness: &Harness, scenario: &Scenario) {
-    let active: Arc<Mutex<BTreeMap<usize, faults::PlannedFault>>> = Arc::default();
-    for (number, step) in permanent::with_durations(&scenario.plan).into_iter().enumerate() {
-        let here = harness.clone();
-        let active = active.clone();
-        harness.world.spawn_on(Node::default(), "fault", async move {
-            rt::sleep(Duration::from_millis(step.at)).await;
-            (step.fault.begin)(&here, &step);
-            active.lock().insert(number, step.clone());
-            rt::sleep(Duration::from_millis(step.lasts)).await;
-            let others: Vec<faults::PlannedFault> = {
-                let mut active = active.lock();
-                active.remove(&number);
-                active.values().filter_map(|other| other.rest_after(&step)).collect()
-            };
-            (step.fault.undo)(&here, &step);
-            // `undo` may have reset a state that an overlapping fault still needs.
-            for other in &others {
-                (other.fault.begin)(&here, other);
+    let plan = permanent::with_durations(&scenario.plan);
+    let reseeds = scenario.reseeds.clone();
+    let moments: BTreeSet<u64> =
+        plan.iter().map(|step| step.at).chain(reseeds.keys().copied()).collect();
+    let began = rt::now();
+    let here = harness.clone();
+    harness.world.spawn_on(Node::default(), "faults", async move {
+        let active = ActiveFaults::default();
+        for moment in moments {
+            rt::sleep_until(began.after(Duration::from_millis(moment))).await;
+            if let Some(seed) = reseeds.get(&moment) {
+                here.world.reseed(*seed);
             }
-        });
+            for (number, step) in plan.iter().enumerate().filter(|(_, step)| step.at == moment) {
+                (step.fault.begin)(&here, step);
+                active.lock().insert(number, step.clone());
+                let ending = end_fault(here.clone(), active.clone(), number, step.clone());
+                here.world.spawn_on(Node::default(), "fault", ending);
+            }
+        }
+    });
+}
+
+/// The faults that have begun and not ended, by their positions in the plan.
+type ActiveFaults = Arc<Mutex<BTreeMap<usize, PlannedFault>>>;
+
+/// Waits for the duration of a fault that has just begun, and undoes it.
+async fn end_fault(harness: Harness, active: ActiveFaults, number: usize, step: PlannedFault) {
+    rt::sleep(Duration::from_millis(step.lasts)).await;
+    let others: Vec<PlannedFault> = {
+        let mut active = active.lock();
+        active.remove(&number);
+        active.values().filter_map(|other| other.rest_after(&step)).collect()
+    };
+    (step.fault.undo)(&harness, &step);
+    // `undo` may have reset a state that an overlapping fault still needs.
+    for other in &others {
+        (other.fault.begin)(&harness, other);
     }
 }
 

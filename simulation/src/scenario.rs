@@ -19,12 +19,17 @@ use super::scenario::units::span;
 use crate::adapters::machine::FailureRates;
 use crate::world::Order;
 use api::cluster_network::NetworkChoice;
+use model::injected_bugs::Bug;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 /// The name of the workload that bypasses the API.
 pub(crate) const LOG_WORKLOAD: &str = "log";
+
+/// The beginning of the comment in which a saved scenario names its injected bug.
+pub(crate) const BUG_PREFIX: &str = "# It ran with --inject ";
 
 /// Clients that run the same workload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,14 +93,38 @@ pub struct Scenario {
     /// The election timeouts of the members. A short list is repeated.
     pub election_millis: Vec<u64>,
     pub plan: Plan,
+    /// The rare branches that the code takes during the fault phase, each with its chance in
+    /// thousandths.
+    pub rare_branches: BTreeMap<String, u64>,
+    /// The moments from which on the run has other random numbers, each with their seed. A moment
+    /// is in milliseconds since the beginning of the fault phase.
+    pub reseeds: BTreeMap<u64, u64>,
     /// Bounds on the coverage counters.
     pub expected: Vec<Expectation>,
     /// The backup that the run starts from. A scenario file does not contain it.
     #[serde(skip)]
     pub from: Option<Backup>,
+    /// The bug that is injected. A scenario file does not contain it either.
+    #[serde(skip)]
+    pub bug: Option<Bug>,
 }
 
 impl Scenario {
+    /// Formats a scenario file whose first line has the seed and a remark.
+    pub(crate) fn to_file(&self, remark: &str) -> String {
+        let backup =
+            self.from.iter().map(|from| format!("# It begins with a backup (--from): {from}\n"));
+        let bug = self.bug.iter().map(|bug| format!("{BUG_PREFIX}{}\n", bug.name()));
+        format!("# seed {}: {remark}\n{}{self}", self.seed, backup.chain(bug).collect::<String>())
+    }
+
+    /// Returns the moment at which the fault phase and all its faults have ended, in milliseconds
+    /// since its beginning.
+    pub(crate) fn faults_end_millis(&self) -> u64 {
+        let plan = crate::faults::permanent::with_durations(&self.plan);
+        plan.iter().map(|step| step.at + step.lasts).fold(self.size.fault_phase_millis, u64::max)
+    }
+
     /// Returns whether the run needs log endpoints and log watchers.
     pub(crate) fn uses_log_endpoints(&self) -> bool {
         self.size.members_only() || self.has_workload(LOG_WORKLOAD)
@@ -196,11 +225,21 @@ impl fmt::Display for Scenario {
             writeln!(f, "clients {} {}", group.count, group.workload)?;
         }
 
-        // A file without any line about faults would get drawn ones.
+        for (name, chance) in &self.rare_branches {
+            writeln!(f, "rare-branch {name} {chance}")?;
+        }
+
+        // A file without any line about clients or faults would get drawn ones.
+        if self.client_groups.is_empty() {
+            writeln!(f, "clients none")?;
+        }
         if self.plan.is_empty() {
             writeln!(f, "faults none")?;
         }
         self.plan.iter().try_for_each(|step| writeln!(f, "{step}"))?;
+        for (millis, seed) in &self.reseeds {
+            writeln!(f, "reseed at {} with {seed}", span(*millis))?;
+        }
         self.expected.iter().try_for_each(|expected| writeln!(f, "{expected}"))
     }
 }

@@ -3,7 +3,7 @@
 //! Runs share no state, so the number of threads changes no run. A first run captures no log lines,
 //! because most seeds pass. A seed that fails is run again to capture them, which works because the
 //! same seed gives the same run.
-use super::minimize::minimize;
+use super::minimize::{Cause, minimize};
 use super::report::marks::{self, Mark};
 use super::report::text;
 use super::run::{Capture, Run, run_scenario};
@@ -11,12 +11,14 @@ use super::scenario::Scenario;
 use super::scenario::file::ScenarioFile;
 use super::scenario::size::Size;
 use crate::adapters::disk::Files;
+use crate::evidence::counterexample::{Counterexample, Onset};
 use crate::evidence::idle_period;
-use crate::evidence::log::Violation;
+use crate::evidence::violation::{Violation, first_moment};
 use crate::invariants::DETERMINISM;
+use crate::scenario::expectations::EXPECTED;
 use crate::world::clock::Nanos;
 use crate::world::log_capture::CaptureMode;
-use crate::world::trace::Trace;
+use crate::world::marks::MarkCounts;
 use crate::world::watchdog::{run_watched, run_with_progress};
 use parking_lot::Mutex;
 use std::cell::Cell;
@@ -95,13 +97,23 @@ pub struct Failure {
     pub violations: Vec<Violation>,
     /// The text report.
     pub text_report: String,
-    /// The seed and the scenario file of the minimized failure.
-    pub minimal: Option<(u64, String)>,
+    pub minimal: Option<MinimalFailure>,
+}
+
+/// The smallest run that was found to violate the same invariant as a failed seed.
+#[derive(Clone, Debug, serde::Serialize)]
+pub struct MinimalFailure {
+    pub seed: u64,
+    /// The text of its scenario file.
+    pub scenario: String,
+    pub violations: Vec<Violation>,
+    pub causes: Vec<Cause>,
 }
 
 /// The files that one run produces.
 #[derive(Clone, Debug)]
 pub struct Artifacts {
+    /// The seed of the sweep. After a minimization, the files are those of its minimal run.
     pub seed: u64,
     pub failed: bool,
     /// The files on each member's disk, by the member's name.
@@ -130,6 +142,8 @@ pub struct Report {
     pub traces: BTreeMap<u64, String>,
     /// Coverage counters, summed over all runs.
     pub coverage: BTreeMap<String, u64>,
+    /// How often each mark of a rare state was reached.
+    pub marks: MarkCounts,
     /// The artifacts of the most relevant run, if the options ask for them.
     #[serde(skip)]
     pub artifacts: Option<Artifacts>,
@@ -153,6 +167,7 @@ impl Report {
         self.faults += run.faults;
         self.virtual_millis += run.time / 1_000_000;
         self.steps += run.steps;
+        self.marks.add(&run.marks.counts);
         self.traces.insert(seed, digest(run));
         for (what, count) in &run.coverage {
             *self.coverage.entry((*what).to_owned()).or_insert(0) += count;
@@ -171,9 +186,10 @@ impl fmt::Display for Report {
         let seeds = self.seeds;
         let virtual_seconds = self.virtual_millis / 1_000;
         let runs = if self.seeds == 1 { "run" } else { "runs" };
+        let faults = if self.faults == 1 { "fault" } else { "faults" };
         write!(
             f,
-            "{seeds} {runs}, {failed}; {virtual_seconds} virtual s, {} steps, {} faults",
+            "{seeds} {runs}, {failed}; {virtual_seconds} virtual s, {} steps, {} {faults}",
             self.steps, self.faults
         )
     }
@@ -223,13 +239,24 @@ pub fn run(options: &Options, progress: OnProgress) -> Report {
             progress,
         );
         if options.save_artifacts {
-            keep_artifacts(&kept, &scenario, &run, progress);
+            keep_artifacts(&kept, seed, &scenario, &run, progress);
         }
         if options.seeds == 1 && run.violations.is_empty() {
             progress(Progress::Line(&text::format_story(&scenario)));
         }
-        progress(Progress::Line(&format_summary(seed, &run)));
-        let failure = analyze_failure(&scenario, &run, options, progress);
+        progress(Progress::Line(&format_summary(&scenario, &run)));
+        let mut failure = analyze_failure(&scenario, &run, options, progress);
+        // A run that only lacks determinism is not minimized, because the search runs each
+        // candidate once and could not notice that.
+        if let Some(failure) = &mut failure
+            && options.minimize
+            && !run.violations.is_empty()
+        {
+            let (smallest, its_run) = minimize_failure(&scenario, &run, failure, progress);
+            if options.save_artifacts {
+                keep_artifacts(&kept, seed, &smallest, &its_run, progress);
+            }
+        }
         let mut report = report.lock();
         report.add(seed, &run);
         if let Some(failure) = failure {
@@ -242,18 +269,19 @@ pub fn run(options: &Options, progress: OnProgress) -> Report {
     Report { artifacts, ..report.into_inner() }
 }
 
-/// Saves the run's artifacts if it is more relevant than the saved run.
+/// Saves the run's artifacts if it is more relevant than the saved run, or is its minimal form.
 fn keep_artifacts(
     kept: &Mutex<Option<Artifacts>>,
+    seed: u64,
     scenario: &Scenario,
     run: &Run,
     progress: OnProgress,
 ) {
-    let seed = scenario.seed;
     let failed = !run.violations.is_empty();
     let mut kept = kept.lock();
     if kept.as_ref().is_some_and(|other| {
-        !Artifacts::is_more_relevant((seed, failed), (other.seed, other.failed))
+        other.seed != seed
+            && !Artifacts::is_more_relevant((seed, failed), (other.seed, other.failed))
     }) {
         return;
     }
@@ -276,15 +304,18 @@ fn format_status(seed: u64, size: Size, time: Nanos) -> String {
     )
 }
 
-fn format_summary(seed: u64, run: &Run) -> String {
+fn format_summary(scenario: &Scenario, run: &Run) -> String {
+    let seed = scenario.seed;
+    let bug = scenario.bug.map(|_| format!(" bug-reached={}", run.bug_reached));
     let seconds = run.time / 1_000_000_000;
     let millis = run.time / 1_000_000 % 1_000;
     format!(
-        "seed={seed} virtual={seconds}.{millis:03}s steps={} faults={} violations={} trace={}",
+        "seed={seed} virtual={seconds}.{millis:03}s steps={} faults={} violations={} trace={}{}",
         run.steps,
         run.faults,
         run.violations.len(),
-        digest(run)
+        digest(run),
+        bug.unwrap_or_default()
     )
 }
 
@@ -304,19 +335,20 @@ fn analyze_failure(
 
     // The further runs take a while, so the user learns of the violation first.
     for violation in &run.violations {
-        let Violation { invariant, found } = violation;
+        let Violation { invariant, found, .. } = violation;
         progress(Progress::Status(&format!(
             "seed {} violated `{invariant}`: {found}; running it again to capture logs",
             scenario.seed
         )));
     }
-    // The second run checks determinism and captures the log lines.
+    // The second run checks determinism and captures the log lines that led to the violation.
+    let until = first_moment(&run.violations).and_then(|moment| moment.nanos).unwrap_or(Nanos::MAX);
     let rerun = match run.steps {
         // A run without steps has hung, and would hang again.
         0 => run.clone(),
         _ => run_with_status(
             scenario,
-            Capture { records: CaptureMode::Recent, ..Capture::default() },
+            Capture { records: CaptureMode::Until(until), ..Capture::default() },
             progress,
         ),
     };
@@ -325,49 +357,54 @@ fn analyze_failure(
     // record the events after the last equal one, to find the first difference.
     let mut violations = run.violations.clone();
     if let Some(parting) = run.trace.last_common_checkpoint(&rerun.trace) {
-        let trace = |capture| in_fresh_thread(scenario, capture).trace;
-        violations.push(Violation::new(
-            DETERMINISM,
-            first_difference(Capture::default(), parting, trace),
-        ));
+        violations.push(first_difference(scenario, parting));
     }
-    let first = violations.first()?.invariant.clone();
-    let failed_seed = scenario.seed;
-    let mut text_report = text::format_failure(scenario, &violations, &rerun, &options.command);
-
-    // The report is sent before the long search, and each smaller scenario as soon as it is found,
-    // so an interrupted search loses nothing. A run that only lacks determinism is not minimized,
-    // because the search runs each candidate once and could not notice that.
-    let mut minimal = None;
-    if options.minimize && !run.violations.is_empty() {
-        progress(Progress::Line(&format!(
-            "{text_report}\n\nsearching for a smaller scenario that violates `{first}`"
-        )));
-        let smaller = |summary: &str, scenario: &Scenario| {
-            progress(Progress::Line(summary));
-            progress(Progress::Minimized(failed_seed, &format_scenario_file(scenario, &first)));
-        };
-        let broken = |scenario: &Scenario| {
-            let run = run_with_status(scenario, Capture::default(), progress);
-            run.violations.into_iter().map(|violation| violation.invariant).collect()
-        };
-        let found = minimize(scenario, &first, &broken, &smaller);
-        text_report = format!(
-            "minimized: {}\nas a scenario file, with seed {}:\n{}",
-            found.summary, found.scenario.seed, found.scenario
-        );
-        minimal = Some((found.scenario.seed, format_scenario_file(&found.scenario, &first)));
+    if violations.is_empty() {
+        return None;
     }
-    Some(Failure { violations, text_report, minimal })
+    let text_report = text::format_failure(scenario, &violations, &rerun, &options.command);
+    Some(Failure { violations, text_report, minimal: None })
 }
 
-/// Formats a scenario file whose first line names the seed and the violated invariant.
-fn format_scenario_file(scenario: &Scenario, broken: &str) -> String {
-    let from = scenario
-        .from
-        .as_ref()
-        .map(|backup| format!("# It begins with a backup (--from): {backup}\n"));
-    format!("# seed {}: {broken}\n{}{scenario}", scenario.seed, from.unwrap_or_default())
+/// Searches for a smaller scenario that violates the run's first invariant, and puts the result
+/// into `failure`. Returns that scenario, and its run with the members' files.
+fn minimize_failure(
+    scenario: &Scenario,
+    run: &Run,
+    failure: &mut Failure,
+    progress: OnProgress,
+) -> (Scenario, Run) {
+    // The report is sent before the long search, and each smaller scenario as soon as it is found,
+    // so an interrupted search loses nothing.
+    let invariant = &run.violations[0].invariant;
+    progress(Progress::Line(&format!(
+        "{}\n\nsearching for a smaller scenario that violates `{invariant}`",
+        failure.text_report
+    )));
+    let smaller = |summary: &str, candidate: &Scenario| {
+        progress(Progress::Line(summary));
+        progress(Progress::Minimized(scenario.seed, &candidate.to_file(invariant)));
+    };
+    let broken = |candidate: &Scenario| {
+        let run = run_with_status(candidate, Capture::default(), progress);
+        run.violations.into_iter().map(|violation| violation.invariant).collect()
+    };
+
+    // A smaller run would miss the other `expect` lines only because it is smaller.
+    let mut start = scenario.clone();
+    start.expected.retain(|line| invariant == EXPECTED && !line.is_met(&run.coverage));
+    let found = minimize(&start, invariant, &broken, &smaller);
+
+    let capture = Capture { disks: true, ..Capture::default() };
+    let minimal_run = run_with_status(&found.scenario, capture, progress);
+    failure.text_report = text::format_minimal(&found, &minimal_run.violations);
+    failure.minimal = Some(MinimalFailure {
+        seed: found.scenario.seed,
+        scenario: found.scenario.to_file(invariant),
+        violations: minimal_run.violations.clone(),
+        causes: found.causes,
+    });
+    (found.scenario, minimal_run)
 }
 
 /// Calls `work` for each seed, on `threads` threads, until a call returns false.
@@ -400,18 +437,23 @@ pub(crate) fn for_each_seed(
 
 /// Describes the first trace event that differs between two more runs, starting where two earlier
 /// runs diverged.
-fn first_difference(capture: Capture, parting: u64, run: impl Fn(Capture) -> Trace) -> String {
-    let capture = Capture { window: Some(parting), ..capture };
-    let first = run(capture);
-    let second = run(capture);
-    let mut pairs = first.windowed().iter().zip(second.windowed());
+fn first_difference(scenario: &Scenario, parting: u64) -> Violation {
+    let capture = Capture { window: Some(parting), ..Capture::default() };
+    let first = in_fresh_thread(scenario, capture);
+    let second = in_fresh_thread(scenario, capture);
+    let mut pairs = first.trace.windowed().iter().zip(second.trace.windowed());
     match pairs.find(|(a, b)| a != b) {
-        Some((a, b)) => format!("the runs diverge at: {a} | {b}"),
+        Some((a, b)) => {
+            let onset = Onset::Time(a.time.min(b.time));
+            let found = Counterexample { onset, text: format!("the runs diverge at: {a} | {b}") };
+            Violation::new(DETERMINISM, found, &first.evidence).with_faults(&scenario.plan)
+        }
         None => {
-            let events = first.windowed().len();
-            format!(
+            let events = first.trace.windowed().len();
+            let found = format!(
                 "two runs diverged after event {parting}, two more agreed there for {events} events"
-            )
+            );
+            Violation::of_whole_run(DETERMINISM, found)
         }
     }
 }
@@ -424,7 +466,7 @@ mod tests {
     #[test]
     fn a_saved_scenario_names_its_seed_and_parses() {
         let scenario = Scenario::drawn(7, &ScenarioFile::default());
-        let text = format_scenario_file(&scenario, "availability");
+        let text = scenario.to_file("availability");
         assert_eq!(text.lines().next(), Some("# seed 7: availability"));
         assert_eq!(
             Scenario::drawn(7, &ScenarioFile::read(&text).expect("the input is valid")),

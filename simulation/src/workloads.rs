@@ -8,8 +8,12 @@ mod attachments;
 mod autoscaling;
 mod bindings;
 mod cloud;
+pub(crate) mod containers;
+mod contests;
 mod counters;
+pub(crate) mod cron_jobs;
 mod custom_resources;
+pub(crate) mod daemon_sets;
 mod disruption_budgets;
 mod drain;
 pub(crate) mod forecasts;
@@ -21,6 +25,8 @@ mod hostile_templates;
 mod incidents;
 pub(crate) mod ingress;
 mod jobs;
+mod labels;
+mod large_objects;
 mod leases;
 mod lists;
 mod load_balancers;
@@ -29,14 +35,19 @@ pub(crate) mod log_watch;
 pub(crate) mod metrics;
 mod namespaces;
 pub(crate) mod network_policies;
+pub(crate) mod placements;
 mod priorities;
 mod quotas;
+mod races;
 mod recording;
 mod rollouts;
 mod second_opinions;
 pub(crate) mod secrets;
+mod short_pods;
 pub(crate) mod slow_deletions;
 mod stateful_sets;
+mod steps;
+pub(crate) mod stuck_rollouts;
 pub(crate) mod timers;
 pub(crate) mod transactions;
 mod undo;
@@ -55,7 +66,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 37] = [
+pub const ALL: [&Workload; 47] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -93,13 +104,23 @@ pub const ALL: [&Workload; 37] = [
     &hostile_templates::WORKLOAD,
     &second_opinions::WORKLOAD,
     &slow_deletions::WORKLOAD,
+    &races::WORKLOAD,
+    &labels::WORKLOAD,
+    &short_pods::WORKLOAD,
+    &large_objects::WORKLOAD,
+    &daemon_sets::WORKLOAD,
+    &cron_jobs::WORKLOAD,
+    &placements::WORKLOAD,
+    &containers::WORKLOAD,
+    &stuck_rollouts::WORKLOAD,
+    &contests::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.
 pub const ALWAYS: &str = "rollouts";
 
-/// The workloads that only a scenario file adds to a cluster with nodes.
-pub(crate) const NEVER_DRAWN: [&str; 8] = [
+/// The workloads that no ordinary seed adds to a cluster with nodes.
+pub(crate) const NEVER_DRAWN: [&str; 18] = [
     log::WORKLOAD.name,
     forecasts::WORKLOAD.name,
     bindings::WORKLOAD.name,
@@ -108,6 +129,25 @@ pub(crate) const NEVER_DRAWN: [&str; 8] = [
     recording::WORKLOAD.name,
     hostile_templates::WORKLOAD.name,
     slow_deletions::WORKLOAD.name,
+    races::WORKLOAD.name,
+    labels::WORKLOAD.name,
+    short_pods::WORKLOAD.name,
+    large_objects::WORKLOAD.name,
+    daemon_sets::WORKLOAD.name,
+    cron_jobs::WORKLOAD.name,
+    placements::WORKLOAD.name,
+    containers::WORKLOAD.name,
+    stuck_rollouts::WORKLOAD.name,
+    contests::WORKLOAD.name,
+];
+
+/// The workloads that a search does not add to a cluster with nodes. `log` has its own kind of
+/// cluster, `hostile` is too costly, and the other two need a cluster that nothing else disturbs.
+pub(crate) const NEVER_SEARCHED: [&str; 4] = [
+    log::WORKLOAD.name,
+    hostile::WORKLOAD.name,
+    forecasts::WORKLOAD.name,
+    incidents::WORKLOAD.name,
 ];
 
 /// Looks up a workload by its name.
@@ -125,6 +165,9 @@ impl WorkloadClient {
     /// Prepares the convergence check: uncordons all nodes, ensures that a Deployment exists, and
     /// removes the workloads' obstacles. Returns whether all writes succeeded.
     pub(crate) async fn prepare_convergence(&mut self) -> bool {
+        if !placements::remove_taints(self).await {
+            return false;
+        }
         for node in 1..=self.nodes {
             if self.cordon(node, false).await != Some(200) {
                 return false;
@@ -143,5 +186,11 @@ impl WorkloadClient {
             && hostile::clean_up(self).await
             && hostile_templates::clean_up(self).await
             && cloud::clean_up(self).await
+            && races::clean_up(self).await
+            && short_pods::clean_up(self).await
+            && daemon_sets::clean_up(self).await
+            && stuck_rollouts::clean_up(self).await
+            && placements::clean_up(self).await
+            && cron_jobs::clean_up(self).await
     }
 }

@@ -17,6 +17,7 @@
 //!   set no timer.
 pub mod clock;
 pub mod log_capture;
+pub mod marks;
 pub(crate) mod panics;
 pub mod poll_hook;
 pub(crate) mod polling;
@@ -25,7 +26,7 @@ pub mod trace;
 pub(crate) mod watchdog;
 
 use crate::world::clock::{Clock, Nanos};
-use crate::world::random::RandomStream;
+use crate::world::random::{RandomStream, StreamSource};
 use crate::world::trace::{Node, Trace};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
@@ -70,6 +71,7 @@ pub enum Step {
 /// A task that panicked.
 #[derive(Clone, Debug)]
 pub struct Panicked {
+    pub time: Nanos,
     pub node: Node,
     pub task: &'static str,
     pub message: String,
@@ -98,7 +100,7 @@ struct Executor {
     now: Nanos,
     /// An offset that is added to all wall clocks.
     wall_offset_millis: u64,
-    seed: u64,
+    streams: StreamSource,
     order: Order,
     picks: RandomStream,
     tasks: BTreeMap<u64, Task>,
@@ -179,12 +181,13 @@ impl World {
         // The first call reads the real clock to fix the origin of instants. That must not happen
         // inside a task. No result depends on the value.
         let _ = rt::to_std(rt::Instant(0));
+        let streams = StreamSource::new(seed);
         let world = Self(Arc::new(Mutex::new(Executor {
             now: 0,
             wall_offset_millis: 0,
-            seed,
             order,
-            picks: RandomStream::new(seed, "order"),
+            picks: streams.stream("order"),
+            streams,
             tasks: BTreeMap::new(),
             tasks_made: 0,
             ready: VecDeque::new(),
@@ -221,13 +224,18 @@ impl World {
 
     #[must_use]
     pub fn seed(&self) -> u64 {
-        lock(&self.0).seed
+        lock(&self.0).streams.seed
     }
 
     /// Returns the random stream with this name.
     #[must_use]
     pub fn stream(&self, name: &str) -> RandomStream {
-        RandomStream::new(self.seed(), name)
+        lock(&self.0).streams.stream(name)
+    }
+
+    /// Changes all random numbers from now on, also those of the streams that are already in use.
+    pub(crate) fn reseed(&self, seed: u64) {
+        lock(&self.0).streams.reseed(seed);
     }
 
     /// Starts a task on `node`.
@@ -406,6 +414,7 @@ impl World {
         // The future is taken out of its task, so that it can be polled without the lock. The mark
         // `queued` is cleared first, so that a wake-up during the poll queues the task again.
         let Some(id) = core.pick() else { return core.wait() };
+        clock::TASK_TIME.set(core.now);
         let Some(task) = core.tasks.get_mut(&id) else { return Step::Waited };
         let node = task.node;
         let name = task.name;
@@ -435,7 +444,8 @@ impl World {
         });
         let ended = !matches!(result, Ok(Poll::Pending));
         if let Some(message) = result.err().or_else(panics::take_handled) {
-            lock(&self.0).panics.push(Panicked { node, task: name, message });
+            let time = self.time();
+            lock(&self.0).panics.push(Panicked { time, node, task: name, message });
         }
         if ended {
             drop(body);
@@ -476,10 +486,9 @@ impl World {
 
 impl Executor {
     fn node_state(&mut self, node: Node) -> &mut NodeState {
-        let seed = self.seed;
         self.nodes.entry(node).or_insert_with(|| NodeState {
             clock: Clock::default(),
-            random: RandomStream::new(seed, &format!("node {}", node.0)),
+            random: self.streams.stream(&format!("node {}", node.0)),
             incarnation: 0,
             paused: false,
             suspended: false,

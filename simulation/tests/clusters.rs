@@ -25,6 +25,8 @@ mod log;
 mod log_size;
 mod member_equivalence;
 mod random;
+mod search;
+mod violations;
 
 /// Runs the seeds and asserts that all pass.
 fn sweep(options: &Options) -> Report {

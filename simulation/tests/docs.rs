@@ -1,6 +1,6 @@
 //! `docs/internals/simulation.md` has a row for every fault, workload, invariant and injected bug,
 //! with the description from the code.
-use simulation::find_bug::{Detection, with_table};
+use simulation::search::find_bug::{Detection, with_table};
 use simulation::{faults, invariants, workloads};
 
 fn page() -> String {

@@ -1,8 +1,8 @@
-//! Makes a test of each file in `simulation/scenarios` and `simulation/seeds`, so that a new file
-//! needs no line of code. Rust's own harness cannot add tests at run time, so this has a `main`.
+//! Makes a test of each file in `simulation/scenarios`, so that a new file needs no line of code.
+//! Rust's own harness cannot add tests at run time, so this has a `main`.
 //!
 //! A scenario has two tests, with one seed each. Every run of CI has the first seeds, and its four
-//! parts share the second seeds. A file in `seeds` names the seed with which it once failed.
+//! parts share the second seeds.
 use libtest_mimic::{Arguments, Failed, Trial};
 use simulation::{Options, Report, ScenarioFile};
 use std::collections::BTreeMap;
@@ -17,15 +17,12 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() {
     let mut tests =
         vec![Trial::test("an_idle_cluster_takes_few_steps", an_idle_cluster_takes_few_steps)];
-    for (name, text) in read_files("scenarios") {
+    for (name, text) in read_scenarios() {
         for (test, seed) in [("first_seed", 1), ("second_seed", 2)] {
             let text = text.clone();
             let name = format!("scenarios::{name}::{test}");
             tests.push(Trial::test(name, move || the_scenario_passes(&text, seed)));
         }
-    }
-    for (name, text) in read_files("seeds") {
-        tests.push(Trial::test(format!("seeds::seed_{name}"), move || the_seed_passes(&text)));
     }
     libtest_mimic::run(&Arguments::from_args(), tests).exit();
 }
@@ -37,16 +34,9 @@ fn the_scenario_passes(text: &str, seed: u64) -> Result<(), Failed> {
     Ok(())
 }
 
-fn the_seed_passes(text: &str) -> Result<(), Failed> {
-    let first_line = text.strip_prefix("# seed ").and_then(|rest| rest.split_once(':'));
-    let (seed, _) = first_line.ok_or("the file must begin with `# seed N:`")?;
-    run_and_expect_success(ScenarioFile::read(text)?, seed.parse()?);
-    Ok(())
-}
-
 /// A timer or a controller that polls would add hundreds of steps a second.
 fn an_idle_cluster_takes_few_steps() -> Result<(), Failed> {
-    let report = run_and_expect_success(ScenarioFile::read(&read_files("scenarios")["idle"])?, 1);
+    let report = run_and_expect_success(ScenarioFile::read(&read_scenarios()["idle"])?, 1);
     assert!(report.steps * 1_000 / report.virtual_millis < 2_000, "{report}");
     Ok(())
 }
@@ -59,9 +49,9 @@ fn run_and_expect_success(settings: ScenarioFile, seed: u64) -> Report {
     report
 }
 
-/// Returns the text of each `.txt` file in a folder of this crate, by its name with `_` for `-`.
-fn read_files(folder: &str) -> BTreeMap<String, String> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
+/// Returns the text of each scenario file, by its name with `_` for `-`.
+fn read_scenarios() -> BTreeMap<String, String> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
     let mut files = BTreeMap::new();
     for entry in std::fs::read_dir(&folder).expect("the folder exists") {
         let entry = entry.expect("the folder is readable");

@@ -139,6 +139,11 @@ fn command_once(
 ) -> Outcome {
     // A caller that got no answer submits the command again, so the log may have it twice.
     if let Some(first) = outcome(state, command.id) {
+        model::mark!(
+            "repeated-command-had-been-refused",
+            if matches!(first, Outcome::Refused { .. })
+        );
+        model::mark!("repeated-command-had-succeeded", if matches!(first, Outcome::Done { .. }));
         return first;
     }
     // All conditions are checked before the first write, so a refusal has nothing to undo.
@@ -189,6 +194,7 @@ fn check(state: &State, command: &Command) -> Result<Vec<CheckedWrite>, (u32, Re
             _ => None,
         };
         if let Some(refusal) = refusal {
+            model::mark!("command-refused-at-later-write", if number > 0);
             return Err((number, refusal));
         }
         let spliced = spliced(write, current).map_err(|refusal| (number, refusal))?;

@@ -258,6 +258,7 @@ impl Log {
             return Err(LogError::Order { wanted: log_index.now.next, found: next });
         }
         if next < log_index.now.next {
+            model::mark!("follower-log-truncated");
             let (last, time, chain) = before
                 .map_or((None, 0, ChainHash::default()), |(last, time, chain)| {
                     (Some(last), time, chain)
@@ -351,12 +352,14 @@ impl Log {
                     if self.extend_reserve(needed) {
                         continue;
                     }
+                    model::mark!("log-reserve-exhausted");
                     return Err(LogError::NoSpace);
                 }
                 log_index.take()
             };
             let Some(batch) = batch else { break };
             if let Err(error) = self.write(&batch) {
+                model::mark!("log-write-failed");
                 tracing::error!(
                     %error,
                     "writing to the log failed; it refuses all writes until the member is restarted"
@@ -435,6 +438,7 @@ impl Log {
         // A segment's entries are consecutive from the index in its header. So a gap needs a new
         // header, and so does a truncation to before that index.
         if batch.header.gap || batch.header.next < active.next {
+            model::mark!("truncation-crossed-segment-start", if !batch.header.gap);
             return false;
         }
         let size = batch.bytes.len() as u64;

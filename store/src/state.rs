@@ -7,6 +7,7 @@
 //! agree on which command is a retry.
 use crate::view::{INDEXED_FIELDS, ResourceObjects, View, label_hash, lookup_hash, map_key};
 use model::command::{CommandId, Refusal};
+use model::injected_bugs::{Bug, injected};
 use model::limits::{OUTCOMES_KEPT, OUTCOMES_KEPT_MS, OUTCOMES_MAX};
 use model::object::facet::Owner;
 use model::object::key::Key;
@@ -238,6 +239,9 @@ fn index_labels(
     if old_lookup == new_lookup
         && old.map(|old| &old.facet.labels) == new.map(|new| &new.facet.labels)
     {
+        return;
+    }
+    if old.is_some() && new.is_some() && injected(Bug::LabelIndexNotUpdated) {
         return;
     }
 

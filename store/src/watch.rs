@@ -245,6 +245,7 @@ impl Hub {
     /// `RevisionTooOld`.
     pub fn skip_to(&self, revision: Revision) {
         let mut registry = lock(&self.shared.registry);
+        model::mark!("snapshot-interrupted-watches", if !registry.topics.is_empty());
         registry.recent = Ring::from(revision);
         let mut woken = Vec::new();
         for topic in registry.topics.values() {
@@ -274,6 +275,7 @@ impl Hub {
     pub fn watch(&self, filter: WatchFilter, from: Revision) -> Result<Watcher, RevisionTooOld> {
         let mut registry = lock(&self.shared.registry);
         if from < registry.recent.after {
+            model::mark!("watch-starts-before-recent-events");
             return Err(RevisionTooOld { oldest: registry.recent.after });
         }
         registry.watchers += 1;
@@ -385,6 +387,7 @@ impl Watcher {
         let newest = Revision(self.shared.newest.load(Ordering::Acquire));
         let mut state = lock(&self.topic.state);
         if self.cursor < state.ring.after {
+            model::mark!("watcher-fell-behind-recent-events");
             return Poll::Ready(Err(RevisionTooOld { oldest: state.ring.after }));
         }
 

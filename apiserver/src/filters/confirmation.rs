@@ -107,6 +107,7 @@ async fn confirm(state: &ServerState, freshness: Freshness) -> Result<(), Status
     let read = consistency::newest(state);
     let confirmed = match freshness {
         Freshness::Stale(age) => {
+            model::mark!("request-reached-stale-member");
             rt::timeout(STALE_WAIT_MAX, read).await.ok_or_else(|| consistency::stale(age))?
         }
         Freshness::Recent | Freshness::Unknown => read.await,
@@ -145,6 +146,7 @@ impl Confirmation {
         };
         Box::pin(consistency::newest(state)).await?;
         if !leader.is_current() {
+            model::mark!("leader-changed-before-answer");
             return Err(Status::unavailable(
                 "the leader changed during this request, which has changed nothing: send it again",
             ));

@@ -48,9 +48,10 @@ pub async fn evict(request: &ResourceRequest) -> Result<Response, Status> {
         match submit(request, view.revision(), writes).await? {
             Ok(_) => return created(request).map(|answer| answer.warn(&warnings)),
             Err(refused) if refused.write == 0 && refused.refusal == Refusal::NotFound => {
+                model::mark!("eviction-lost-race-with-deletion");
                 return Err(request.not_found());
             }
-            Err(_) => {}
+            Err(_) => model::mark!("eviction-lost-race-and-retries"),
         }
     }
     Err(request.conflict(MODIFIED))

@@ -39,6 +39,7 @@ use encoder::EventEncoder;
 use futures::future::{BoxFuture, Either, select};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use model::injected_bugs::{Bug, injected};
 use model::object::Object;
 use model::revision::Revision;
 use model::watch_event::{EventType, WatchEvent};
@@ -79,6 +80,7 @@ pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Re
     let seconds = options
         .timeout_seconds
         .unwrap_or_else(|| WATCH_SECONDS_MIN + rt::random() % WATCH_SECONDS_MIN);
+    let seconds = if model::rare_branch!("watch-ends-early") { seconds.min(1) } else { seconds };
     let deadline = rt::now().after(Duration::from_secs(seconds));
 
     let state = request.state.clone();
@@ -345,10 +347,14 @@ impl WatchStream {
                     self.finished = true;
                     return self.bookmark(chunk);
                 }
-                WakeReason::Stale(age) => return Some(self.fail(chunk, &consistency::stale(age))),
+                WakeReason::Stale(age) => {
+                    model::mark!("watch-ended-by-stale-member");
+                    return Some(self.fail(chunk, &consistency::stale(age)));
+                }
                 WakeReason::Ended(revision) => self.last = Some(revision),
                 WakeReason::Batch(Ok(batch)) => self.receive(batch.events),
                 WakeReason::Batch(Err(too_old)) => {
+                    model::mark!("watch-expired");
                     return Some(self.fail(chunk, &expired(too_old)));
                 }
                 WakeReason::Timer if rt::now() >= self.deadline => return None,
@@ -444,11 +450,18 @@ impl WatchStream {
                 {
                     ("MODIFIED", &event.object)
                 }
-                EventType::Modified if matches => ("ADDED", &event.object),
+                EventType::Modified if matches => {
+                    model::mark!("object-entered-watch-selection");
+                    ("ADDED", &event.object)
+                }
                 // The object no longer matches: send its previous state as DELETED at this
                 // revision.
                 EventType::Modified => {
                     let Some(before) = before() else { continue };
+                    if injected(Bug::UnselectedObjectKept) {
+                        continue;
+                    }
+                    model::mark!("object-left-watch-selection");
                     left = Arc::new(before.at(event.revision));
                     ("DELETED", &left)
                 }

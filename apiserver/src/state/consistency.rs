@@ -150,6 +150,7 @@ async fn scoped(
 /// 410 for a revision that is not retained, or that the user may not read.
 #[must_use]
 pub fn expired(state: &ServerState) -> Status {
+    model::mark!("list-revision-expired");
     let first = state.member().oldest();
     let message = format!(
         "The resourceVersion for the provided list is too old: the oldest retained revision is \
@@ -164,6 +165,7 @@ async fn not_before(state: &ServerState, revision: Revision) -> Result<Arc<View>
     if view.revision() >= revision {
         return Ok(view);
     }
+    model::mark!("requested-revision-ahead-of-member");
     // The leader has every acknowledged write, so waiting would not help.
     let wait = if state.member().leading().is_some() { Duration::ZERO } else { REVISION_WAIT_MAX };
     let reached = rt::timeout(wait, state.member().reached(revision)).await;

@@ -99,8 +99,10 @@ pub(super) async fn create(
                 }
                 let has_released_usage = quota::recount(request, &view).await?;
                 if !has_released_usage {
+                    model::mark!("create-exceeded-quota");
                     return Err(exceeded);
                 }
+                model::mark!("quota-recount-released-usage");
                 quota_conflicts += 1;
                 view = request.newest_view().await?;
                 continue;
@@ -142,17 +144,23 @@ pub(super) async fn create(
         // The index of the refused write names the conflict: 0 is the object itself, and the
         // allocations follow it.
         let Some(index) = refused.write.checked_sub(1) else {
+            model::mark!("create-found-existing-object");
             return Err(already_exists(request, value));
         };
         let may_retry = refused.refusal == Refusal::Exists && draws < DRAW_ATTEMPTS;
         match allocations.get(index) {
-            Some(allocation) if allocation.random && may_retry => return Ok(None),
+            Some(allocation) if allocation.random && may_retry => {
+                model::mark!("random-allocation-collided");
+                return Ok(None);
+            }
             // The client has asked for this very value, or the draws are used up.
             Some(allocation) => {
+                model::mark!("requested-allocation-taken");
                 return Err(invalid(&request.kind, name, vec![allocation.conflict.clone()]));
             }
             // Another request charged the quota or created one of the initial objects.
             None if quota_conflicts < QUOTA_ATTEMPTS => {
+                model::mark!("create-lost-race-for-quota");
                 quota_conflicts += 1;
                 view = request.newest_view().await?;
             }
@@ -219,8 +227,8 @@ pub(super) async fn update(
     } else {
         // Store the object, reserve its new addresses and ports, and free those that it has lost.
         let mut writes = vec![put(request, key, condition, converted.as_ref().unwrap_or(&new))?];
-        for allocation in allocations {
-            writes.push(put_new(allocation.key, &allocation.object)?);
+        for allocation in &allocations {
+            writes.push(put_new(allocation.key.clone(), &allocation.object)?);
         }
         let kept = (kinds::strategy(&request.kind).allocated_keys)(&new);
         writes.extend(release(request, view, old).filter(|write| !kept.contains(&write.key)));
@@ -232,8 +240,18 @@ pub(super) async fn update(
     }
 
     // Submit the command. After a refusal, the index of the write tells what has changed.
-    match submit(request, view.revision(), writes).await? {
+    let outcome = submit(request, view.revision(), writes).await?;
+    // The client has asked for a value that another object has, so a retry would fail again.
+    if let Err(refused) = &outcome
+        && refused.refusal == Refusal::Exists
+        && let Some(taken) = refused.write.checked_sub(1).and_then(|index| allocations.get(index))
+        && !taken.random
+    {
+        return Err(invalid(&request.kind, &current.key.name, vec![taken.conflict.clone()]));
+    }
+    match outcome {
         Ok(_) if removes => {
+            model::mark!("update-removed-last-finalizer");
             new["metadata"]["resourceVersion"] = current.revision.to_string().into();
             Ok(Some(Written::NotStored(new)))
         }
@@ -241,13 +259,22 @@ pub(super) async fn update(
             let stored = objects.into_iter().next().unwrap_or(current);
             Ok(Some(Written::Stored(conversion::written(request, stored).await?)))
         }
-        Err(refused) if refused.is_object_missing() => Err(request.not_found()),
+        Err(refused) if refused.is_object_missing() => {
+            model::mark!("update-lost-race-with-deletion");
+            Err(request.not_found())
+        }
         // Only a quota changed, so even a conditional update may be retried.
         Err(refused) if refused.write >= first_charge && number < QUOTA_ATTEMPTS => Ok(None),
         Err(refused) if refused.write >= first_charge => Err(quota::contended()),
         // Another write has changed the object, or one of its allocations.
-        Err(_) if conditional || number >= WRITE_ATTEMPTS => Err(request.conflict(MODIFIED)),
-        Err(_) => Ok(None),
+        Err(_) if conditional || number >= WRITE_ATTEMPTS => {
+            model::mark!("update-lost-race-and-failed");
+            Err(request.conflict(MODIFIED))
+        }
+        Err(_) => {
+            model::mark!("update-lost-race-and-retries");
+            Ok(None)
+        }
     }
 }
 

@@ -89,6 +89,7 @@ pub fn check_preconditions(
     let conflict =
         |reason: String| Status::conflict(&kind.group, &kind.kind, &request.target.name, &reason);
     if let Some(uid) = options.uid.as_ref().filter(|uid| **uid != current.uid.to_string()) {
+        model::mark!("deletion-met-recreated-object");
         return Err(conflict(format!(
             "the UID in the precondition ({uid}) does not match the UID in record ({}). The object \
              might have been deleted and then recreated",
@@ -170,7 +171,11 @@ pub async fn plan(
     let grace_seconds =
         strategy.grace_seconds.map_or(0, |seconds| seconds(&old, options.grace_seconds));
     if grace_seconds == 0 && !blocked {
-        let condition = Condition::Revision(current.revision);
+        let condition = if injected(Bug::DeleteConflictIgnored) {
+            Condition::Exists
+        } else {
+            Condition::Revision(current.revision)
+        };
         return Ok(DeleteOutcome::Removed(commit::remove(
             request,
             view,
@@ -186,6 +191,7 @@ pub async fn plan(
     if let Some(deadline) = Millis::parse(metadata::text(&old, "deletionTimestamp")) {
         let seconds = old["metadata"]["deletionGracePeriodSeconds"].as_u64().unwrap_or(0);
         if grace_seconds < seconds && (options.grace_seconds.is_some() || grace_seconds == 0) {
+            model::mark!("deletion-grace-period-shortened");
             GracePeriod { deadline, seconds }.shortened(grace_seconds, now).write(meta);
         }
     } else {

@@ -8,7 +8,7 @@
 //! The member retries while an outcome is unknown, and a 504 means that it has given up: the write
 //! may have happened.
 use super::{secrets, size};
-use crate::limits::{REVISION_WAIT_MAX, WRITE_ATTEMPTS};
+use crate::limits::{RARE_DELAY, REVISION_WAIT_MAX, WRITE_ATTEMPTS};
 use crate::request::draft::Draft;
 use crate::request::unconfirmed_write::{FirstCommand, UnconfirmedWrite};
 use crate::resource::ResourceRequest;
@@ -79,6 +79,7 @@ pub async fn submit_draft(
     let command = Command { note, ..command(request, draft.base.revision(), writes) };
     let outcome =
         await_outcome(&request.state, request.origin.unconfirmed.as_deref(), command).await?;
+    model::mark!("transaction-lost-race", if outcome.is_err());
     Ok(outcome.ok().map(|done| done.revisions))
 }
 
@@ -92,7 +93,9 @@ async fn submit_secrets(
     for _ in 0..WRITE_ATTEMPTS {
         match submit_unchanged(request, read, secrets::seal_all(state, &writes).await?).await? {
             // This is the write that `seal_all` has appended: the active key has changed.
-            Err(refused) if refused.write == writes.len() => {}
+            Err(refused) if refused.write == writes.len() => {
+                model::mark!("encryption-key-changed-during-write")
+            }
             Err(refused) => return Ok(Err(refused)),
             Ok(all) => {
                 return Ok(Ok(all.iter().map(|secret| secrets::shown(state, secret)).collect()));
@@ -163,7 +166,10 @@ async fn submit_command(
         .collect();
     match await_outcome(state, unconfirmed, command).await? {
         Ok(Done { objects, .. }) if objects.len() == keys.len() => Ok(Ok(objects)),
-        Ok(Done { revisions, .. }) => reread(state, *revisions.end(), &keys).await.map(Ok),
+        Ok(Done { revisions, .. }) => {
+            model::mark!("write-result-read-again");
+            reread(state, *revisions.end(), &keys).await.map(Ok)
+        }
         Err(refused) => Ok(Err(refused)),
     }
 }
@@ -176,6 +182,9 @@ async fn await_outcome(
     unconfirmed: Option<&UnconfirmedWrite>,
     command: Command,
 ) -> Result<Result<Done, RefusedWrite>, Status> {
+    if model::rare_branch!("api-write-delayed") {
+        rt::sleep(RARE_DELAY).await;
+    }
     // A leader authorizes a write on its own view, without asking whether it still leads. So the
     // request's first command may enter the log only in that leader's term, which proves that the
     // view was current. Later commands need no such proof.
@@ -205,12 +214,14 @@ async fn await_outcome(
             Err(Status::new(413, Reason::RequestEntityTooLarge, reason))
         }
         Err(SubmitError::NoSpace(reason)) => {
+            model::mark!("api-write-found-no-space");
             Err(Status::new(507, Reason::InsufficientStorage, reason))
         }
         Err(SubmitError::Unavailable(reason)) => Err(Status::unavailable(reason)),
         // Unlike after the errors above, the command may be in the log, and the client must know
         // that before it retries.
         Err(SubmitError::Unknown(reason)) => {
+            model::mark!("api-write-outcome-unknown");
             let message = format!("Timeout: the write may or may not have happened: {reason}");
             let mut status = Status::new(504, Reason::Timeout, message);
             status.retry_after_seconds = 1;

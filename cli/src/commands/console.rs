@@ -40,11 +40,13 @@ pub(crate) async fn run(flags: &ConsoleFlags, output: Output) -> Result<(), Fail
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(cannot_listen)?;
     let address = listener.local_addr().map_err(cannot_listen)?;
 
+    let marks = flags.scope.cluster.stopped_dir().map_or(Ok(Vec::new()), read_marks)?;
     let (upstream, session) = match flags.scope.cluster.stopped_dir() {
-        Some(dir) => open_stopped(&flags.scope, dir).await?,
+        Some(dir) => open_stopped(&flags.scope, dir, &marks).await?,
         None => open_live(&flags.scope).await?,
     };
-    let proxy = Arc::new(ConsoleProxy::new(upstream, session.to_string().into()));
+    let revision = simulation::Mark::first_violated_revision(&marks);
+    let proxy = Arc::new(ConsoleProxy::new(upstream, session.to_string().into(), revision));
 
     let url = format!("http://{address}{}", proxy.page());
     output::print(output, &json!({"url": url}), |_| {
@@ -73,8 +75,11 @@ async fn open_live(scope: &ScopeFlags) -> Result<(Arc<Upstream>, Value), Failure
 }
 
 /// As `open_live`, for a directory in which no cluster runs.
-async fn open_stopped(scope: &ScopeFlags, dir: &Path) -> Result<(Arc<Upstream>, Value), Failure> {
-    let marks = read_marks(dir)?;
+async fn open_stopped(
+    scope: &ScopeFlags,
+    dir: &Path,
+    marks: &[simulation::Mark],
+) -> Result<(Arc<Upstream>, Value), Failure> {
     let file = stopped::serve(dir).await?;
     let config = kubeconfig::read(&file.0)?;
     let session = json!({

@@ -1,10 +1,13 @@
 //! `rutter simulate`: runs one simulated cluster for each seed, under faults. Fails if a run
 //! violates an invariant.
+mod search;
+
 use crate::directory::entries;
 use crate::failure::{Failure, Output};
 use crate::output;
 use crate::replay;
 use api::format::shell;
+use model::injected_bugs::{self, Bug};
 use simulation::{Backup, Progress, Scenario, ScenarioFile, Size};
 use std::path::{Path, PathBuf};
 
@@ -14,9 +17,9 @@ pub(crate) struct Simulate {
     #[arg(long, alias = "seeds", default_value_t = 20)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     runs: u64,
-    /// The first seed.
-    #[arg(long, default_value_t = 1)]
-    seed: u64,
+    /// The first seed [default: 1]. With --search, the seed of its choices [default: random].
+    #[arg(long)]
+    seed: Option<u64>,
     /// Members of each cluster [default: 3].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
     members: Option<u16>,
@@ -25,7 +28,7 @@ pub(crate) struct Simulate {
     #[arg(long, value_parser = clap::value_parser!(u16).range(0..=8_192))]
     nodes: Option<u16>,
     /// Length of the fault phase, in virtual time [default: 30s].
-    #[arg(long = "for", value_name = "TIME", value_parser = parse_fault_phase)]
+    #[arg(long = "for", value_name = "TIME", value_parser = search::parse_time)]
     fault_phase_millis: Option<u64>,
     /// A built-in scenario such as drain, or a file. The seed chooses the settings that it leaves
     /// open. Flags that change the size or the faults disable its `expect` lines.
@@ -61,6 +64,14 @@ pub(crate) struct Simulate {
     /// Number of parallel runs [default: the number of cores].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=THREADS_MAX))]
     threads: Option<u16>,
+    /// List how often each mark of a rare state was reached, and name those that never were.
+    #[arg(long)]
+    marks: bool,
+    /// Switch on a deliberate bug, to see how the simulator finds it. A release has none.
+    #[arg(long, value_name = "BUG", value_parser = parse_bug, hide = !injected_bugs::ENABLED)]
+    inject: Option<Bug>,
+    #[command(flatten)]
+    search: search::SearchFlags,
 }
 
 /// The file in the directory of `--log` that has the faults and the violations.
@@ -93,13 +104,21 @@ fn list_scenarios(output: Output) {
     }
 }
 
-/// Parses a duration of at least one second into milliseconds.
-fn parse_fault_phase(text: &str) -> Result<u64, String> {
-    let millis = simulation::scenario::units::millis(text)?;
-    if millis < 1_000 { Err("at least 1s".into()) } else { Ok(millis) }
+/// Looks up an injected bug by its name.
+fn parse_bug(name: &str) -> Result<Bug, String> {
+    if !injected_bugs::ENABLED {
+        return Err("this build has no injected bugs; use that of `make up`".into());
+    }
+    let found = Bug::ALL.iter().copied().find(|bug| bug.name() == name);
+    found.ok_or_else(|| "there is no such bug; docs/internals/simulation.md lists them".into())
 }
 
 impl Simulate {
+    /// The seed of the first run of a sweep.
+    fn first_seed(&self) -> u64 {
+        self.seed.unwrap_or(1)
+    }
+
     /// Reads the scenario file and overrides its settings with the flags.
     fn load_scenario(&self) -> Result<ScenarioFile, Failure> {
         let mut settings = match &self.scenario {
@@ -112,6 +131,7 @@ impl Simulate {
                 ScenarioFile::read(&text).map_err(wrong)?
             }
         };
+        settings.bug = self.inject;
         let Size { members, nodes, fault_phase_millis } = settings.size;
         settings.size = Size {
             members: self.members.unwrap_or(members),
@@ -149,6 +169,7 @@ impl Simulate {
         let mut arguments =
             vec!["rutter simulate".to_owned(), format!("--scenario {}", shell::path(scenario))];
         arguments.extend(self.from.as_deref().map(|dir| format!("--from {}", shell::path(dir))));
+        arguments.extend(self.inject.map(|bug| format!("--inject {}", bug.name())));
         arguments.join(" ")
     }
 
@@ -164,6 +185,7 @@ impl Simulate {
         arguments.extend(self.fault_phase_millis.map(|millis| format!("--for {millis}ms")));
         arguments
             .extend(self.faults.as_ref().map(|names| format!("--faults {}", shell::quote(names))));
+        arguments.extend(self.inject.map(|bug| format!("--inject {}", bug.name())));
         arguments.extend(self.twice.then(|| "--twice".to_owned()));
         arguments.join(" ")
     }
@@ -176,13 +198,24 @@ pub(crate) fn run(flags: &Simulate, output: Output) -> Result<(), Failure> {
     }
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let threads = flags.threads.map_or(cores, usize::from);
+    if let Some(corpus) = &flags.search.corpus {
+        let shared = search::SharedFlags {
+            threads,
+            seed: flags.seed,
+            keep_going: flags.keep_going,
+            bug: flags.inject,
+            lists_marks: flags.marks,
+        };
+        return search::run(corpus, &flags.search, &shared, output);
+    }
     let settings = flags.load_scenario()?;
-    if flags.seed.checked_add(flags.runs - 1).is_none() {
-        let what = format!("{} runs from seed {} exceed the largest seed", flags.runs, flags.seed);
+    let seed = flags.first_seed();
+    if seed.checked_add(flags.runs - 1).is_none() {
+        let what = format!("{} runs from seed {seed} exceed the largest seed", flags.runs);
         return Err(Failure::new(what, "give a smaller --seed or fewer --runs"));
     }
     if flags.print {
-        return print(&Scenario::drawn(flags.seed, &settings), output);
+        return print(&Scenario::drawn(seed, &settings), output);
     }
     check_output_paths(flags)?;
     sweep(flags, settings, threads, output)
@@ -233,7 +266,7 @@ fn sweep(
 ) -> Result<(), Failure> {
     let options = simulation::Options {
         seeds: flags.runs,
-        from_seed: flags.seed,
+        from_seed: flags.first_seed(),
         threads,
         twice: flags.twice,
         failures_max: if flags.keep_going { usize::MAX } else { 1 },
@@ -243,16 +276,33 @@ fn sweep(
         command: flags.command(),
     };
     let report = simulation::run(&options, &|progress| show_progress(flags, output, progress));
-    output::print(output, &report.json(), |_| format!("{report}\n"));
+    output::print(output, &report.json(), |_| {
+        // One run says little about what the simulator can reach.
+        if flags.runs == 1 && !flags.marks {
+            return format!("{report}\n");
+        }
+        format!("{}\n{report}\n", search::format_marks(&report.marks, flags.marks))
+    });
     if let Some(artifacts) = &report.artifacts {
         save_artifacts(flags, artifacts)?;
-        print_artifact_paths(flags, artifacts);
+        let failure = report.failures.get(&artifacts.seed);
+        let run = match failure.and_then(|failure| failure.minimal.as_ref()) {
+            Some(_) => format!("the minimal run for seed {}", artifacts.seed),
+            None => format!("seed {}", artifacts.seed),
+        };
+        print_artifact_paths(flags, &run);
     }
     for (failed, failure) in &report.failures {
-        let Some((seed, minimal)) = &failure.minimal else { continue };
+        let Some(minimal) = &failure.minimal else { continue };
         let path = minimal_path(*failed);
-        std::fs::write(&path, minimal).map_err(|error| write_failure(&path, &error))?;
-        eprintln!("to reproduce: {} --runs 1 --seed {seed}", flags.command_for_scenario(&path));
+        std::fs::write(&path, &minimal.scenario).map_err(|error| write_failure(&path, &error))?;
+        let command =
+            format!("{} --runs 1 --seed {}", flags.command_for_scenario(&path), minimal.seed);
+        eprintln!("to reproduce: {command}");
+        if report.artifacts.as_ref().is_none_or(|saved| saved.seed != *failed) {
+            eprintln!("to inspect: {command} --log minimal-{failed}");
+            eprintln!("and then: rutter console --dir minimal-{failed}");
+        }
     }
     if report.passed() {
         return Ok(());
@@ -296,12 +346,16 @@ fn save_artifacts(flags: &Simulate, artifacts: &simulation::Artifacts) -> Result
     let marks = serde_json::json!(artifacts.marks);
     std::fs::write(&path, format!("{marks:#}\n")).map_err(|error| write_failure(&path, &error))?;
 
+    // The directory was empty, so these members are of an earlier run of this sweep. That run may
+    // have had a replacement member, whose log the console would take for one of this run.
+    for entry in entries(directory)? {
+        let number = entry.file_name().and_then(|name| name.to_str()?.strip_prefix('m'));
+        if number.is_some_and(|number| number.parse::<u16>().is_ok()) {
+            std::fs::remove_dir_all(&entry).map_err(|error| write_failure(&entry, &error))?;
+        }
+    }
     for (member, files) in &artifacts.disks {
         let folder = directory.join(member).join("log");
-        // Replace the files of an earlier run of this sweep.
-        if folder.exists() {
-            std::fs::remove_dir_all(&folder).map_err(|error| write_failure(&folder, &error))?;
-        }
         std::fs::create_dir_all(&folder).map_err(|error| write_failure(&folder, &error))?;
         for (name, bytes) in files {
             let path = folder.join(name);
@@ -311,12 +365,12 @@ fn save_artifacts(flags: &Simulate, artifacts: &simulation::Artifacts) -> Result
     Ok(())
 }
 
-fn print_artifact_paths(flags: &Simulate, artifacts: &simulation::Artifacts) {
-    let seed = artifacts.seed;
+/// Says how to open the directory of `--log`. `run` names the run that it holds.
+fn print_artifact_paths(flags: &Simulate, run: &str) {
     if let Some(directory) = &flags.log {
         let directory = shell::path(directory);
         eprintln!(
-            "the members' logs of seed {seed} are in {directory}: open them with `rutter console \
+            "the members' logs of {run} are in {directory}: open them with `rutter console \
              --dir {directory}`, or read one with `rutter log --dir {directory}/m1`"
         );
     }

@@ -7,6 +7,7 @@ use hyper::Method;
 use serde_json::Value;
 use simulation::evidence::api_calls::{ApiCall, ApiCalls, Preconditions};
 use simulation::evidence::{ApiWatch, ApiWatches, ReceivedEvent};
+use simulation::world::clock::Timed;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -149,9 +150,8 @@ impl Client {
                 let line: Vec<u8> = text.drain(..=end).collect();
                 let Ok(event) = serde_json::from_slice::<Value>(&line) else { return };
                 if event["type"] == "ERROR" {
-                    self.record
-                        .watches
-                        .with(|all| all[number].expired = event["object"]["code"] == 410);
+                    let expired_at = (event["object"]["code"] == 410).then(|| rt::now().0);
+                    self.record.watches.with(|all| all[number].expired_at = expired_at);
                     return;
                 }
                 let revision = revision(&event["object"]);
@@ -163,6 +163,7 @@ impl Client {
                         uid: word(&event["object"]["metadata"]["uid"]),
                         revision,
                     };
+                    let seen = Timed { time: rt::now().0, value: seen };
                     self.record.watches.with(|all| all[number].seen.push(seen));
                 }
             }

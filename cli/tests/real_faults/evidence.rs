@@ -23,6 +23,7 @@ pub(crate) fn collect(plan: &dyn Plan, record: &Recording, status: &Value) -> Ev
     };
     let logs = (1..).zip(MEMBERS).map(log).collect();
     let recovery = Recovery {
+        failing_since: rt::now().0,
         leader: status["leader"].is_string(),
         wrote: true,
         members: final_states(status),

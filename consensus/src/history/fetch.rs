@@ -181,6 +181,7 @@ impl Fetcher {
         let reader = self.log.reader().clone();
         blocking("save history", move || reader.save_excerpt(&excerpt).map_err(io::Error::other))
             .await?;
+        model::mark!("old-entries-fetched-from-peer");
         tracing::info!(
             member,
             first = end,
@@ -213,6 +214,7 @@ impl Fetcher {
         let history = self.history.clone();
         blocking("save fetched base", move || match BaseSnapshot::decode(&mut &*bytes) {
             Ok(base) if base.state.view().index() == indexes.start && Some(base.chain) == chain => {
+                model::mark!("base-snapshot-fetched-from-peer");
                 history.save_base(&base).map(|()| true).map_err(io_error)
             }
             // The sender finds its own damage, and another member is asked.

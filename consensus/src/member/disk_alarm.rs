@@ -56,6 +56,7 @@ impl AlarmTask {
             let was_needed = is_needed;
             is_needed = !is_spared && voters.contains(&self.me);
             if is_leader && is_spared && began >= transfer_at {
+                model::mark!("leader-with-full-disk-steps-down");
                 transfer_at = began.after(FULL_TRANSFER_PAUSE);
                 let transfer = MembershipChange::TransferLeader(with_space.first().copied());
                 let transfer = change(&self.raft, &self.shared, transfer);

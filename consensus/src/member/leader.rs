@@ -144,8 +144,14 @@ impl Leader {
             ..Command::default()
         };
         Ok(match self.member.submit(empty).await? {
-            Outcome::Done { first, last, .. } if last < first => None,
-            outcome => Some(outcome),
+            Outcome::Done { first, last, .. } if last < first => {
+                model::mark!("cancellation-overtook-command");
+                None
+            }
+            outcome => {
+                model::mark!("command-overtook-cancellation");
+                Some(outcome)
+            }
         })
     }
 

@@ -99,7 +99,8 @@ impl RaftNode {
     }
 
     pub(crate) fn members(&self) -> Vec<MembershipEntry> {
-        members_of(self.raft.metrics().borrow_watched().membership_config.membership())
+        // `role` is copied from these metrics, so it is never ahead of them.
+        members_of(self.raft.server_metrics().borrow_watched().membership_config.membership())
     }
 
     /// Returns `None` if Raft stops first.
@@ -109,7 +110,10 @@ impl RaftNode {
     ) -> Option<Vec<MembershipEntry>> {
         let mut metrics = self.role.clone();
         loop {
-            let members = members_of(metrics.borrow_and_update().membership_config.membership());
+            // `role` is a copy that lags for a moment, so it only wakes this task. A caller that
+            // has the newer members would otherwise be answered at once, again and again.
+            drop(metrics.borrow_and_update());
+            let members = self.members();
             if members != known {
                 return Some(members);
             }

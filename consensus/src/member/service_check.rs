@@ -7,6 +7,7 @@ use crate::raft::state_machine::Raft;
 use crate::read_index::ReadIndexClient;
 use crate::rpc::codec::Request;
 use crate::state::MemberState;
+use model::injected_bugs::{Bug, injected};
 use rt::IgnoreError as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -39,7 +40,7 @@ pub(super) async fn run(
         waiting = has_more.then(|| known.unwrap_or((applied, rt::now())));
         let is_stuck =
             waiting.is_some_and(|(_, since)| rt::now().since(since) > SUBMIT_TIMEOUT / 2);
-        service.cannot_write.store(is_stuck, Relaxed);
+        service.cannot_write.store(is_stuck && !injected(Bug::StuckWritesNotReported), Relaxed);
 
         let is_disk_stalled = shared.metrics.sync_running() > SUBMIT_TIMEOUT / 2;
         let lead = shared.leadership();
@@ -61,7 +62,8 @@ pub(super) async fn run(
             {
                 // With a stalled disk it falls behind at some point, although it can still read. A
                 // member that has withdrawn is about to stop.
-                let serves = can_read && !is_disk_stalled && !service.is_withdrawn.load(Relaxed);
+                let keeps_up = !is_disk_stalled || injected(Bug::StalledFollowerServes);
+                let serves = can_read && keeps_up && !service.is_withdrawn.load(Relaxed);
                 let request = Request::Serving(serves);
                 peers
                     .call_id(leader, &request, SERVICE_CHECK_INTERVAL)

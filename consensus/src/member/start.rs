@@ -177,6 +177,8 @@ impl RaftNode {
         );
         let elections = Elections::new(raft.clone(), role.clone(), tuning.election_timeout);
         raft_tasks.spawn("elections", elections.clone().run());
+        let finishing = crate::membership::finish_interrupted_changes(raft.clone(), role.clone());
+        rt::spawn("joint membership", finishing);
 
         // Start the tasks that look after the member's health and its files.
         rt::spawn("health", stop_when_unhealthy(shared.clone(), raft.clone()));

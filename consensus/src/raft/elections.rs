@@ -62,6 +62,7 @@ impl Elections {
         request: VoteRequest,
     ) -> Option<openraft::raft::VoteRequest<Types>> {
         if !request.transfer && rt::now() < self.leader_until() {
+            model::mark!("vote-refused-during-leader-lease");
             return None;
         }
         self.end_lease().await.ok()?;
@@ -103,6 +104,7 @@ impl Elections {
     /// apart, so the timeouts spread further in each term without a leader.
     fn draw_timeout(&self, terms_without_leader: u64) -> Duration {
         let grown = terms_without_leader.checked_sub(1).map(|splits| {
+            model::mark!("election-failed-repeatedly", if splits > 0);
             let splits = splits.try_into().unwrap_or(u32::MAX);
             doubling(SPLIT_VOTE_SPREAD_MIN, splits, SPLIT_VOTE_SPREAD_MAX)
         });

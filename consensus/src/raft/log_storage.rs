@@ -103,6 +103,7 @@ impl LogStorage {
             // This member no longer needs these entries. The follower gets heartbeats until they
             // are purged, and then a snapshot.
             Err(error) if error.damaged() && start <= self.shared.applied.reached() => {
+                model::mark!("replication-met-damaged-entries");
                 Ok(Vec::new())
             }
             Err(error) => {
@@ -194,6 +195,7 @@ impl RaftLogReader<Types> for LogStorage {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
+        let end = if model::rare_branch!("append-of-one-entry") { end.min(start + 1) } else { end };
         self.read_from(start, move |log| log.read_for_append(start, end)).await
     }
 
@@ -303,7 +305,8 @@ impl RaftLogStorage<Types> for LogStorage {
             .purge(position_of(until), self.snapshots.chain_at(until.index))
             .map_err(io_error)?;
         // The history before a snapshot is fetched only when the gap is on disk.
-        if self.inner.reader().start() > until.index {
+        if self.inner.reader().start() > until.index && !self.tuning.injected(Bug::LogGapNotFlushed)
+        {
             wait(&self.queue.0, FlushWaiter::NoCaller);
         }
         Ok(())

@@ -134,10 +134,12 @@ impl Peers {
             };
             let response = decode_response(bytes).map_err(PeerError::Malformed)?;
             if let Response::Superseded(generation) = response {
+                model::mark!("member-superseded-by-recovery");
                 shared.mark_unhealthy(Health::Superseded { generation });
                 return Ok(Response::Removed);
             }
             if response == Response::Removed {
+                model::mark!("member-learned-of-its-removal");
                 // A member that was down during its removal learns of it from its first request.
                 shared.mark_unhealthy(Health::Removed);
             }
@@ -273,7 +275,8 @@ impl Peer {
         let total = bytes.len() as u64;
         let mut offset = 0;
         loop {
-            let end = bytes.len().min(offset + self.peers.part_bytes);
+            let is_tiny = model::rare_branch!("snapshot-part-of-one-byte");
+            let end = bytes.len().min(offset + if is_tiny { 1 } else { self.peers.part_bytes });
             let part = bytes.slice(offset..end);
             let request = Request::Snapshot { vote, offset: offset as u64, total, part };
             match self.call(&request, SNAPSHOT_CHUNK_WAIT_MAX).await? {
@@ -334,11 +337,15 @@ fn append(
         match response {
             Response::Appended => Ok(Ok(last)),
             Response::Conflict(samples) => {
+                model::mark!("append-conflicted-with-follower-log");
                 let log_id = previous.ok_or_else(unexpected_response)?;
                 let hint = (!samples.is_empty()).then(|| ConflictHint::new(samples));
                 Ok(Err(AppendError::Conflict { log_id, hint }))
             }
-            Response::HigherVote(vote) => Ok(Err(AppendError::HigherVote(vote))),
+            Response::HigherVote(vote) => {
+                model::mark!("append-met-higher-vote");
+                Ok(Err(AppendError::HigherVote(vote)))
+            }
             _ => Err(unexpected_response()),
         }
     }

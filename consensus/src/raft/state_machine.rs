@@ -175,6 +175,7 @@ impl SnapshotStore {
                 saved_time.store(time.0, Ordering::Relaxed);
             }
             if let Err(error) = saved {
+                model::mark!("checkpoint-write-failed");
                 tracing::warn!(
                     %error,
                     "writing a checkpoint failed; no data is lost, but the next restart will take \
@@ -218,6 +219,7 @@ impl SnapshotStore {
         // the snapshot is published, and a watch that read the log in between would deliver their
         // changes.
         if let Some(last) = last.filter(|last| last.index >= self.log.reader().next()) {
+            model::mark!("snapshot-installed-beyond-log-end");
             let position = Position { index: last.index, term: term_of(&last), leader: 0 };
             self.log.purge(position, Some(chain)).map_err(io::Error::other)?;
         }
@@ -301,6 +303,7 @@ impl StateMachine {
             snapshots,
         };
         if let Some(snapshot) = newest {
+            model::mark!("member-restarted-from-snapshot");
             machine.restore(&snapshot);
             *machine.snapshots.newest.lock() = Some(snapshot);
             machine.publish(AppliedBatch::default());
@@ -526,7 +529,9 @@ impl RaftStateMachine<Types> for StateMachine {
             total_bytes += bytes;
             // A change of thread costs more than a small batch. A large one would delay other
             // tasks.
-            if total_bytes <= INLINE_APPLY_BYTES_MAX {
+            if total_bytes <= INLINE_APPLY_BYTES_MAX
+                && !model::rare_branch!("apply-on-other-thread")
+            {
                 self.apply_batch(batch)?;
             } else {
                 self.run_blocking(|machine| machine.apply_batch(batch)).await?;
@@ -544,8 +549,8 @@ impl RaftStateMachine<Types> for StateMachine {
             self.snapshots.index() + self.snapshots.tuning.checkpoint_entries.max(objects as u64);
         let checkpoint_requested =
             self.snapshots.checkpoint_requested.swap(false, Ordering::SeqCst);
-        let builder =
-            (force || checkpoint_requested || view.index() >= due).then(|| self.builder())?;
+        let is_due = view.index() >= due || model::rare_branch!("checkpoint-taken-early");
+        let builder = (force || checkpoint_requested || is_due).then(|| self.builder())?;
         // A failed build would stop Raft, but a later entry can have the checkpoint instead.
         if let Err(error) = &builder.snapshot
             && !force
@@ -583,6 +588,10 @@ impl RaftStateMachine<Types> for StateMachine {
             index = self.state.view().index(),
             revision = self.state.view().revision().0,
             "installed a snapshot from the leader; continuing with the entries after it"
+        );
+        model::mark!(
+            "snapshot-installed-with-pending-commands",
+            if !self.shared.pending.is_empty()
         );
         // The snapshot skipped entries. Callers that wait for their commands get the outcomes that
         // the state has stored.

@@ -59,6 +59,7 @@ impl AppendOrder {
             }
             let stream = streams.entry(sender).or_default();
             if id < stream.id {
+                model::mark!("append-of-replaced-stream-arrived");
                 // The sender has abandoned this stream for a newer one.
                 return false;
             }

@@ -3,6 +3,7 @@
 //! never catch up.
 use crate::limits::{APPEND_BYTES_A_SECOND_MIN, APPEND_WAIT_MAX};
 use crate::raft::types::{Entry, Payload};
+use model::injected_bugs::{Bug, injected};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -26,6 +27,7 @@ impl InFlightAppends {
         let before = self.0.fetch_add(bytes, Ordering::Relaxed);
         let limit = APPEND_WAIT_MAX
             + Duration::from_millis((before + bytes) * 1_000 / APPEND_BYTES_A_SECOND_MIN);
+        let limit = if injected(Bug::AppendTimeoutFixed) { APPEND_WAIT_MAX } else { limit };
         InFlightAppend { in_flight: self.clone(), bytes, limit }
     }
 }

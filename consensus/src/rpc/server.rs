@@ -233,6 +233,7 @@ impl RpcServer {
         let sequence = append.sequence;
         let ordered = append.stream != 0;
         if ordered && !self.streams.wait(from, stream, sequence).await {
+            model::mark!("append-predecessor-never-arrived");
             return refused("an append before this one did not arrive");
         }
         let arrived = rt::now();

@@ -91,6 +91,7 @@ impl Checkpoints {
             match StateSnapshot::read(&mut BufReader::with_capacity(BUFFER_BYTES, file)) {
                 Ok(snapshot) => return Ok(Some(snapshot)),
                 Err(error) => {
+                    model::mark!("unreadable-checkpoint-skipped");
                     tracing::warn!(
                         index, %error, "a checkpoint cannot be used; trying an older one"
                     )

@@ -38,6 +38,7 @@ impl SnapshotReceiver {
             return Ok(());
         }
 
+        model::mark!("snapshot-refused-by-full-disk");
         tracing::warn!(
             bytes,
             "the disk is too full for the snapshot from the leader, which will send it again"
@@ -62,6 +63,7 @@ impl SnapshotReceiver {
             let mut incoming = self.by_member.lock();
             let bytes = incoming.entry(from).or_default();
             if offset == 0 {
+                model::mark!("snapshot-transfer-restarted", if !bytes.is_empty());
                 bytes.clear();
             }
             let after = offset.saturating_add(part.len() as u64);

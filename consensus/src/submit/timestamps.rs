@@ -30,6 +30,8 @@ impl Timestamps {
 
         let mut entry = Entry::new(jump.from.max(jump.to), term, commands);
         if is_due(shared, jump) {
+            model::mark!("log-time-jumped-forward", if jump.to > jump.from);
+            model::mark!("log-time-set-back", if jump.to < jump.from);
             entry.time = jump.to;
             entry.sets_time = true;
             entry.commands.insert(0, announce(&shared.published.view(), jump));

@@ -124,7 +124,10 @@ impl Reviews {
             Some(asked) if review.rounds < REVIEW_ROUNDS_ON_NEWEST_VIEW => {
                 Inputs { answers, now: asked.now, ..fresh }
             }
-            Some(asked) => Inputs { answers, is_behind: true, ..asked.clone() },
+            Some(asked) => {
+                model::mark!("review-continues-on-old-view");
+                Inputs { answers, is_behind: true, ..asked.clone() }
+            }
         }
     }
 
@@ -198,6 +201,7 @@ impl Reviews {
         let answers = review.answers.clone()?;
         review.rounds = 0;
         if result == SubmitResult::Conflict && review.conflicts < REVIEW_ROUNDS_MAX {
+            model::mark!("reviewed-decision-conflicted");
             // The answers stay, so that the retry need not call the webhooks again.
             review.conflicts += 1;
         } else if answers.refused.is_empty() {
@@ -208,6 +212,7 @@ impl Reviews {
             if review.pause.is_none() {
                 let is_progress = result == SubmitResult::Applied && !answers.admitted.is_empty();
                 review.pauses = review.pauses.saturating_sub(u32::from(is_progress));
+                model::mark!("controller-paused-by-admission");
                 let pause =
                     super::work_queue::delay(review.pauses, REFUSAL_PAUSE_FIRST, REFUSAL_PAUSE_MAX);
                 review.pause = Some((Millis(now.0 + pause), generation(&asked.view, item)));

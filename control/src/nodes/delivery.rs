@@ -131,6 +131,7 @@ impl Delivery<'_> {
         loop {
             let event = rt::timeout(THROUGH_EVERY, self.next_event(&mut state)).await;
             if state.secrets.has_new_key() {
+                model::mark!("node-feed-restarted-for-new-key");
                 return Err(FeedError::Behind(state.shared.through));
             }
 
@@ -153,6 +154,9 @@ impl Delivery<'_> {
             };
             if has_sent {
                 self.send_through(&mut state).await?;
+                if model::rare_branch!("node-feed-restarts-early") {
+                    return Err(FeedError::Behind(state.shared.through));
+                }
             }
         }
     }
@@ -201,6 +205,7 @@ impl Delivery<'_> {
 
         // Of the pods that a resuming node already has, it gets only the names.
         if resumes {
+            model::mark!("node-feed-resumed");
             updates.extend(state.own.missing_slice(&self.member.view()));
             let pods = take_unchanged_pods(&mut updates, self.seen);
             enqueue(&self.outbox, frames::json(&ToNode::Unchanged { pods })).await?;

@@ -66,6 +66,7 @@ pub(super) async fn lead(
             let mut from = rt::now();
             // Without a leader, members close their sessions and kubelets cannot renew Leases.
             if confirmed.is_none_or(|last| from.since(last) >= MAJORITY_GRACE) {
+                model::mark!("node-grace-restarted-within-term", if confirmed.is_some());
                 from = from.after(presence.reconnect_time(leader.view().count(NODES, None)));
                 monitored = MonitoredNodes::default();
                 leases = LeaseMonitor::default();
@@ -134,6 +135,7 @@ async fn check_nodes(
                 monitored.names.remove(&node.key.name);
                 continue;
             };
+            model::mark!("silent-node-marked-unknown");
             tracing::warn!(
                 node = &*node.key.name, grace = ?NODE_GRACE,
                 "node has had no session for the grace period; setting its conditions to Unknown"
@@ -143,6 +145,7 @@ async fn check_nodes(
         // After a conflict or an error, the next round checks the Node again.
         futures::future::join_all(submits).await;
         if !leader.is_current() {
+            model::mark!("leadership-lost-while-marking-nodes");
             return;
         }
     }

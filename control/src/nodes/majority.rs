@@ -2,6 +2,7 @@
 use super::sessions::SessionTable;
 use crate::limits::{NODE_POLL, RECONNECT_PER_NODE, RESTART_PAUSE};
 use consensus::Member;
+use model::injected_bugs::{Bug, injected};
 use std::time::Duration;
 
 /// Suspends the sessions when no linearizable read has succeeded for `grace`. Runs for ever.
@@ -17,8 +18,11 @@ pub(super) async fn monitor(member: &Member, table: &SessionTable, grace: Durati
         if read == Some(true) {
             table.resume();
         // A leader's reads are also late while thousands of nodes connect.
-        } else if !member.majority_answered_within(grace) {
+        } else if !member.majority_answered_within(grace)
+            && !injected(Bug::SessionsKeptWithoutMajority)
+        {
             if table.count() > 0 {
+                model::mark!("member-without-majority-drops-nodes");
                 tracing::warn!(
                     "this member cannot reach a majority; disconnecting its nodes so that they \
                      try other members"

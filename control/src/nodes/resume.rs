@@ -19,6 +19,10 @@ pub(super) async fn revision(
 ) -> u64 {
     let view = member.view();
     if seen <= view.cluster().floor.0 {
+        model::mark!("node-resumes-from-before-recovery", if seen > 0);
+        return 0;
+    }
+    if model::rare_branch!("node-receives-full-sync") {
         return 0;
     }
     // A member names no position for an entry that a snapshot has replaced.
@@ -28,7 +32,10 @@ pub(super) async fn revision(
         match rt::blocking("node's position", move || member.chain_at(index)).await {
             Ok(Some(own)) if own.to_string() == chain => return seen,
             Ok(Some(_)) => {}
-            Ok(None) | Err(_) => return 0,
+            Ok(None) | Err(_) => {
+                model::mark!("node-position-no-longer-in-log");
+                return 0;
+            }
         }
     }
     tracing::warn!(

@@ -92,6 +92,7 @@ impl SessionTable {
         drop(inner);
         self.changed.notify_waiters();
         if let Some(older) = older {
+            model::mark!("node-session-replaced-by-newer");
             older.session.close("replaced by a newer session of this node");
         }
         number

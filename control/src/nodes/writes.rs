@@ -1,7 +1,7 @@
 //! Submits a node's reports, and retries after conflicts. Those about one object stay in order, so
 //! an older status never overwrites a newer one. `report` decides what each report may write.
 use crate::join_tokens;
-use crate::limits::{REPORT_RETRIES, REPORTS_AT_ONCE};
+use crate::limits::{RARE_DELAY, REPORT_RETRIES, REPORTS_AT_ONCE};
 use crate::nodes::fence::ReportFence;
 use crate::nodes::guard::NodeGuard;
 use crate::nodes::report_error::ReportError;
@@ -265,6 +265,7 @@ impl ReportWriter {
             if let (Some(fence), Condition::Revision(version)) = (fence, &write.condition)
                 && !fence.allows(*version, view.revision()).await
             {
+                model::mark!("node-report-fenced");
                 failure = ReportError::Fenced;
                 continue;
             }
@@ -283,6 +284,9 @@ impl ReportWriter {
             let command = by.command(view.revision(), writes);
             // A view keeps replaced objects in memory.
             drop(view);
+            if model::rare_branch!("node-report-delayed") {
+                rt::sleep(RARE_DELAY).await;
+            }
             match self.member.submit(command).await {
                 // The session's next report may replace this version without asking the node.
                 Ok(Outcome::Done { last, objects, .. }) => {
@@ -291,14 +295,16 @@ impl ReportWriter {
                     }
                     return Ok(last);
                 }
-                Ok(Outcome::Refused { .. }) => {}
+                Ok(Outcome::Refused { .. }) => model::mark!("node-report-conflicted"),
                 // The session outlasts a change of leader, and not every report is repeated.
                 Err(error @ (SubmitError::Unavailable(_) | SubmitError::Unknown(_))) => {
+                    model::mark!("node-report-met-unavailable-log");
                     failure = ReportError::LogUnavailable(error);
                 }
                 Err(error) => return Err(ReportError::LogRefused(error)),
             }
         }
+        model::mark!("node-report-retries-exhausted");
         Err(failure)
     }
 

@@ -250,6 +250,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     let in_time = if now < deadline { Ok(()) } else { Err(Obstacle::Timeout) };
     let (reason, message) = match check_removal(view, &node).and(in_time) {
         Err(obstacle) => {
+            model::mark!("node-drain-abandoned");
             cloud::set_taint(&mut node, DRAINING_TAINT, false);
             ("ScaleDownFailed", format!("The node stays, because {obstacle}"))
         }
@@ -264,6 +265,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
             if now < done {
                 return Ok(Decision { wake_at: Some(done.min(deadline)), ..Decision::default() });
             }
+            model::mark!("node-drain-completed");
             Node::FIELD.metadata().annotations().insert(&mut node, DRAINED_ANNOTATION, "true");
             ("ScaleDown", "The node is drained, and its machine is deleted".to_owned())
         }
@@ -289,6 +291,7 @@ fn drained_at(view: &View, node: &Value, since: Millis) -> Option<Millis> {
         if is_true(node, "Ready") {
             return None;
         }
+        model::mark!("drain-waits-for-pod-of-lost-node");
         done = done.max(deleted.saturating_add(LOST_POD_MILLIS));
     }
     Some(Millis(done))

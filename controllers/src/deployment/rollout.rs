@@ -87,6 +87,7 @@ pub(crate) fn roll(limits: RolloutLimits, new: &mut SetSize, old: &mut [SetSize]
 
     // Scale the new set up as far as `maxSurge` allows.
     if new.wanted > limits.desired {
+        model::mark!("deployment-shrunk-during-rollout");
         new.wanted = limits.desired;
     } else if new.wanted < limits.desired {
         let budget = (limits.desired + limits.surge - total(old, new)).max(0);
@@ -101,6 +102,7 @@ pub(crate) fn roll(limits: RolloutLimits, new: &mut SetSize, old: &mut [SetSize]
     for set in old.iter_mut() {
         let unhealthy = (set.wanted - set.available).max(0);
         let removed = unhealthy.min(removable).max(0);
+        model::mark!("rollout-removed-unavailable-pods", if removed > 0);
         set.wanted -= removed;
         removable -= removed;
     }
@@ -147,6 +149,7 @@ pub(crate) fn scale(limits: RolloutLimits, sets: &mut [SetSize], new: Option<usi
         return;
     }
     if !limits.recreate {
+        model::mark!("deployment-scaled-proportionally");
         scale_proportionally(limits, sets, active);
     }
 }

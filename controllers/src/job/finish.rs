@@ -55,6 +55,7 @@ pub(super) fn set_failure_target(sync: &mut JobSync<'_>, reason: &str, message: 
 pub(super) fn fail(sync: &mut JobSync<'_>, reason: &str, message: &str) -> Result<(), ObjectError> {
     set_condition(sync, TARGET, reason, message);
     if delete_active_pods(sync, true)? {
+        model::mark!("job-failed");
         set_condition(sync, "Failed", reason, message);
         sync.record_event(true, reason, message);
     }

@@ -235,6 +235,7 @@ impl<'a> JobSync<'a> {
         }
         self.put(write);
         if failed && job_pod.tracked {
+            model::mark!("failing-job-deleted-active-pod");
             self.add(job_pod, true);
         }
         Ok(())
@@ -242,6 +243,7 @@ impl<'a> JobSync<'a> {
 
     /// Records a `FailedCreate` Event once, and schedules a retry.
     pub(super) fn retry_later(&mut self, error: &str) {
+        model::mark!("job-pod-creation-refused");
         self.wake(Millis(self.now.0.saturating_add(QUOTA_RETRY_MILLIS)));
         let message = format!("Error creating: {error}");
         let report = KubernetesEvent {

@@ -25,6 +25,7 @@ pub(super) fn start(sync: &mut JobSync<'_>) -> bool {
     }
     let resumes = is_true(&sync.next, SUSPENDED);
     if resumes {
+        model::mark!("suspended-job-resumed");
         let wanted = StatusCondition {
             kind: SUSPENDED,
             status: "False",
@@ -94,6 +95,7 @@ pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> Result<String, ObjectError>
         && let Some(due) = backoff::due(sync.view, sync.job())
         && due > sync.now
     {
+        model::mark!("job-waits-for-backoff");
         sync.wake(due);
         return Ok(String::new());
     }
@@ -133,6 +135,7 @@ fn delete_surplus(sync: &mut JobSync<'_>, wanted: usize) -> Result<String, Objec
         if (useful && sync.active.len() < wanted) || sync.is_full() {
             sync.active.push(job_pod);
         } else {
+            model::mark!("job-deleted-surplus-pod");
             sync.delete_pod(&job_pod, false)?;
             names.push(job_pod.pod.object.key.name.to_string());
         }

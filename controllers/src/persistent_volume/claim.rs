@@ -78,6 +78,7 @@ fn mark_lost(
     reason: &str,
     message: &str,
 ) -> Result<Decision, ObjectError> {
+    model::mark!("claim-lost-its-volume");
     let mut value = claim.value.clone();
     PersistentVolumeClaim::FIELD.status().set(&mut value, serde_json::json!({"phase": "Lost"}));
     Ok(report(context, &value, warning(reason, message), replace(&claim.object, &value)?))
@@ -156,6 +157,7 @@ fn find_volume(context: Context<'_>, claim: &Claim) -> Result<Decision, ObjectEr
 
     // Correct the claim before provisioning. Each of these writes queues the claim again.
     if claim.selected_node().is_some() && node.is_none() {
+        model::mark!("selected-node-of-claim-deleted");
         remove_annotation(&mut value, SELECTED_NODE);
         return update(claim, &value, "the selected node does not exist");
     }

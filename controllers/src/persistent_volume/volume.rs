@@ -106,6 +106,7 @@ fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, ObjectErro
     // The cases that need no further work of a node end here.
     let failure_reason = match (policy(volume), status(volume).reason() == RECLAIMED) {
         (ReclaimPolicy::Delete, true) => {
+            model::mark!("reclaimed-volume-deleted");
             let write = begin_deletion_as(
                 &volume.object,
                 [FINALIZER, VOLUME].into_iter().fold(value, without_finalizer),
@@ -145,6 +146,7 @@ fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, ObjectErro
             ));
         }
         Err(message) => {
+            model::mark!("no-node-can-reclaim-volume");
             remove_annotation(&mut value, RECLAIM_NODE);
             set_phase(&mut value, VolumePhase::Failed.as_str(), now);
             PersistentVolume::FIELD.status().message().set(&mut value, message);

@@ -19,6 +19,7 @@ use api::typed::core_v1::{
 use api::typed::{Amount, AnyObject, ConditionStatus, Field, Map, PodPhase, VolumePhase};
 use api::volume_binding::objects::{VOLUMES, set_phase};
 use model::command::{Change, Condition, Write};
+use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
 use model::object::{Body, Object, Uid};
 use model::revision::{Millis, Revision};
@@ -145,6 +146,7 @@ fn with_status(
     let old_status = Pod::new(&before).status();
     let mut status = merge_status(old_status.json(), reported);
     if old_status.phase().is_terminal() {
+        model::mark!("status-reported-for-ended-pod");
         // A terminal phase never changes, and neither do its reason and message.
         copy(PodStatus::FIELD.phase(), old_status.json(), &mut status);
         copy(PodStatus::FIELD.reason(), old_status.json(), &mut status);
@@ -180,6 +182,7 @@ pub fn remove_pod(
         let condition = Condition::Revision(old.revision);
         return Ok(Some(Write { key: key.clone(), condition, change: Change::Delete }));
     }
+    model::mark!("stopped-pod-kept-by-finalizer");
     let mut new = old.value();
     Pod::FIELD.metadata().deletion_grace_period_seconds().set(&mut new, 0);
     if let Some(status) = Pod::FIELD.status().json_mut(&mut new) {
@@ -192,9 +195,13 @@ pub fn remove_pod(
 /// it. A container without an exit code counts as failed, as in the kubelet
 /// (`ContainerStatusUnknown`, 137).
 fn set_terminal_phase(status: &mut Value) {
-    if !status.is_object() || PodStatus::new(status).phase().is_terminal() {
+    if !status.is_object()
+        || PodStatus::new(status).phase().is_terminal()
+        || injected(Bug::FinalPhaseNotSet)
+    {
         return;
     }
+    model::mark!("pod-removed-before-terminal-status");
     let fields = PodStatus::FIELD;
     fields.phase().set(status, PodPhase::Failed);
     fields.pod_ip().remove(status);
@@ -234,6 +241,7 @@ pub fn reclaimed(
 ) -> Result<Option<Write>, Rejection> {
     // A later revision may have been released by another claim, whose data is still there.
     let old = view.get(VOLUMES, "", name).filter(|volume| volume.revision == revision);
+    model::mark!("reclaim-reported-for-changed-volume", if old.is_none());
     let old = old.ok_or_else(|| Rejection::VolumeChanged { volume: name.into(), revision })?;
     let mut new = old.value();
     if reclaim_node(&new) != Some(node) {
@@ -295,6 +303,7 @@ fn owned_object<'a>(
         return Err(Rejection::ForeignPod { node: node.into(), key: key.clone() });
     }
     if Uid::parse(uid) != Some(old.uid) {
+        model::mark!("report-about-recreated-object");
         return Err(Rejection::Recreated { key: key.clone(), uid: old.uid });
     }
     Ok(old)

@@ -8,6 +8,7 @@ use api::typed::node_v1::RuntimeClass;
 use api::typed::storage_v1::{CSIDriver, VolumeAttachment};
 use bytes::Bytes;
 use controllers::cluster_dns::{is_slice_of_one_node, slice_key};
+use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
 use model::object::{Object, Uid};
 use model::revision::Revision;
@@ -122,17 +123,21 @@ impl Feed {
         let mut affected = keys;
         let mut naming: BTreeSet<Key> =
             affected.iter().filter(|key| has_references(key)).cloned().collect();
+        let mut deleted = Vec::new();
         // References form chains: a new pod needs its claim, then the volume, then its Secrets.
         while let Some(key) = naming.pop_first() {
             let touched = self
                 .track_references(&key, view.get_key(&key).filter(|object| self.concerns(object)));
             naming.extend(touched.iter().filter(|key| has_references(key)).cloned());
+            if !touched.is_empty() && injected(Bug::ReferenceDroppedEarly) {
+                let unused = touched.iter().filter(|key| !self.counts.contains_key(*key));
+                deleted.extend(unused.cloned().map(NodeUpdate::Delete));
+            }
             affected.extend(touched);
         }
         let mut sets = Vec::new();
         let mut pods = Vec::new();
         let mut deleted_pods = Vec::new();
-        let mut deleted = Vec::new();
         for key in affected {
             let pod = &*key.resource == PODS;
             match view.get_key(&key).filter(|object| self.concerns(object)) {

@@ -294,6 +294,7 @@ impl Endpoint {
             }
             let is_busy = self.handshakes.taken() >= UNVALIDATED_HANDSHAKES_MAX;
             if verdict == Some(Verdict::Retry) || is_busy && validated.is_none() {
+                model::mark!("quic-handshake-needs-retry-token");
                 incoming.retry().ignore_error("the peer is refused if it can get no Retry token");
                 continue;
             }
@@ -673,6 +674,7 @@ mod tests {
     /// validation first.
     #[tokio::test(flavor = "multi_thread")]
     async fn many_concurrent_handshakes_require_address_validation() {
+        let _marks = model::marks::ExpectedMarks::new(&["quic-handshake-needs-retry-token"]);
         let authority = Authority::generate("c1", rt::wall()).expect("founds");
         let identity =
             |holder: CertificateSubject| authority.issue(&holder, rt::wall()).expect("issues");

@@ -156,10 +156,61 @@ bugs! {
         "a backup never reads its own files again, so it does not notice their damage",
     TerminatingPodNeglected "terminating-pod-neglected"
         "an agent stops renewing a pod's tokens when its deletion begins",
+    ReadIndexNotAwaited "read-index-not-awaited"
+        "a member serves a read before it has applied the entry that the leader named",
+    LabelIndexNotUpdated "label-index-not-updated"
+        "the index of labels misses an update of an object's labels or selector",
+    UnselectedObjectKept "unselected-object-kept"
+        "a watch sends no event for an object that stops matching its selector",
+    DeleteConflictIgnored "delete-conflict-ignored"
+        "a delete removes an object that changed after the check of preconditions and finalizers",
+    DeletionPolicyChangeMissed "deletion-policy-change-missed"
+        "the garbage collector misses that a second delete asks for a foreground deletion",
+    VolumeNotReserved "volume-not-reserved"
+        "two nodes can mount a volume for one writer if it needs no attaching",
+    FreedResourcesNotNoticed "freed-resources-not-noticed"
+        "the scheduler does not retry pending pods when a bound pod finishes or is removed",
+    LoadBalancerTargetsKept "load-balancer-targets-kept"
+        "a load balancer keeps its old targets when nodes are added or removed",
+    ResyncKeepsDeleted "resync-keeps-deleted"
+        "a full resync leaves an agent the Services, slices and routes that were deleted meanwhile",
+    FinishedPodKeepsVolumes "finished-pod-keeps-volumes"
+        "the Secrets and tokens of a finished pod stay mounted until the pod is deleted",
+    AppendTimeoutFixed "append-timeout-fixed"
+        "the timeout of an append ignores its size, so a follower on a slow link never catches up",
+    RemovalBackoffSkipped "removal-backoff-skipped"
+        "an agent retries the failed removal of a pod without a pause",
+    ObjectOutlivesNamespace "object-outlives-namespace"
+        "an object whose creation raced with the removal of its namespace stays",
+    FinishedPodKeepsAddress "finished-pod-keeps-address"
+        "a finished pod whose sandbox was lost keeps its address in its status",
+    LogGapNotFlushed "log-gap-not-flushed"
+        "a member that gets a snapshot in an idle cluster does not fetch the history before it",
+    SessionsKeptWithoutMajority "sessions-kept-without-majority"
+        "a member that has lost its majority keeps the sessions of its nodes",
+    DamagedSegmentNotVerified "damaged-segment-not-verified"
+        "a segment with known damage is not verified again, so further damage is not found",
+    StuckWritesNotReported "stuck-writes-not-reported"
+        "a member that can commit nothing reports itself as healthy",
+    StalledFollowerServes "stalled-follower-serves"
+        "a follower with a stalled disk stays in the Service `kubernetes`",
+    RemovedMemberListed "removed-member-listed"
+        "the Endpoints `kubernetes` list a removed member as serving",
+    TimedOutCommandSent "timed-out-command-sent"
+        "a member sends a queued command to the log long after its caller has given up",
+    TerminatingPodStaysReady "terminating-pod-stays-ready"
+        "a terminating pod on a lost node stays ready, so a Service still leads to it",
+    DeletedPodsCounted "deleted-pods-counted"
+        "a rollout counts the pods that a scale-down deletes as available, and deletes too many",
+    FinalPhaseNotSet "final-phase-not-set"
+        "a deleted pod with a finalizer gets no final phase unless its node has reported one",
+    ReferenceDroppedEarly "reference-dropped-early"
+        "a node loses a ConfigMap if one step deletes its last pod and adds another that needs it",
 }
 
 thread_local! {
     static INJECTED: Cell<Option<Bug>> = const { Cell::new(None) };
+    static TIMES_REACHED: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Sets or clears the bug of all code that runs on this thread.
@@ -175,5 +226,16 @@ pub fn inject(bug: Option<Bug>) {
 #[inline]
 #[must_use]
 pub fn injected(bug: Bug) -> bool {
-    ENABLED && INJECTED.get() == Some(bug)
+    let is_injected = ENABLED && INJECTED.get() == Some(bug);
+    if is_injected {
+        TIMES_REACHED.set(TIMES_REACHED.get() + 1);
+    }
+    is_injected
+}
+
+/// How often this thread has reached the code of its injected bug. The score of the simulator uses
+/// it to say why a bug was missed. The search must not use it, because real bugs give no such hint.
+#[must_use]
+pub fn times_reached() -> u64 {
+    TIMES_REACHED.get()
 }

@@ -13,6 +13,7 @@ pub mod field_path;
 pub mod injected_bugs;
 pub mod json;
 pub mod limits;
+pub mod marks;
 pub mod note;
 pub mod object;
 pub mod record;

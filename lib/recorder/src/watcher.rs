@@ -103,6 +103,7 @@ impl Watcher {
         let mut state = self.state.lock();
         // One broken connection loses nothing.
         if state.failures > 0 || code == Some(403) || matches!(error, ApiError::Timeout { .. }) {
+            model::mark!("recorder-watch-interrupted");
             let since = state.heard.unwrap_or_else(rt::wall).0;
             self.inbox
                 .push(&self.resource, Observation::Interrupted(Interruption { since, reason }));
@@ -160,6 +161,7 @@ impl ClusterApi for Watcher {
                 && path.contains("&watch=")
                 && std::mem::take(&mut self.state.lock().failures) > 0
             {
+                model::mark!("recorder-watch-resumed");
                 self.inbox.push(&self.resource, Observation::Resumed);
             }
             let reading = (chunks, self.inbox.clone(), path.to_owned());

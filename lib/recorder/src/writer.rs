@@ -54,6 +54,7 @@ impl LogWriter {
                     && (self.draft.revision() > before
                         || self.member.now().since(heard) > RELIST_MAX)
                 {
+                    model::mark!("recorder-relisted-with-gap");
                     let reason = "the source no longer had those changes".into();
                     self.add_gap(&resource, Interruption { since: heard.0, reason });
                 }
@@ -126,6 +127,7 @@ impl LogWriter {
         let deleted: Vec<Key> =
             stored.map(|old| old.key.clone()).filter(|key| !listed.contains(key)).collect();
         for key in deleted {
+            model::mark!("recorder-missed-deletion");
             self.delete(&key).await?;
         }
 
@@ -147,6 +149,7 @@ impl LogWriter {
         };
         match self.draft.get_key(&key) {
             Some(old) if body.identity.is_some_and(|new| new.uid != old.uid) => {
+                model::mark!("recorder-missed-recreation");
                 self.delete(&key).await?
             }
             Some(old) if old.has_text(&body.text) || is_heartbeat(old, &body) => return Ok(()),

@@ -350,6 +350,7 @@ impl Reclaim {
         let grace = context.machine.resources.soft_pod_grace_max;
         let kill_at = if shortage.is_soft { now + grace } else { now };
         if *remedy == Remedy::Evict {
+            model::mark!("pod-evicted-under-pressure");
             let message = message(shortage, state.pod.as_ref().ok()?, used);
             tracing::warn!(pod = state.full_name(), reason = message, "evicting a pod");
             context.outbox.record_pod_event(state, &Event::warning(EVICTED, "", message.clone()));

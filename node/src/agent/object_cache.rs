@@ -21,6 +21,7 @@ use api::typed::core_v1::{ConfigMap, Node, Secret, Service};
 use api::typed::discovery_v1::EndpointSlice;
 use api::typed::networking_v1::NetworkPolicy;
 use api::typed::node_v1::RuntimeClass;
+use model::injected_bugs::{Bug, injected};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,7 +113,9 @@ impl ObjectCache {
             let services = self.services.services().map(|(name, _)| key(Service::RESOURCE, name));
             let slices = self.services.slices().map(|(name, _)| key(EndpointSlice::RESOURCE, name));
             let routes = self.routes.keys().map(|node| ObjectKey::new(ROUTES, "", node));
-            self.unconfirmed.extend(services.chain(slices).chain(routes));
+            if !injected(Bug::ResyncKeepsDeleted) {
+                self.unconfirmed.extend(services.chain(slices).chain(routes));
+            }
         }
     }
 

@@ -64,6 +64,7 @@ impl Orphans {
         // tells when the successors of these pods may start.
         self.running = Some(found.values().flatten().cloned().collect());
         if self.running().next().is_some() {
+            model::mark!("orphan-pod-still-running");
             self.schedule_search(now + ORPHAN_SEARCH_SOON);
         }
         found.into_keys().filter(|uid| self.removing.insert(uid.clone())).collect()
@@ -89,6 +90,7 @@ impl Orphans {
         match result {
             Ok(()) => tracing::info!(uid, "removed a pod that is not assigned to this node"),
             Err(error) => {
+                model::mark!("orphan-pod-removal-failed");
                 tracing::warn!(
                     uid,
                     %error,

@@ -106,6 +106,7 @@ impl PodManager {
         if let Wait::Predecessor(name) = &wait
             && self.waiting.get(uid) != Some(&wait)
         {
+            model::mark!("pod-waits-for-predecessor");
             let message = format!("Waiting until the earlier pod {name} has stopped on this node");
             let event = Event::warning("PredecessorRunning", "", message);
             context.outbox.record_pod_event(state, &event);
@@ -127,8 +128,10 @@ impl PodManager {
             if other.namespace == key.namespace && other.name == key.name && other.uid != uid {
                 // A change of its successor must not shorten the grace period of a lost pod.
                 if self.is_after_recovery || (other.deleted && object.is_some()) {
+                    model::mark!("node-found-pod-lost-from-log");
                     other.mark_lost(rt::wall());
                 } else {
+                    model::mark!("pod-replaced-under-its-name", if object.is_some());
                     other.mark_deleted(rt::wall());
                 }
                 pod_worker::request_sync(other, context);
@@ -169,6 +172,7 @@ impl PodManager {
                 admission = admission::check_unconfined(pod);
             }
             if let Err(Rejection { reason, message }) = &admission {
+                model::mark!("node-rejected-pod");
                 let event = Event::warning(reason.clone(), "", message.clone());
                 context.outbox.record_pod_event(state, &event);
             }
@@ -225,6 +229,7 @@ impl PodManager {
         }
 
         if has_adopted {
+            model::mark!("agent-adopted-mounted-volumes");
             self.note_driver_tokens(uid, context);
         }
 
@@ -247,6 +252,7 @@ impl PodManager {
         // Containers wait for the rules of NetworkPolicies. Their update triggers another sync.
         let is_start = |action: &Action| matches!(action, Action::Start { .. });
         if plan.actions.iter().any(is_start) && !policies.may_start(state, &context.cache) {
+            model::mark!("container-waits-for-network-policy");
             plan.actions.retain(|action| !is_start(action));
         }
 

@@ -9,7 +9,7 @@ use super::pod_state::PodState;
 use super::resolver::PodDefaults;
 use super::volume_requests::VolumeRequests;
 use super::{health, observe};
-use crate::limits::{RELIST_EVERY, RELIST_WITHOUT_EVENTS};
+use crate::limits::{RARE_DELAY, RELIST_EVERY, RELIST_WITHOUT_EVENTS};
 use crate::pod::plan::Action;
 use crate::pod::spec::Pod;
 use crate::runtime::{RuntimeError, SandboxView};
@@ -31,6 +31,9 @@ pub(super) fn request_sync(state: &mut PodState, context: &NodeContext) {
         let uid = state.uid.clone();
         context.tasks.spawn("pod listing", async move {
             let listing = health::with_timeout(runtime.list(Some(&uid))).await;
+            if model::rare_branch!("pod-listing-arrives-late") {
+                rt::sleep(RARE_DELAY).await;
+            }
             LoopEvent::PodListed(uid, listing)
         });
     }
@@ -51,6 +54,7 @@ pub(super) fn finish_listing(
     let views = match listing {
         Ok(views) => views,
         Err(error) => {
+            model::mark!("container-listing-failed");
             let pod = state.full_name();
             tracing::warn!(pod, %error, "listing the pod's containers failed; will retry");
             return false;
@@ -76,6 +80,7 @@ fn discard_foreign_sandbox(state: &mut PodState, context: &NodeContext) {
         && let Some(range) = context.pod_range()
         && sandbox.ips.iter().any(|ip| ip.parse().is_ok_and(|ip| !range.holds(ip)))
     {
+        model::mark!("sandbox-outside-pod-range");
         sandbox.ready = false;
     }
 }
@@ -117,6 +122,9 @@ pub(super) fn spawn_action(
     let interfaces = context.interfaces.clone();
     let uid = state.uid.clone();
     context.tasks.spawn("pod action", async move {
+        if model::rare_branch!("pod-action-delayed") {
+            rt::sleep(RARE_DELAY).await;
+        }
         let result = actions::perform(interfaces, request).instrument(span).await;
         LoopEvent::ActionFinished(uid, result)
     });
@@ -169,6 +177,7 @@ pub(super) fn finish_token_request(
     match response {
         Ok(issued) => state.tokens.record_token(id, issued, now),
         Err(error) => {
+            model::mark!("pod-token-refused");
             state.tokens.record_refusal(id, now);
             if !state.observed.volumes_ready {
                 state.fail_volumes(error.clone(), now);

@@ -66,6 +66,7 @@ async fn exchange_messages(
     let closed = |error: &str| LinkError::Closed(error.into());
     let (mut sender, mut receiver) = session.open().await?;
 
+    model::mark!("node-reconnects-after-partial-delivery", if seen.log.is_past_position);
     // The hello says what the node has, so that the member can continue from there. If objects have
     // arrived since the last bookmark, no revision describes the cache, and 0 asks for all.
     let hello = FromNode::Hello {
@@ -79,6 +80,7 @@ async fn exchange_messages(
     };
     sender.json(&hello).await?;
     let first = rt::timeout(WELCOME_MAX, receiver.json::<ToNode>()).await;
+    model::mark!("node-welcome-timed-out", if first.is_none());
     let first = first.ok_or_else(|| closed("the member did not answer in time"))??;
     let first = first.ok_or_else(|| closed("the member gave no answer"))?;
 
@@ -100,6 +102,7 @@ async fn exchange_messages(
         }
     };
 
+    model::mark!("reports-of-ended-session-dropped", if !outbox.is_empty());
     // Drop messages that were queued for the previous session. The sync loop sends its reports
     // again.
     while outbox.try_recv().is_ok() {}

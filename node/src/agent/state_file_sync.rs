@@ -98,6 +98,7 @@ impl StateFileSync {
         let Some(interrupted) = &mut self.interrupted else { return };
         interrupted.retain(|uid| {
             let Some(state) = pods.get_mut(uid) else { return !context.cache_synced };
+            model::mark!("interrupted-pod-ended-after-reboot");
             shutdown::end_interrupted(state, context);
             false
         });
@@ -114,12 +115,14 @@ impl StateFileSync {
                 self.wait_for_member(Duration::ZERO, context);
             }
             OfflineEvent::Read(Ok(Some(saved)), sandboxes) => {
+                model::mark!("node-started-from-state-file");
                 return FollowUp::Restore(saved, sandboxes);
             }
             OfflineEvent::Read(Ok(None), _) => tracing::info!(
                 "no member answers and there is no state file; pods start when a member answers"
             ),
             OfflineEvent::Read(Err(error), _) => {
+                model::mark!("state-file-unreadable");
                 let effect = "pods start only when a member answers, and the file is then \
                     replaced; check the node's disk";
                 self.warn("StateFileUnreadable", &error, effect);
@@ -246,11 +249,13 @@ impl StateFileSync {
         match result {
             SaveResult::Saved { .. } => {}
             SaveResult::Removed(error) => {
+                model::mark!("state-file-removed-after-failed-save");
                 let effect =
                     "after a reboot, pods would wait for a member; free space on the node's disk";
                 self.warn("StateFileNotSaved", error, effect);
             }
             SaveResult::Outdated(error) => {
+                model::mark!("state-file-left-outdated");
                 self.switched_off = false;
                 let effect = "the node cannot report the end of a pod; make its disk writable";
                 self.warn("StateFileNotSaved", error, effect);

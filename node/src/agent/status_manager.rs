@@ -143,6 +143,7 @@ impl StatusManager {
         let Some((uid, reports)) = all.find(|(_, reports)| reports.awaits(id)) else { return };
         let Err(error) = result else { return reports.acknowledge() };
 
+        model::mark!("pod-status-report-refused");
         let now = clock::now();
         let retry_at = reports.refuse(now);
         if let Some(state) = pods.get_mut(uid) {
@@ -167,6 +168,7 @@ impl StatusManager {
         }
         for reports in self.reports.values_mut() {
             if reports.sent.take().is_some() {
+                model::mark!("session-ended-with-unanswered-report");
                 reports.doubt();
             }
             reports.refused = None;
@@ -248,6 +250,7 @@ impl Reports {
     /// Makes the present status due again if it is in doubt and the stored status has changed.
     fn follow(&mut self, stored: &Value) {
         if self.sent.is_none() && self.watched.as_ref().is_some_and(|last| last != stored) {
+            model::mark!("doubted-pod-status-compared-again");
             self.acknowledged = None;
             self.watched = Some(stored.clone());
         }

@@ -122,6 +122,7 @@ impl VolumeManager {
     ) {
         let name = volume.metadata().name();
         self.reclaims.finish(name, clock::now());
+        model::mark!("volume-reclaim-failed", if result.is_err());
         match &result {
             Ok(()) => tracing::info!(volume = name, "removed the data of a released volume"),
             Err(error) => tracing::warn!(
@@ -230,6 +231,7 @@ pub(super) fn finish_refresh(
     state.finish_volume_refresh();
     let had_failed = std::mem::replace(&mut state.refresh_failed, result.is_err());
     if !had_failed && let Err(error) = result {
+        model::mark!("volume-refresh-failed");
         let pod = state.full_name();
         tracing::warn!(pod, %error, "updating a volume failed, will retry: it keeps its old files");
         context

@@ -302,7 +302,8 @@ pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
         }
         Stage::Done { .. } => {
             let has_stopped = terminate_pod(pod, observed, now, &mut plan);
-            let has_volumes = observed.may_have_volumes || observed.uses_plugins;
+            let has_volumes = observed.uses_plugins
+                || (observed.may_have_volumes && !injected(Bug::FinishedPodKeepsVolumes));
             // The volumes are released so that another node can have them. That waits until the
             // final phase is stored, because until then a restarted agent could run the pod again.
             let may_release = has_stopped && has_volumes && terminal_phase(pod).is_some();
@@ -384,6 +385,7 @@ fn terminate_pod(pod: &Pod, observed: &Observed, now: Millis, plan: &mut Plan) -
         || observed.is_busy(&ActionKey::Sandbox)
         || observed.is_busy(&ActionKey::Volumes);
     if !running.is_empty() || starting {
+        model::mark!("pod-terminated-while-starting", if starting);
         return false;
     }
     match &observed.sandbox {
@@ -512,6 +514,7 @@ fn run_pod(pod: &Pod, observed: &Observed, now: Millis, plan: &mut Plan) {
             plan.wake(due);
         } else if due_now(&ActionKey::Sandbox, observed, now, plan) {
             let attempt = observed.sandbox.as_ref().map_or(0, |sandbox| sandbox.attempt + 1);
+            model::mark!("lost-sandbox-replaced", if attempt > 0);
             plan.actions.push(Action::RunSandbox { attempt });
         }
         return;
@@ -657,6 +660,7 @@ fn sync_container(
         ContainerState::Created => {
             let starting = observed.is_busy(&ActionKey::Start(container.name.clone()));
             if !starting && due_now(&ActionKey::Discard(newest.id.clone()), observed, now, plan) {
+                model::mark!("half-started-container-discarded");
                 plan.actions.push(Action::Discard { id: newest.id.clone() });
             }
         }
@@ -666,6 +670,7 @@ fn sync_container(
             let probes =
                 observed.probes.get(&container.name).filter(|probes| probes.id == newest.id);
             if let Some((reason, grace)) = probe::failed_probe(container, probes) {
+                model::mark!("container-stopped-by-probe");
                 let grace = grace.unwrap_or_else(|| pod.grace_period());
                 let by =
                     StopOptions { kill_at: now + grace, may_signal: true, reason: Some(&reason) };
@@ -699,6 +704,7 @@ fn sync_container(
             // An init container prepares the sandbox, so it runs in a new one even after a success.
             let again = policy_restarts || (has_new_sandbox && is_init_container(pod, container));
             if again && due <= now {
+                model::mark!("container-restarted-in-new-sandbox", if has_new_sandbox);
                 let level =
                     if has_new_image { 0 } else { backoff::level_after(newest, exit, times) };
                 let counts = RunCounts { attempt: newest.attempt + 1, level, round };
@@ -797,6 +803,7 @@ fn due_now(key: &ActionKey, observed: &Observed, now: Millis, plan: &mut Plan) -
         return false;
     }
     match observed.failure(key).map(|failure| backoff::retry_due(key, failure)) {
+        Some(_) if *key == ActionKey::Remove && injected(Bug::RemovalBackoffSkipped) => true,
         Some(due) if now < due => {
             plan.wake(due);
             false

@@ -27,6 +27,7 @@ use api::typed::core_v1::{
     ResourceRequirements, VolumeMountStatus,
 };
 use api::typed::{ConditionStatus, PodPhase};
+use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
 use serde_json::{Value, json};
 
@@ -221,7 +222,7 @@ pub fn is_frozen(pod: &Pod, observed: &Observed) -> bool {
 #[must_use]
 pub fn frozen(pod: &Pod) -> Value {
     let mut status = pod.status.clone();
-    if !pod.spec.host_network {
+    if !pod.spec.host_network && !injected(Bug::FinishedPodKeepsAddress) {
         PodStatus::FIELD.pod_ip().remove(&mut status);
         PodStatus::FIELD.pod_ips().remove(&mut status);
     }

@@ -9,6 +9,7 @@ use api::admission::{bind_review, configuration};
 use api::kinds::scheduling::pod_group;
 use api::typed::apps_v1::{ReplicaSet, StatefulSet};
 use api::typed::core_v1::{ConfigMap, Namespace, Node, Pod, ReplicationController, Service};
+use model::injected_bugs::{Bug, injected};
 use model::object::{Object, raw};
 use model::watch_event::{EventType, WatchEvent};
 
@@ -24,9 +25,12 @@ pub(crate) fn needs_decision(event: &WatchEvent) -> bool {
     let catch_up = object.hash.is_multiple_of(CATCH_UP_CHANGES);
     match &*key.resource {
         Pod::RESOURCE => {
-            catch_up
-                || old.and_then(footprint) != new.and_then(footprint)
-                || new.into_iter().chain(old).any(is_queued)
+            let changes_footprint = || {
+                let after = new.and_then(footprint);
+                old.and_then(footprint) != after
+                    && (after.is_some() || !injected(Bug::FreedResourcesNotNoticed))
+            };
+            catch_up || changes_footprint() || new.into_iter().chain(old).any(is_queued)
         }
         Node::RESOURCE => catch_up || differs(filters_equally),
         Namespace::RESOURCE => differs(|old, new| old.facet.labels == new.facet.labels),

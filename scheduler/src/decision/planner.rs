@@ -256,7 +256,10 @@ impl<'a> Planner<'a> {
         }
         match Volumes::prepare(self.context.view, self.cluster, &class.profile, pod, &self.taken) {
             Ok(volumes) => self.search(pod, class, Some(&volumes), in_gang),
-            Err(Blocked::Later) => Attempt::Later,
+            Err(Blocked::Later) => {
+                model::mark!("pod-waits-for-earlier-volume-binding");
+                Attempt::Later
+            }
             Err(Blocked::Unschedulable(reason)) => {
                 self.refuse_everywhere(pod, class, Plugin::VolumeBinding, &reason)
             }
@@ -333,6 +336,10 @@ impl<'a> Planner<'a> {
 
         match selected {
             Ok(NodeRef { info, .. }) => {
+                model::mark!(
+                    "pod-lost-its-reserved-node",
+                    if nominated.is_some_and(|node| node.info.id != info.id)
+                );
                 let volumes = volumes.map(|volumes| {
                     volumes.binding.bind(&info.object, self.context.now, &mut self.taken)
                 });
@@ -343,7 +350,10 @@ impl<'a> Planner<'a> {
             }
             // The pod requires a pod whose bind is in this decision, and may still fail. The next
             // decision knows the result.
-            Err(_) if matches_assumed_pods(cycle) => Attempt::Later,
+            Err(_) if matches_assumed_pods(cycle) => {
+                model::mark!("pod-waits-for-assumed-pods");
+                Attempt::Later
+            }
             Err(diagnosis) => {
                 // A decision preempts only once. After that it is enough to know that a plan
                 // exists.
@@ -392,6 +402,7 @@ fn post_filter(
     if scope.gang.is_none()
         && nominated.is_some_and(|node| preemption::waits_for_victims(cycle, node))
     {
+        model::mark!("preemptor-waits-for-victims");
         return refused(preemption::WAITING, true);
     }
     let in_progress = nominated.and_then(|node| preemption::plan_in_progress(cycle, node));

@@ -134,6 +134,7 @@ impl<'a> Gang<'a> {
             // the volumes stay free for now.
             let waits = GangFailure::Waits("waits for preempted pods to terminate");
             self.nominate(Trial { volume_writes: Vec::new(), ..trial }, waits, planner, commands)?;
+            model::mark!("gang-preempted-others");
             planner.taken = taken.clone();
             planner.has_preempted = true;
             Ok(Progress::Uncounted)
@@ -214,6 +215,7 @@ impl<'a> Gang<'a> {
                 }
                 Err(_) if spare > 0 => spare -= 1,
                 Err(message) => {
+                    model::mark!("gang-fits-only-in-part", if !trial.placements.is_empty());
                     return Err(GangFailure::Unschedulable(Obstacle::Refused(
                         pod.clone(),
                         message,

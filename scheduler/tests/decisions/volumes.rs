@@ -94,6 +94,7 @@ fn one_command_binds_volume_claim_and_pod_exclusively() {
 
 #[test]
 fn pods_stay_nominated_while_an_external_provisioner_works() {
+    let _marks = model::marks::ExpectedMarks::new(&["pod-waits-for-volume-provisioning"]);
     for pods in [[user("a", "x"), user("b", "y")], [user("a", "x"), user("b", "y")].map(member)] {
         let mut world = cluster("example.com/disks");
         world.delete("nodes", "", "large");

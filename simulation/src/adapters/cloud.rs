@@ -1,5 +1,6 @@
 //! A cloud provider with machines in two zones and load balancers, and its faults. It only keeps
 //! records; `harness/cloud.rs` starts and stops the machines.
+use crate::world::clock::{Nanos, Timed, task_time};
 use crate::world::random::RandomStream;
 use cloud::messages::{
     Cloud, Group, Instance, LoadBalancer, LoadBalancerSpec, NewInstance, Placement,
@@ -66,11 +67,14 @@ pub(crate) enum Ending {
 #[derive(Clone, Debug, Default)]
 pub struct CloudHistory {
     pub(crate) machines: Vec<CloudMachine>,
-    /// The cluster and the Service's uid of each load balancer that was ensured, and deleted.
-    pub(crate) ensured: BTreeSet<(String, String)>,
-    pub(crate) deleted: BTreeSet<(String, String)>,
+    /// The cluster and the Service's uid of each load balancer that was ensured, and deleted, with
+    /// the time of the first such call.
+    pub(crate) ensured: BTreeMap<(String, String), Nanos>,
+    pub(crate) deleted: BTreeMap<(String, String), Nanos>,
     /// The IDs of machines that Rutter has tried to delete, but had not created.
-    pub(crate) foreign_deletions: Vec<String>,
+    pub(crate) foreign_deletions: Vec<Timed<String>>,
+    /// The IDs of the machines that Rutter has deleted.
+    pub(crate) deleted_machines: Vec<Timed<String>>,
 }
 
 /// A call that changes the cloud.
@@ -346,10 +350,12 @@ impl State {
         let is_it =
             |machine: &CloudMachine| machine.cluster == cluster && machine.instance.id == id;
         if self.machines().iter().any(|one| is_it(one) && one.instance.group.is_empty()) {
-            self.history.foreign_deletions.push(id);
+            self.history.foreign_deletions.push(Timed::now(id));
             return Err(CloudError::Refused("Rutter has not created this machine".into()));
         }
-        self.end(is_it, Ending::Deleted);
+        if self.end(is_it, Ending::Deleted).is_some() {
+            self.history.deleted_machines.push(Timed::now(id));
+        }
         Ok(())
     }
 
@@ -368,7 +374,7 @@ impl State {
         };
         let found =
             LoadBalancer { service_uid: key.1.clone(), addresses, digest: spec.digest.clone() };
-        self.history.ensured.insert(key.clone());
+        self.history.ensured.entry(key.clone()).or_insert_with(task_time);
         self.load_balancers.insert(key, (found.clone(), spec));
         found
     }
@@ -434,7 +440,7 @@ impl CloudProvider for SimulatedCloud {
         let key = (cluster.to_owned(), service_uid.to_owned());
         self.change(move |state| {
             state.load_balancers.remove(&key);
-            state.history.deleted.insert(key);
+            state.history.deleted.entry(key).or_insert_with(task_time);
             Ok(())
         })
     }

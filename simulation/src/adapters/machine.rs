@@ -55,9 +55,12 @@ pub struct ContainerRun {
     /// The pod's `namespace/name`.
     pub pod: String,
     pub container: String,
+    /// The id of its sandbox.
+    pub sandbox: String,
     pub from: Nanos,
     /// `None` while it is running.
     pub to: Option<Nanos>,
+    pub exit_code: Option<i32>,
     /// Its pod is in [`ISOLATED_NAMESPACE`], and was not isolated when the container started.
     pub lacked_isolation: bool,
     /// It uses the disk or the memory up.
@@ -340,6 +343,8 @@ impl Machine {
             container: name,
             from: now,
             to: None,
+            exit_code: None,
+            sandbox: sandbox_of(id).to_owned(),
             is_hog: container.hog.is_some(),
             lacked_isolation: sandbox.spec.namespace == ISOLATED_NAMESPACE
                 && !sandbox.ips.iter().all(|address| state.isolated.contains(address)),
@@ -503,6 +508,7 @@ impl MachineState {
         });
         if let Some(life) = self.lives.get_mut(container.life) {
             life.to = Some(now);
+            life.exit_code = Some(code);
         }
         self.world.note_at(
             self.host,
@@ -573,12 +579,16 @@ impl Program {
     ///
     /// - `exit CODE MILLISECONDS` exits with that code.
     /// - `toss CHANCE MILLISECONDS` exits successfully in `CHANCE` of 1,000 cases.
+    /// - `fail-first COUNT MILLISECONDS` fails in its first `COUNT` runs, and then succeeds.
     /// - Any other command keeps running, unless it crashes at random.
     fn read(spec: &ContainerSpec, random: &mut RandomStream, crashing: u64) -> Self {
         let words: Vec<&str> = spec.command.iter().map(String::as_str).collect();
         let after = |millis: &str| Duration::from_millis(millis.parse().unwrap_or(0));
         let ends = match words.as_slice() {
             ["exit", code, millis] => Some((after(millis), code.parse().unwrap_or(1))),
+            ["fail-first", count, millis] => {
+                Some((after(millis), i32::from(spec.attempt < count.parse().unwrap_or(0))))
+            }
             ["toss", chance, millis] => {
                 let succeeds = random.chance(chance.parse().unwrap_or(0));
                 Some((after(millis), i32::from(!succeeds)))

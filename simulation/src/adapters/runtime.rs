@@ -21,6 +21,9 @@ const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The channel of an exec's exit (`messages::StreamKind::Exec`).
 const EXIT_CHANNEL: u8 = 3;
 
+/// The only port on which no simulated program listens.
+pub(crate) const CLOSED_PORT: u16 = 9;
+
 pub struct SimulatedRuntime {
     machine: Machine,
     network: Arc<dyn PodNetwork>,
@@ -208,15 +211,18 @@ impl Runtime for SimulatedRuntime {
         Box::pin(self.halt(container, grace))
     }
 
-    /// Simulated programs listen on every port.
+    /// Simulated programs listen on every port but `CLOSED_PORT`.
     fn probe_tcp<'a>(
         &'a self,
         host: &'a str,
-        _port: u16,
+        port: u16,
     ) -> futures::future::BoxFuture<'a, std::io::Result<()>> {
         Box::pin(async move {
             self.machine.lock().probes += 1;
             self.machine.lock().probed.insert(host.into());
+            if port == CLOSED_PORT {
+                return Err(std::io::ErrorKind::ConnectionRefused.into());
+            }
             self.work("connecting").await.map_err(|error| std::io::Error::other(error.to_string()))
         })
     }

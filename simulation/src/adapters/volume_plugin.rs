@@ -3,6 +3,7 @@
 use super::host_faults::POLL_EVERY;
 use super::state_file::SimulatedStateFile;
 use super::volumes::VolumeFault;
+use crate::world::clock::{Nanos, task_time};
 use api::kinds::core::persistent_volume::is_for_one_node;
 use node::volume::DriverError;
 use node::volume::driver::DriverFuture;
@@ -23,6 +24,7 @@ pub(crate) const SOURCES: [&str; 3] = ["flexVolume", "csi", "nfs"];
 /// A machine has mounted a volume for one writer, or has unmounted a volume.
 #[derive(Clone, Debug)]
 pub struct MountEvent {
+    pub time: Nanos,
     pub node: String,
     pub volume: String,
     pub mounted: bool,
@@ -111,7 +113,7 @@ impl SimulatedPlugin {
     }
 
     fn record(&self, volume: String, mounted: bool) {
-        let event = MountEvent { node: self.node.clone(), volume, mounted };
+        let event = MountEvent { time: task_time(), node: self.node.clone(), volume, mounted };
         self.log.lock().push(event);
     }
 

@@ -5,6 +5,7 @@
 //! the volume, and adds its uid. The invariant `volume_data` checks what the pods have found.
 use super::host_faults::{HostCall, HostFaults, POLL_EVERY};
 use super::injected;
+use crate::world::clock::{Nanos, task_time};
 use api::kinds::core::persistent_volume::source_name;
 use api::unstructured::text;
 use api::volume_binding::local_path;
@@ -44,6 +45,7 @@ pub enum VolumeFault {
 /// What a pod found when it got the volume of a claim.
 #[derive(Clone, Debug, Default)]
 pub struct VolumeUse {
+    pub time: Nanos,
     /// The number of times that the machine had been reinstalled.
     pub installs: u32,
     /// The uids of the claim and the pod.
@@ -187,6 +189,7 @@ impl VolumeDriver for SimulatedVolumes {
                 state.claims.insert(path.clone(), claim.clone());
             }
             state.uses.push(VolumeUse {
+                time: task_time(),
                 installs: state.installs,
                 claim,
                 pod: pod.clone(),

@@ -2,38 +2,17 @@
 //! of the committed log that the invariants compare them with.
 use crate::evidence::log_calls::LogHistory;
 use crate::world::Panicked;
+use crate::world::clock::{Nanos, Timed};
 use crate::world::trace::Node;
 use model::command::{CommandId, Entry, Outcome};
 use model::object::Object;
+use model::revision::Revision;
 use model::watch_event::{EventType, WatchEvent};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use store::apply::apply;
 use store::state::State;
 use store::view::{StateHash, View};
-
-/// An invariant that did not hold.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Violation {
-    /// The name of the invariant.
-    pub invariant: String,
-    /// A description of the counterexample.
-    pub found: String,
-}
-
-impl Violation {
-    #[must_use]
-    pub fn new(invariant: &str, found: impl Into<String>) -> Self {
-        Self { invariant: invariant.into(), found: found.into() }
-    }
-}
-
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.invariant, self.found)
-    }
-}
 
 /// One record of a member's log.
 #[derive(Clone, Debug, PartialEq)]
@@ -67,6 +46,9 @@ pub struct FinalState {
 pub struct Recovery {
     pub leader: bool,
     pub wrote: bool,
+    /// Since when every poll after the faults has found the cluster unavailable. If the last poll
+    /// found it available, this is the time of that poll.
+    pub failing_since: Nanos,
     pub members: Vec<FinalState>,
 }
 
@@ -78,9 +60,11 @@ pub struct LogEvidence {
     pub recovery: Recovery,
     pub panics: Vec<Panicked>,
     /// The last task that ran, if the run ended in a livelock.
-    pub livelock: Option<String>,
+    pub livelock: Option<Timed<String>>,
     /// Reports of members whose state hash differed from that of their peers.
-    pub diverged: Vec<String>,
+    pub diverged: Vec<Timed<String>>,
+    /// The revisions in the responses of real processes, whose states cannot be observed.
+    pub returned_revisions: Vec<Timed<Revision>>,
     /// The state before the first record: empty, or that of a backup.
     pub begun: State,
     pub reference: Reference,

@@ -1,5 +1,5 @@
 //! Records the calls and watches of the `log` workload, and the states that members published.
-use crate::world::clock::Nanos;
+use crate::world::clock::{Nanos, Timed};
 use crate::world::trace::Node;
 use model::command::{Command, Outcome};
 use model::object::Object;
@@ -64,7 +64,7 @@ pub struct LogWatch {
     pub client: Node,
     pub interest: WatchFilter,
     pub from: Revision,
-    pub batches: Vec<Batch>,
+    pub batches: Vec<Timed<Batch>>,
     pub connections: u32,
 }
 

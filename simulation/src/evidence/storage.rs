@@ -1,17 +1,23 @@
 //! What the members retain at the end of a run, and how they have coped with full disks.
+use crate::world::clock::{Nanos, Timed};
 use crate::world::trace::Node;
 
 #[derive(Clone, Debug, Default)]
 pub struct StorageEvidence {
     pub histories: Vec<MemberHistory>,
+    /// Since when the members have lacked what `histories` lack; else the end of the run.
+    pub incomplete_since: Nanos,
     /// The members whose log failed because the disk was full, each with its error.
-    pub full_disk_stops: Vec<String>,
+    pub full_disk_stops: Vec<Timed<String>>,
+    /// The members whose files had damage at the end that they had not found by themselves.
+    pub unnoticed_damage: Vec<Node>,
     pub damaged_backups: Vec<DamagedBackup>,
 }
 
 /// A backup whose disk was damaged, after it has verified itself.
 #[derive(Clone, Debug)]
 pub struct DamagedBackup {
+    pub time: Nanos,
     /// Why a recovery of its whole history fails, or `None` if that yields the right state.
     pub loss: Option<String>,
     /// The backup says that it is still damaged.

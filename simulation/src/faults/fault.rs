@@ -178,7 +178,8 @@ pub struct PlannedFault {
 /// Faults, ordered by start time.
 pub type Plan = Vec<PlannedFault>;
 
-pub(super) fn draw_fault(
+/// Draws the time, the targets and the amount of one fault, unless it can have no target.
+pub(crate) fn draw_fault(
     random: &mut RandomStream,
     size: Size,
     fault: &'static Fault,
@@ -255,6 +256,15 @@ impl Process {
 }
 
 impl PlannedFault {
+    /// The description of its kind, with its own amount.
+    pub(crate) fn description(&self) -> String {
+        let general = self.fault.description;
+        // Where the amount selects a case, a number in its place would make no sentence.
+        let cases = general.replace("(AMOUNT ", "(amount ").replace("AMOUNT is", "the amount is");
+        let text = cases.replace("AMOUNT", &self.amount.to_string());
+        if cases == general { text } else { format!("{text}; here the amount is {}", self.amount) }
+    }
+
     /// The rest of this active fault, if it must be applied again after `ended` was undone.
     pub(crate) fn rest_after(&self, ended: &Self) -> Option<Self> {
         let shared = self.targets.iter().any(|process| ended.targets.contains(process));

@@ -69,6 +69,11 @@ pub(crate) fn draw(random: &mut RandomStream, size: Size) -> Plan {
     plan
 }
 
+/// Whether a plan with permanent faults may have a fault of this kind.
+pub(crate) fn allows(step: &PlannedFault) -> bool {
+    step.is(&KINDS) || step.is(&ENDING_KINDS)
+}
+
 /// The time at which the last fault begins or ends, apart from the end of the permanent ones.
 pub(crate) fn last_change(plan: &Plan) -> Duration {
     Duration::from_millis(plan.iter().map(|step| step.at + step.lasts).max().unwrap_or(0))
@@ -112,6 +117,10 @@ impl PermanentFaults {
     /// Whether the process works at some moments, and not at others.
     pub(crate) fn is_intermittent(&self, process: Process) -> bool {
         self.has(process, &[&process::STARVE, &network::FLAP])
+    }
+
+    pub(crate) fn has_stalled_disk(&self, member: Process) -> bool {
+        self.has(member, &[&disk::DISK_STALL])
     }
 
     pub(crate) fn is_powered_off(&self, agent: Process) -> bool {

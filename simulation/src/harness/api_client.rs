@@ -1,6 +1,7 @@
 //! Carries API requests over simulated sessions to a member's `ApiServer`, in place of HTTP. The
 //! client sends one JSON frame. The server returns a frame with the status code, then the body.
 use super::staleness::Staleness;
+use super::write_periods::WritePeriods;
 use crate::adapters::sessions::{Addresses, Endpoint};
 use crate::evidence::api_calls::{ApiCall, ApiCalls, PathTarget, Preconditions, parse_path};
 use crate::world::trace::Node;
@@ -82,18 +83,25 @@ pub(crate) enum ApiResponse {
 }
 
 /// Serves a member's API until the member stops.
-pub(crate) async fn serve(endpoint: Endpoint, api: ApiServer, staleness: Arc<Staleness>) {
+pub(crate) async fn serve(
+    endpoint: Endpoint,
+    api: ApiServer,
+    staleness: Arc<Staleness>,
+    writes: WritePeriods,
+) {
     while let Some(incoming) = endpoint.accept().await {
         let api = api.clone();
         let staleness = staleness.clone();
+        let writes = writes.clone();
         rt::spawn("api session", async move {
             let Ok(session) = incoming.await else { return };
             while let Ok((sender, receiver)) = session.accept().await {
                 let api = api.clone();
                 let staleness = staleness.clone();
+                let writes = writes.clone();
                 let session = session.clone();
                 rt::spawn("request", async move {
-                    let answering = pin!(respond(&api, &staleness, sender, receiver));
+                    let answering = pin!(respond(&api, &staleness, &writes, sender, receiver));
                     // As with a real server, a request ends with its connection.
                     select(answering, pin!(session.closed())).await;
                 });
@@ -106,6 +114,7 @@ pub(crate) async fn serve(endpoint: Endpoint, api: ApiServer, staleness: Arc<Sta
 async fn respond(
     api: &ApiServer,
     staleness: &Staleness,
+    writes: &WritePeriods,
     mut sender: Sender,
     mut receiver: Receiver,
 ) {
@@ -115,7 +124,9 @@ async fn respond(
     let is_about_present = parse_path(&path) != PathTarget::Other && !path.contains("=Exact");
     let was_stale = staleness.is_exceeded();
     let Some(request) = build_request(request) else { return };
+    let period = (request.method != Method::GET).then(|| writes.begin());
     let response = api.handle(request).await;
+    drop(period);
     if is_about_present && was_stale && response.code.is_success() {
         staleness.note_service(&path);
     }

@@ -9,6 +9,7 @@ mod cloud;
 mod dns;
 mod ingress;
 mod load_balancers;
+mod outcomes;
 mod policies;
 mod routes;
 mod services;
@@ -87,6 +88,7 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
             check_running_pod(pod, &machines)
         }
     })?;
+    outcomes::check_outcomes(&view)?;
     check_addresses(harness)?;
     harness.check_certificates(&view)?;
     machines.iter().try_for_each(|(name, machine)| check_sandboxes(&view, name, machine))?;
@@ -108,7 +110,12 @@ pub(crate) fn check(harness: &Harness) -> Result<(), String> {
         &view,
         members.iter().map(|membership_entry| membership_entry.info.api.as_str()),
     )?;
-    ingress::check_ingress(&view, &harness.check_keys(&view)?, &harness.ingress.running())?;
+    let keys = harness.check_keys(&view)?;
+    // The pods of a backup may have two files of one name, which simulated volumes cannot hold.
+    if harness.scenario.from.is_none() {
+        volumes::check_files(&view, &keys, &harness.volumes())?;
+    }
+    ingress::check_ingress(&view, &keys, &harness.ingress.running())?;
     harness.recording.check(&view)?;
     addresses::check(harness, &view)?;
     routes::check_routes(&view, &harness.routes())?;
@@ -280,7 +287,7 @@ fn check_terminated_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> R
 
 /// Returns whether the container's program exits without being stopped.
 fn exits(container: &Value) -> bool {
-    container["command"][0] == "exit" || container["command"][0] == "toss"
+    matches!(container["command"][0].as_str(), Some("exit" | "toss" | "fail-first"))
 }
 
 /// Checks that every hog has been evicted, and that its node accepts pods again.

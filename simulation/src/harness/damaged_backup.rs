@@ -1,6 +1,7 @@
 //! Makes a backup, damages its disk, and lets the production code verify and repair it. The
 //! invariant `backup_repaired` judges the result.
 use crate::evidence::storage::DamagedBackup;
+use crate::world::clock::task_time;
 use crate::world::random::RandomStream;
 use bytes::Bytes;
 use consensus::{
@@ -65,6 +66,7 @@ pub(super) fn run(
         Err(error) => Some(error.to_string()),
     };
     Some(DamagedBackup {
+        time: task_time(),
         loss,
         is_reported: verifier.integrity() == Integrity::Damaged,
         was_refused,

@@ -7,8 +7,8 @@ use crate::world::clock::Nanos;
 use crate::world::trace::Node;
 use link::peer::Peer;
 use messages::ToNode;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 
 /// The time in which the leader learns of a new session, and the longest gap between two pings of a
 /// node that counts as heard.
@@ -50,7 +50,8 @@ impl Harness {
                     ToNode::decode(frame)
             {
                 let before = newest.fetch_max(position.map_or(revision, |at| at.revision), Relaxed);
-                let start = first.take().map(|node| SessionStart { node, before, revision });
+                let time = self.world.time();
+                let start = first.take().map(|node| SessionStart { time, node, before, revision });
                 self.lock().sessions.starts.extend(start);
             }
         })
@@ -67,6 +68,11 @@ impl Harness {
             let (true, Some(member)) = (frame.starts_with(br#"{"ping""#), self.member(host)) else {
                 return;
             };
+            let lag = self.lock().lags.get(&host).and_then(Weak::upgrade);
+            if let Some(lag) = lag {
+                lag.note_session(&node);
+            }
+
             let now = self.world.time();
             if first == 0 || now - last > GAP_MAX {
                 first = now;

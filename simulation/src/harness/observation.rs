@@ -5,10 +5,13 @@ use crate::evidence::log::{FinalState, MemberLog};
 use crate::evidence::log_calls::ObservedState;
 use crate::evidence::member_logs::{between, committed};
 use crate::evidence::{ProcessEvent, StaleService, Transition};
-use crate::faults::FaultTarget;
+use crate::faults::{self, FaultTarget};
 use crate::harness::addresses::name;
+use crate::world::clock::{Nanos, Timed};
 use crate::world::trace::Node;
 use consensus::{Health, Member};
+use model::revision::Millis;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 impl Harness {
@@ -43,9 +46,20 @@ impl Harness {
         let election_timeout = self.scenario.election_timeout(node.0);
         let records = self.lock().stale_services.clone();
         let staleness = Arc::new(Staleness::new(node, member.clone(), election_timeout, records));
+        self.lock().lags.insert(node, Arc::downgrade(&staleness));
         let harness = self.clone();
         rt::spawn("staleness", staleness.clone().measure(move || harness.newest_view().revision()));
         staleness
+    }
+
+    /// Returns the periods of the write requests, or `None` if they do not bound the
+    /// times of entries. A forwarded command has no deadline, so that needs a single member.
+    pub(crate) fn write_periods(&self) -> Option<Vec<RangeInclusive<Millis>>> {
+        let mut clock_faults = faults::MOVE_CLOCKS.into_iter().chain([&faults::SUSPEND]);
+        // A recovery can set the log's time ahead of the member's clock.
+        let has_steady_clock =
+            !self.was_recovered() && !clock_faults.any(|fault| self.scenario.has_fault(fault));
+        (self.scenario.size.members == 1 && has_steady_clock).then(|| self.write_periods.all())
     }
 
     pub(crate) fn stale_services(&self) -> Vec<StaleService> {
@@ -69,12 +83,23 @@ impl Harness {
             if let Some(Health::Diverged { index, reason } | Health::Disputed { index, reason }) =
                 health
             {
-                self.lock().diverged.push(format!("member {} at index {index}: {reason}", node.0));
+                let report = format!("member {} at index {index}: {reason}", node.0);
+                self.lock().diverged.push(Timed::now(report));
             }
         }
     }
 
-    pub(crate) fn diverged(&self) -> Vec<String> {
+    /// Notes whether a member leads and all are equal. If not, returns the time since which no
+    /// call has found that.
+    pub(crate) fn record_availability(&self) -> Option<Nanos> {
+        let is_available = self.leader().is_some() && self.equal();
+        let now = self.world.time();
+        let since = &mut self.lock().unavailable_since;
+        *since = if is_available { None } else { since.or(Some(now)) };
+        *since
+    }
+
+    pub(crate) fn diverged(&self) -> Vec<Timed<String>> {
         self.lock().diverged.clone()
     }
 

@@ -2,6 +2,7 @@
 use crate::adapters::state_file::SimulatedStateFile;
 use crate::evidence::RecoveryEvidence;
 use crate::evidence::storage::DamagedBackup;
+use crate::world::clock::Timed;
 use crate::world::trace::Node;
 use consensus::Member;
 use model::revision::Revision;
@@ -48,7 +49,7 @@ pub(super) struct RecoveryState {
     pub(super) evidence: RecoveryEvidence,
     /// The provisioned volumes that have a directory, and that the recovered cluster does not know.
     pub(super) lost_volumes: BTreeSet<String>,
-    pub(super) saved_generations: BTreeMap<Node, Vec<u64>>,
+    pub(super) saved_generations: BTreeMap<Node, Vec<Timed<u64>>>,
 }
 
 #[derive(Default)]

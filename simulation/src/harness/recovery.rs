@@ -10,6 +10,7 @@ use crate::evidence::RecoveryEvidence;
 use crate::faults::{
     Disaster, FaultTarget as _, MIGRATE_ALL, MIGRATE_ONE, ROLLING_UPGRADE, WRONG_CLOCKS,
 };
+use crate::world::clock::Timed;
 use crate::world::trace::Node;
 use consensus::{BackupLog, Extent, Health, Member, Moment, Recovery, RecoveryError};
 use control::recovery::Plan;
@@ -132,8 +133,15 @@ impl Harness {
         let needs_past = needs_past || scenario.has_cloud() || scenario.uses_log_endpoints();
         // The recovered member looks for the former ones only at their recorded addresses.
         let has_moves = scenario.has_fault(&MIGRATE_ONE) || scenario.has_fault(&MIGRATE_ALL);
-        // The Secrets of an earlier moment are lost by design if their key is forgotten.
-        is_later && is_intact && !needs_past && !has_moves && !scenario.has_workload("secrets")
+        // The Secrets of an earlier moment are lost by design if their key is forgotten. A lost pod
+        // keeps its grace period, and that of a slow deletion outlasts the run.
+        let is_excluded =
+            scenario.has_workload("secrets") || scenario.has_workload("slow-deletions");
+        // Damage may reach back to the creation of `kube-system`. A recorder then rightly stops,
+        // because the uid of that namespace identifies its source.
+        let ends_recording = scenario.has_workload("recording")
+            && scenario.plan.iter().any(|step| step.fault.name == "damaged-survivor");
+        is_later && is_intact && !needs_past && !has_moves && !is_excluded && !ends_recording
     }
 
     /// Stops all members, recovers the cluster, and starts those again that are not lost. It does
@@ -339,8 +347,8 @@ impl Harness {
                 text.split_whitespace().last().and_then(|number| number.parse::<u64>().ok());
             let mut inner = self.lock();
             let all = inner.recovery.saved_generations.entry(*agent).or_default();
-            all.extend(saved);
-            all.dedup();
+            all.extend(saved.map(Timed::now));
+            all.dedup_by_key(|saved| saved.value);
         }
 
         // The old majority can still give new volumes to the nodes that follow it.

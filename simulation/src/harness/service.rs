@@ -8,6 +8,7 @@ use crate::adapters::services::Source;
 use crate::evidence::ServiceEvidence;
 use crate::faults::permanent::{PermanentFaults, SERVICE_DELAY, SERVICE_PERIOD, last_change};
 use crate::faults::{FaultTarget as _, Process};
+use crate::world::clock::Timed;
 use crate::world::polling::{POLL_INTERVAL, until};
 use crate::world::trace::Node;
 use futures::future::try_join_all;
@@ -47,7 +48,7 @@ pub(crate) async fn observe(harness: &Harness) -> ServiceEvidence {
     rt::sleep(SERVICE_DELAY).await;
 
     if !probe.faults.leave_majority(scenario.size.members) {
-        let error = probe.check_health_reports().await.err();
+        let error = probe.check_health_reports().await.err().map(Timed::now);
         return ServiceEvidence { error, ..ServiceEvidence::default() };
     }
     // A fault that has ended may have hit a node that is healthy now.
@@ -61,7 +62,7 @@ pub(crate) async fn observe(harness: &Harness) -> ServiceEvidence {
         None => Some(format!("the requests took more than {SERVICE_PERIOD:?}")),
     };
     let healthy_nodes = probe.healthy_agents().map(|agent| harness.node_name(agent)).collect();
-    ServiceEvidence { error, healthy_nodes, from }
+    ServiceEvidence { error: error.map(Timed::now), healthy_nodes, from }
 }
 
 struct Probe<'a> {
@@ -110,6 +111,22 @@ impl Probe<'_> {
         let is_steady = !self.members().any(|member| self.faults.is_intermittent(member));
         if is_steady && term() != first_term {
             return Err(format!("the leader of term {first_term:?} was replaced without need"));
+        }
+        if is_steady { self.check_stalled_followers() } else { Ok(()) }
+    }
+
+    /// Checks that pods are not led to a follower that could store none of the rounds' writes. It
+    /// may still answer, but only until its queues are full.
+    fn check_stalled_followers(&self) -> Result<(), String> {
+        for agent in self.healthy_agents() {
+            for member in self.api_endpoints(agent)? {
+                let term = self.harness.member(member.node()).and_then(|member| member.leading());
+                if term.is_none() && self.faults.has_stalled_disk(member) {
+                    return Err(format!(
+                        "the Service kubernetes has the stalled follower {member}"
+                    ));
+                }
+            }
         }
         Ok(())
     }

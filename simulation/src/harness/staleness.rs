@@ -5,6 +5,7 @@
 //! counted in the member's own process, in seconds during which it ran.
 use super::addresses::name;
 use crate::evidence::StaleService;
+use crate::world::clock::task_time;
 use crate::world::trace::Node;
 use consensus::Member;
 use model::revision::Revision;
@@ -16,12 +17,16 @@ use tokio::sync::Notify;
 /// The promised bound, and its minimum in election timeouts (guides/operations/outages.md).
 const LAG_SECONDS_MAX: u64 = 10;
 const LAG_ELECTIONS_MAX: u32 = 7;
+/// A member sends its nodes away when a read has taken six election timeouts. The read before that
+/// one may have been almost as slow.
+const SESSION_LAG_ELECTIONS_MAX: u32 = 14;
 
 /// The lag of one running member.
 pub(crate) struct Staleness {
     node: Node,
     member: Member,
     seconds_max: u64,
+    session_seconds_max: u64,
     /// A revision that another member has published, and the seconds since then.
     awaited: Mutex<(Revision, u64)>,
     exceeded: Notify,
@@ -40,6 +45,8 @@ impl Staleness {
             node,
             member,
             seconds_max,
+            session_seconds_max: seconds_max
+                .max((election_timeout * SESSION_LAG_ELECTIONS_MAX).as_secs()),
             awaited: Mutex::default(),
             exceeded: Notify::new(),
             records,
@@ -56,9 +63,22 @@ impl Staleness {
     pub(crate) fn note_service(&self, path: &str) {
         if self.is_exceeded() {
             let (missing, seconds) = *self.awaited.lock();
-            let service =
-                StaleService { member: name(self.node), path: path.into(), missing, seconds };
+            let service = StaleService {
+                time: task_time(),
+                member: name(self.node),
+                path: path.into(),
+                missing,
+                seconds,
+            };
             self.records.lock().push(service);
+        }
+    }
+
+    /// Notes that the member still has a session with `node`.
+    pub(super) fn note_session(&self, node: &str) {
+        let (_, seconds) = *self.awaited.lock();
+        if seconds >= self.session_seconds_max {
+            self.note_service(&format!("the node {node}"));
         }
     }
 

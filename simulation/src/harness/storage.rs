@@ -3,7 +3,8 @@ use super::Harness;
 use crate::evidence::storage::{MemberHistory, StorageEvidence};
 use crate::faults::{DAMAGED_HISTORY, FaultTarget as _};
 use crate::invariants::history_kept;
-use crate::world::polling::until;
+use crate::world::clock::Timed;
+use crate::world::polling::until_timed;
 use crate::world::trace::Node;
 use consensus::{Health, Member, Tuning};
 use std::time::Duration;
@@ -13,7 +14,7 @@ const VERIFY_INTERVAL: Duration = Duration::from_secs(15);
 /// How often the free space of a shared disk is copied.
 const SHARE_INTERVAL: Duration = Duration::from_millis(200);
 /// How long members may take to fetch their history after the cluster has converged.
-const FETCH_MAX: Duration = Duration::from_secs(400);
+pub(crate) const FETCH_MAX: Duration = Duration::from_secs(400);
 
 impl Harness {
     /// Returns whether a fault of this run may damage old entries.
@@ -74,9 +75,15 @@ impl Harness {
                 self.member(node).map(|member| member.status().health)
                 && error.contains("is full")
             {
-                self.lock().full_disk_stops.insert(format!("member {}: {error}", node.0));
+                let stop = Timed::now(format!("member {}: {error}", node.0));
+                self.lock().full_disk_stops.push(stop);
             }
         }
+    }
+
+    /// Checks that no member lacks history that another one has.
+    pub(crate) fn check_history(&self) -> Result<(), String> {
+        history_kept::check_members(&self.histories())
     }
 
     /// Gives the members time to find all damage, and to fetch what they lack.
@@ -86,10 +93,11 @@ impl Harness {
         }
         let is_complete = || {
             self.restart_failed();
-            history_kept::check_members(&self.histories())
+            self.check_history()
         };
         // The invariant reports what is still missing.
-        let _ = until(FETCH_MAX, is_complete).await;
+        let missing = until_timed(FETCH_MAX, is_complete).await.err();
+        self.lock().history_incomplete_since = missing.map(|missing| missing.time);
     }
 
     /// Returns the evidence about disks and backups. Call it after the members' logs were read, so
@@ -97,11 +105,27 @@ impl Harness {
     pub(crate) fn storage_evidence(&self) -> StorageEvidence {
         let stops = std::mem::take(&mut self.lock().full_disk_stops);
         let damaged_backups = std::mem::take(&mut self.lock().recovery.damaged_backups);
+        let incomplete_since = self.lock().history_incomplete_since;
+        let mut unnoticed_damage = self.members();
+        unnoticed_damage.retain(|node| self.damages_history() && self.finds_more_damage(*node));
         StorageEvidence {
+            unnoticed_damage,
             damaged_backups,
+            incomplete_since: incomplete_since.unwrap_or_else(|| self.world.time()),
             histories: self.histories(),
-            full_disk_stops: stops.into_iter().collect(),
+            full_disk_stops: stops,
         }
+    }
+
+    /// Verifies all sealed files of a member, and returns whether it then knows more damage.
+    /// Reading its log would not do, because the entries of a short run are still in memory.
+    fn finds_more_damage(&self, node: Node) -> bool {
+        let log = self.lock().running.get(&node).and_then(|process| process.log.clone());
+        let Some(log) = log else { return false };
+        let known = log.reader().missing();
+        let files = self.devices[&node].files();
+        let is_unreadable = files.iter().any(|(name, _)| log.reader().verify(name).is_err());
+        is_unreadable || log.reader().missing() != known
     }
 
     /// Returns whether a fault may have deleted the member's oldest segment. A member takes the
@@ -115,10 +139,11 @@ impl Harness {
         let running =
             self.members().into_iter().filter_map(|node| Some((node, self.member(node)?)));
         let running: Vec<(Node, Member)> = running.collect();
-        let is_readable = |index: &u64| {
+        // The member itself may still have a damaged entry in memory, but cannot fetch it there.
+        let is_readable = |own: Node, index: &u64| {
             let has =
                 |member: &Member| member.log(*index, *index).is_ok_and(|lines| !lines.is_empty());
-            running.iter().any(|(_, member)| has(member))
+            running.iter().any(|(node, member)| *node != own && has(member))
         };
         let history = |(node, member): &(Node, Member)| {
             let damaged = member.damaged_entries();
@@ -128,7 +153,10 @@ impl Harness {
                 keeps_all: self.tuning(*node).keep == Tuning::default().keep
                     && !self.may_lack_oldest_segment(*node),
                 is_damaged: !damaged.is_empty(),
-                lacks: damaged.iter().map(|entries| entries.end - 1).find(is_readable),
+                lacks: damaged
+                    .iter()
+                    .map(|entries| entries.end - 1)
+                    .find(|index| is_readable(*node, index)),
             }
         };
         running.iter().map(history).collect()

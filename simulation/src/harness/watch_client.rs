@@ -2,6 +2,7 @@
 //! records the events that it receives.
 use super::api_client::{ApiClient, ApiResponse};
 use crate::evidence::{ApiWatch, ApiWatches, ReceivedEvent};
+use crate::world::clock::{Timed, task_time};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -96,7 +97,7 @@ pub(crate) async fn follow(
             let Ok(event) = serde_json::from_slice::<Value>(&line) else { return true };
             if event["type"] == "ERROR" {
                 let expired = event["object"]["code"] == 410;
-                watches.with(|all| all[number].expired = expired);
+                watches.with(|all| all[number].expired_at = expired.then(task_time));
                 return !expired;
             }
             let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -108,7 +109,7 @@ pub(crate) async fn follow(
             if event["type"] != "BOOKMARK" {
                 let seen =
                     ReceivedEvent { what: word(&event["type"]), uid: word(&meta["uid"]), revision };
-                watches.with(|all| all[number].seen.push(seen));
+                watches.with(|all| all[number].seen.push(Timed::now(seen)));
             }
         }
     }

@@ -25,7 +25,13 @@ impl LogBuilder {
     /// Appends one command with several writes, based on a view that is `behind` revisions old.
     pub(super) fn put_all(mut self, actor: &str, behind: u64, objects: Vec<(&str, Value)>) -> Self {
         let mut writes = Vec::new();
-        for (resource, value) in objects {
+        for (resource, mut value) in objects {
+            // The checks go by the resource, so a test may leave these two fields out.
+            for field in ["apiVersion", "kind"] {
+                if value[field].is_null() {
+                    value[field] = "unused".into();
+                }
+            }
             let text = |field: &str| value["metadata"][field].as_str().unwrap_or_default();
             let key = Key::new(resource, text("namespace"), text("name"));
             let change = Change::Put(api::kinds::body(resource, &value).expect("a body"));
@@ -38,6 +44,15 @@ impl LogBuilder {
         }
         self.write(actor, behind, writes);
         self
+    }
+
+    /// Returns `dependent` with an existing object of its namespace as its controller.
+    pub(crate) fn owned_by(&self, resource: &str, name: &str, mut dependent: Value) -> Value {
+        let view = self.clone().build().members.reference.at(u64::MAX);
+        let namespace = api::unstructured::text(&dependent, "/metadata/namespace");
+        let uid = view.get(resource, namespace, name).expect("the owner exists").uid.to_string();
+        dependent["metadata"]["ownerReferences"] = owner("Owner", name, &uid);
+        dependent
     }
 
     pub(super) fn delete(
@@ -80,6 +95,13 @@ impl LogBuilder {
         members.fold();
         Evidence { commands: commands::read(&members), members, ..Evidence::default() }
     }
+}
+
+/// Builds an object from its other fields, such as `spec` and `status`.
+pub(crate) fn named(namespace: &str, name: &str, mut fields: Value) -> Value {
+    fields["metadata"]["namespace"] = namespace.into();
+    fields["metadata"]["name"] = name.into();
+    fields
 }
 
 /// Builds a pod that requests `millis` millicores. It is bound unless `node` is empty.

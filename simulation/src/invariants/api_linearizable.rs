@@ -11,13 +11,14 @@ mod versions;
 
 use crate::evidence::Evidence;
 use crate::evidence::api_calls::{ApiCall, PathTarget, parse_path};
+use crate::evidence::counterexample::{Counterexample, Onset};
 use crate::evidence::log::Reference;
 use crate::world::clock::Nanos;
 use std::collections::{BTreeMap, BTreeSet};
 use verdicts::Verdict;
 use versions::{ObjectVersions, dry, revision};
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let api_calls = &evidence.api_calls;
     let reference = &evidence.members.reference;
     let sightings = &evidence.members.history.observed_states;
@@ -54,7 +55,7 @@ fn bounds(api_calls: &[ApiCall], reference: &Reference) -> Vec<(Nanos, u64)> {
 fn check_calls(
     evidence: &Evidence,
     shown: impl Iterator<Item = (Nanos, u64)>,
-) -> Result<(), String> {
+) -> Result<(), Counterexample> {
     let api_calls = &evidence.api_calls;
     let reference = &evidence.members.reference;
     let returned =
@@ -65,8 +66,10 @@ fn check_calls(
     let mut made = BTreeSet::new();
     for one in api_calls {
         let within = (returned.before(one.begin), there.before(one.end + 1));
-        let wrong =
-            |reason: String| format!("{} {} returned {}: {reason}", one.method, one.path, one.code);
+        let wrong = |reason: String| Counterexample {
+            onset: Onset::Time(one.end),
+            text: format!("{} {} returned {}: {reason}", one.method, one.path, one.code),
+        };
         past.check_call(one, within).map_err(wrong)?;
         Verdict { call: one, evidence, versions: &past, window: within }.check().map_err(wrong)?;
         if let Some(first) = continued(&one.path).and_then(|token| pages.get(token))
@@ -160,7 +163,7 @@ mod tests {
         }
     }
 
-    fn checked(api_calls: &[ApiCall]) -> Result<(), String> {
+    fn checked(api_calls: &[ApiCall]) -> Result<(), Counterexample> {
         let mut evidence = Evidence { api_calls: api_calls.to_vec(), ..Evidence::default() };
         evidence.members.reference = reference();
         check_calls(&evidence, [(0, 3)].into_iter())
@@ -226,7 +229,7 @@ mod tests {
         evidence.api_calls[1].begin = 3;
         evidence.api_calls[1].end = 8;
         assert!(
-            check(&evidence).is_err_and(|found| found.contains("expected 2")),
+            check(&evidence).is_err_and(|found| found.text_at_time(15).contains("expected 2")),
             "the list is stale"
         );
         evidence.api_calls.truncate(1);
@@ -235,7 +238,7 @@ mod tests {
         evidence.api_calls.insert(0, call(0, "GET", ALL, 200, list("1", json!([version(1)]))));
         evidence.api_calls[2] = ApiCall { begin: 6, end: 8, ..call(0, "GET", ONE, 404, json!({})) };
         assert!(
-            check(&evidence).is_err_and(|found| found.contains("never absent")),
+            check(&evidence).is_err_and(|found| found.text_at_time(8).contains("never absent")),
             "the object existed between both lists"
         );
     }
@@ -286,7 +289,11 @@ mod tests {
     #[test]
     fn violations_are_found() {
         let broken = |api_calls: &[ApiCall], word: &str| {
-            let found = checked(api_calls).err().unwrap_or_default();
+            let last = api_calls.last().expect("a call");
+            let found = checked(api_calls)
+                .err()
+                .map(|found| found.text_at_time(last.end))
+                .unwrap_or_default();
             assert!(found.contains(word), "{word}: {found}");
         };
         // One client sees revision 2, and a later one sees revision 1.

@@ -1,14 +1,19 @@
 //! An API watch receives every matching event after its `resourceVersion` exactly once and in
 //! order. It may get 410 Gone only if a member has short log retention.
+use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
 use crate::evidence::{ApiWatch, Evidence, ReceivedEvent};
 use model::object::Object;
+use model::revision::Revision;
 use model::watch_event::{EventType, WatchEvent};
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    evidence.watches.iter().try_for_each(|watched| check_watch(evidence, watched))
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
+    earliest(
+        &evidence.members,
+        evidence.watches.iter().map(|watched| check_watch(evidence, watched)),
+    )
 }
 
-fn check_watch(evidence: &Evidence, watched: &ApiWatch) -> Result<(), String> {
+fn check_watch(evidence: &Evidence, watched: &ApiWatch) -> Result<(), Counterexample> {
     let subject = format!(
         "the watch of {} {:?} after revision {}",
         watched.resource, watched.label, watched.from
@@ -21,20 +26,25 @@ fn check_watch(evidence: &Evidence, watched: &ApiWatch) -> Result<(), String> {
     let mut wanted = events.filter(within).filter_map(|event| expected_event(event, watched));
     for seen in &watched.seen {
         match wanted.next() {
-            Some(event) if event == *seen => {}
-            other => return Err(format!("{subject} received {seen:?}, not {other:?}")),
+            Some(event) if event == seen.value => {}
+            other => {
+                return Err(format!("{subject} received {:?}, not {other:?}", seen.value))
+                    .at_time(seen.time);
+            }
         }
     }
-    match wanted.next() {
-        _ if watched.expired && evidence.watches_may_expire => Ok(()),
-        _ if watched.expired => {
+    match (watched.expired_at, wanted.next()) {
+        (Some(_), _) if evidence.watches_may_expire => Ok(()),
+        (Some(time), _) => {
             Err(format!("{subject} got status 410, although all members keep the whole log"))
+                .at_time(time)
         }
-        Some(missed) => Err(format!(
+        (None, Some(missed)) => Err(format!(
             "{subject} did not receive {missed:?}, after {} events",
             watched.seen.len()
-        )),
-        None => Ok(()),
+        ))
+        .at_revision(Revision(missed.revision)),
+        (None, None) => Ok(()),
     }
 }
 
@@ -70,6 +80,7 @@ fn expected_event(event: &WatchEvent, watched: &ApiWatch) -> Option<ReceivedEven
 mod tests {
     use super::*;
     use crate::invariants::api_example::{LogBuilder, pod};
+    use crate::world::clock::Timed;
 
     #[test]
     fn violations_are_found() {
@@ -87,20 +98,24 @@ mod tests {
                 .collect::<Vec<_>>()
         };
         let mut watched = ApiWatch { resource: "pods", connections: 1, ..ApiWatch::default() };
-        watched.seen = expected_event(&evidence, &watched);
+        let events = expected_event(&evidence, &watched).into_iter();
+        watched.seen = events.map(|value| Timed { time: 10 * value.revision, value }).collect();
         assert_eq!(
-            watched.seen.iter().map(|seen| seen.what.as_str()).collect::<Vec<_>>(),
+            watched.seen.iter().map(|seen| seen.value.what.as_str()).collect::<Vec<_>>(),
             ["ADDED", "MODIFIED"]
         );
         evidence.watches = vec![watched.clone()];
         assert_eq!(check(&evidence), Ok(()));
         evidence.watches[0].seen.swap(0, 1);
-        assert!(check(&evidence).is_err_and(|found| found.contains("received")));
+        assert!(check(&evidence).is_err_and(|found| found.text_at_time(20).contains("received")));
         evidence.watches[0] = watched.clone();
         evidence.watches[0].seen.pop();
-        assert!(check(&evidence).is_err_and(|found| found.contains("did not receive")));
-        evidence.watches[0].expired = true;
-        assert!(check(&evidence).is_err_and(|found| found.contains("410")));
+        assert!(
+            check(&evidence)
+                .is_err_and(|found| found.text_at_revision(2).contains("did not receive"))
+        );
+        evidence.watches[0].expired_at = Some(30);
+        assert!(check(&evidence).is_err_and(|found| found.text_at_time(30).contains("410")));
         evidence.watches_may_expire = true;
         assert_eq!(check(&evidence), Ok(()), "short retention allows 410");
         watched.left = Some(1);
@@ -109,7 +124,8 @@ mod tests {
         assert_eq!(check(&evidence), Ok(()), "the watch closed before the second event");
         evidence.watches[0].left = Some(2);
         assert!(
-            check(&evidence).is_err_and(|found| found.contains("did not receive")),
+            check(&evidence)
+                .is_err_and(|found| found.text_at_revision(2).contains("did not receive")),
             "a bookmark covered revision 2"
         );
         watched.namespace = Some("e");

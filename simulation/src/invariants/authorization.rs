@@ -6,7 +6,9 @@
 use crate::evidence::Evidence;
 use crate::evidence::api_calls::{ApiCall, PathTarget, parse_path};
 use crate::evidence::commands::AppliedCommand;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
 use crate::workloads::{ACCOUNT_PARAMETER, HOSTILE, VERBS_NAMESPACE};
+use model::revision::Revision;
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +27,13 @@ struct Permissions {
     bound: BTreeMap<String, BTreeSet<(String, String)>>,
 }
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
+    let calls = evidence.api_calls.iter().try_for_each(check_call);
+    earliest(&evidence.members, [check_writes(evidence), calls])
+}
+
+/// Checks each command against the permissions that had been granted before it.
+fn check_writes(evidence: &Evidence) -> Result<(), Counterexample> {
     let mut rights = Permissions::default();
     let reference = &evidence.members.reference;
     // A run may begin with objects, such as those of a backup.
@@ -38,11 +46,11 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             .filter(|event| event.event_type != EventType::Deleted)
             .for_each(|event| rights.fold(event));
     }
-    evidence.api_calls.iter().try_for_each(check_call)
+    Ok(())
 }
 
 /// Checks that a restricted user succeeded only on the ConfigMaps of the permitted namespace.
-fn check_call(one: &ApiCall) -> Result<(), String> {
+fn check_call(one: &ApiCall) -> Result<(), Counterexample> {
     // These accounts have other rights, which change. `api_linearizable` judges their calls.
     if one.parameter(ACCOUNT_PARAMETER).is_some() {
         return Ok(());
@@ -61,10 +69,11 @@ fn check_call(one: &ApiCall) -> Result<(), String> {
         return Ok(());
     }
     Err(format!("{} may not {} {} but got status {}", one.by, one.method, one.path, one.code))
+        .at_time(one.end)
 }
 
 impl Permissions {
-    fn check_write(&self, command: &AppliedCommand) -> Result<(), String> {
+    fn check_write(&self, command: &AppliedCommand) -> Result<(), Counterexample> {
         let note: Value = serde_json::from_str(&command.note).unwrap_or_default();
         // Commands of controllers and members have no audit id.
         if note["audit"].is_null() {
@@ -75,6 +84,7 @@ impl Permissions {
             .map_or((0, String::new()), |event| (event.revision.0, event.object.key.to_string()));
         let wrong = |reason: &str| {
             Err(format!("{} wrote {what} at revision {at}: {reason}", command.actor))
+                .at_revision(Revision(at))
         };
         let rule = note["rule"].as_str().unwrap_or_default();
         let bound = self.bound.get(&*command.actor);
@@ -179,7 +189,12 @@ mod tests {
         )
     }
 
-    fn checked(resource: &str, object: Value, actor: &str, rule: &str) -> Result<(), String> {
+    fn checked(
+        resource: &str,
+        object: Value,
+        actor: &str,
+        rule: &str,
+    ) -> Result<(), Counterexample> {
         let mut evidence = builder().put(actor, resource, object).build();
         let last = evidence.commands.last_mut().expect("a command was applied");
         last.note = json!({"audit": "1", "rule": rule}).to_string().into();
@@ -192,7 +207,10 @@ mod tests {
         assert_eq!(checked(MAPS, map(VERBS_NAMESPACE), "bob", RULE), Ok(()));
         assert_eq!(checked(MAPS, map("beside"), "simulated", MASTERS), Ok(()));
         let broken = |resource: &str, object: Value, actor: &str, rule: &str, word: &str| {
-            let found = checked(resource, object, actor, rule).err().unwrap_or_default();
+            let found = checked(resource, object, actor, rule)
+                .err()
+                .map(|found| found.text_at_revision(3))
+                .unwrap_or_default();
             assert!(found.contains(word), "{word}: {found}");
         };
         broken(MAPS, map(VERBS_NAMESPACE), "simulated", "", "no rule");

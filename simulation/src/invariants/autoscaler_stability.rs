@@ -2,13 +2,14 @@
 //! member leads.
 use crate::evidence::Evidence;
 use crate::evidence::autoscaling::{Scaling, scalings};
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use std::collections::BTreeMap;
 
 /// A window starts at a measurement. `lastScaleTime` may be five seconds later, and has only whole
 /// seconds.
 const SLACK_SECONDS: i64 = 6;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     // The log's time measures no window across a jump.
     if evidence.members.reference.at(u64::MAX).cluster_object(store::time_jumps::NAME).is_some() {
         return Ok(());
@@ -25,7 +26,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             return Err(format!(
                 "{autoscaler:?} scaled down to {to}, {} s after it scaled up to {reached}",
                 second - then
-            ));
+            ))
+            .at_revision(autoscaler.revision);
         }
     }
     Ok(())
@@ -41,6 +43,9 @@ mod tests {
         assert!(check(&scaled([(0, 2), (10, 4), (310, 2)])).is_ok());
         assert!(check(&scaled([(0, 2), (10, 5), (310, 2)])).is_ok());
         assert!(check(&scaled([(0, 2), (10, 4), (310, 1)])).is_ok());
-        assert!(check(&scaled([(0, 2), (10, 4), (200, 3)])).is_err());
+        assert!(
+            check(&scaled([(0, 2), (10, 4), (200, 3)]))
+                .is_err_and(|found| found.text_at_revision(6).contains("down to 3"))
+        );
     }
 }

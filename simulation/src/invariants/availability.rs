@@ -1,10 +1,15 @@
 //! Within a bounded time after the last fault, there is a leader, a write succeeds, and all members
 //! are healthy and have the same state (liveness: Raft, section 5.4, and section 3.9 of the
 //! dissertation).
-use crate::evidence::log::LogEvidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
+use crate::evidence::log::{LogEvidence, Recovery};
 
-pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
-    let recovery = &evidence.recovery;
+pub(crate) fn check(evidence: &LogEvidence) -> Result<(), Counterexample> {
+    check_recovery(&evidence.recovery).at_time(evidence.recovery.failing_since)
+}
+
+/// Returns the first reason why the members do not serve, from causes to effects.
+fn check_recovery(recovery: &Recovery) -> Result<(), String> {
     if let Some(unhealthy) = recovery
         .members
         .iter()
@@ -37,15 +42,17 @@ mod tests {
         assert_eq!(check(&good), Ok(()));
         let mut behind = good.clone();
         behind.recovery.members[1].index -= 1;
-        assert!(check(&behind).is_err_and(|found| found.contains("differ")));
+        assert!(check(&behind).is_err_and(|found| found.text_at_time(200).contains("differ")));
         let mut unhealthy = good.clone();
         unhealthy.recovery.members[1].unhealthy_reason = Some("disk".into());
-        assert!(check(&unhealthy).is_err_and(|found| found.contains("is unhealthy")));
+        assert!(
+            check(&unhealthy).is_err_and(|found| found.text_at_time(200).contains("is unhealthy"))
+        );
         let mut silent = good.clone();
         silent.recovery.wrote = false;
-        assert!(check(&silent).is_err_and(|found| found.contains("no write")));
+        assert!(check(&silent).is_err_and(|found| found.text_at_time(200).contains("no write")));
         let mut headless = good;
         headless.recovery.leader = false;
-        assert!(check(&headless).is_err_and(|found| found.contains("leads")));
+        assert!(check(&headless).is_err_and(|found| found.text_at_time(200).contains("leads")));
     }
 }

@@ -2,11 +2,12 @@
 //! A request for a machine that the cloud has never confirmed may be withdrawn.
 use crate::adapters::cloud::CloudMachine;
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use api::cloud::{GROUP_LABEL, InstanceRecord};
 use control::cloud_manager::SCALER_AGENT;
 use model::watch_event::EventType;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let Some(cloud) = &evidence.cloud else { return Ok(()) };
     let own = evidence.commands.iter().filter(|command| {
         command.actor.starts_with("system:controller:") || &*command.agent == SCALER_AGENT
@@ -29,7 +30,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             let name = &node.key.name;
             let id = &machine.instance.id;
             let revision = event.revision;
-            return Err(format!("node {name} is deleted at revision {revision}, but {id} exists"));
+            return Err(format!("node {name} is deleted at revision {revision}, but {id} exists"))
+                .at_revision(revision);
         }
     }
     Ok(())

@@ -1,7 +1,9 @@
 //! A group never has more nodes than its limit. Only a machine that Rutter has added is deleted,
 //! and if it has had pods, only after a drain that left no pod and no local volume.
-use crate::adapters::cloud::{Ending, GROUP_NODES_MAX};
+use crate::adapters::cloud::GROUP_NODES_MAX;
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
+use crate::world::clock::Timed;
 use api::cloud::{DRAINED_ANNOTATION, GROUP_LABEL, InstanceRecord};
 use api::kinds::conditions::is_true;
 use api::volume_binding::local_path;
@@ -11,10 +13,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::view::View;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let Some(cloud) = &evidence.cloud else { return Ok(()) };
-    if let Some(id) = cloud.foreign_deletions.first() {
-        return Err(format!("Rutter has tried to delete {id}, which it had not added"));
+    let mut results = Vec::new();
+    if let Some(Timed { time, value: id }) = cloud.foreign_deletions.first() {
+        let text = format!("Rutter has tried to delete {id}, which it had not added");
+        results.push(Err(text).at_time(*time));
     }
 
     let mut sizes: BTreeMap<&str, u32> = BTreeMap::new();
@@ -31,29 +35,29 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
                 _ => {}
             }
             if *size > GROUP_NODES_MAX {
-                return Err(format!(
-                    "group {group} has {size} nodes at revision {}",
-                    event.revision
-                ));
+                let text = format!("group {group} has {size} nodes at revision {}", event.revision);
+                results.push(Err(text).at_revision(event.revision));
             }
 
             let node = event.object.value();
             let Some(InstanceRecord { id, .. }) = InstanceRecord::of(&node) else { continue };
             let is_drained = !node["metadata"]["annotations"][DRAINED_ANNOTATION].is_null();
             if is_drained && drained.insert(id.clone()) {
-                check_empty(&command.read, &event.object.key.name, is_true(&node, "Ready"))?;
+                let is_ready = is_true(&node, "Ready");
+                let result = check_empty(&command.read, &event.object.key.name, is_ready);
+                results.push(result.at_revision(event.revision));
             }
             used.insert(id);
         }
     }
 
-    let deleted =
-        cloud.machines.iter().filter(|one| matches!(one.ended, Some((_, Ending::Deleted))));
-    let mut ids = deleted.map(|machine| &machine.instance.id);
-    match ids.find(|id| used.contains(*id) && !drained.contains(*id)) {
-        Some(id) => Err(format!("the machine {id} is deleted without a drain")),
-        None => Ok(()),
+    for Timed { time, value: id } in &cloud.deleted_machines {
+        if used.contains(id) && !drained.contains(id) {
+            results
+                .push(Err(format!("the machine {id} is deleted without a drain")).at_time(*time));
+        }
     }
+    earliest(&evidence.members, results)
 }
 
 /// A node that is not ready cannot remove its terminating pods.

@@ -1,11 +1,12 @@
 //! Rutter asks the cloud only for the load balancers of its own Services that name no other
 //! implementation, and deletes one only if its Service has at some time not needed it.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
 use api::parts::{self, Choice, Part};
 use model::watch_event::EventType;
 use std::collections::BTreeSet;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let Some(cloud) = &evidence.cloud else { return Ok(()) };
     let mut needed = BTreeSet::new();
     let mut released = BTreeSet::new();
@@ -29,14 +30,19 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         }
     }
 
-    let is_foreign = |(cluster, uid): &&(String, String)| {
-        cluster != crate::harness::addresses::CLUSTER || !needed.contains(uid)
-    };
-    if let Some((cluster, uid)) = cloud.ensured.iter().chain(&cloud.deleted).find(is_foreign) {
-        return Err(format!("a call names the load balancer {uid} of {cluster}, which is foreign"));
+    let mut results = Vec::new();
+    for ((cluster, uid), time) in cloud.ensured.iter().chain(&cloud.deleted) {
+        if cluster != crate::harness::addresses::CLUSTER || !needed.contains(uid) {
+            let text =
+                format!("a call names the load balancer {uid} of {cluster}, which is foreign");
+            results.push(Err(text).at_time(*time));
+        }
     }
-    match cloud.deleted.iter().find(|(_, uid)| !was_off && !released.contains(uid)) {
-        Some((_, uid)) => Err(format!("the load balancer {uid} is deleted, but was always needed")),
-        None => Ok(()),
+    for ((_, uid), time) in &cloud.deleted {
+        if !was_off && !released.contains(uid) {
+            let text = format!("the load balancer {uid} is deleted, but was always needed");
+            results.push(Err(text).at_time(*time));
+        }
     }
+    earliest(&evidence.members, results)
 }

@@ -1,9 +1,10 @@
 //! While a cloud provider is set, no pod is bound to a Node that has no zone yet. DaemonSets may
 //! tolerate every taint, so their pods do not count.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use model::object::Object;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let node_of = |pod: &Object| pod.facet.field("spec.nodeName").unwrap_or_default().to_owned();
     let commands = evidence.commands.iter().filter(|_| evidence.cloud.is_some());
     for command in commands.filter(|command| command.agent.starts_with(scheduler::NAME)) {
@@ -19,7 +20,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
                 let revision = event.revision;
                 return Err(format!(
                     "{key} is bound at revision {revision} to {node}, which has no zone"
-                ));
+                ))
+                .at_revision(revision);
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Every decision in the log is reproducible: the same controller returns the same writes for the
 //! same key and view. Explanations and forecasts depend on this.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use debugger::verify::{decide_again, views_read};
 use model::answers::Answers;
 use model::command::{Change, Command, Write};
@@ -9,11 +10,11 @@ use std::collections::BTreeMap;
 use store::context::Context;
 use store::view::View;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     check_with(evidence, &mut Reconciler::builtin())
 }
 
-fn check_with(evidence: &Evidence, reconcilers: &mut [Reconciler]) -> Result<(), String> {
+fn check_with(evidence: &Evidence, reconcilers: &mut [Reconciler]) -> Result<(), Counterexample> {
     let Some(log) = evidence.members.logs.iter().max_by_key(|log| log.records.len()) else {
         return Ok(());
     };
@@ -52,7 +53,8 @@ fn check_with(evidence: &Evidence, reconcilers: &mut [Reconciler]) -> Result<(),
                     command.read,
                     command.writes.len(),
                     command.writes.first().map(|write| &write.key)
-                ));
+                ))
+                .at_index(record.index);
             }
         }
     }
@@ -115,7 +117,7 @@ mod tests {
         assert_eq!(check_with(&evidence, &mut [reconciler(same)]), Ok(()));
         assert!(
             check_with(&evidence, &mut [reconciler(nothing)])
-                .is_err_and(|found| found.contains("is not reproducible"))
+                .is_err_and(|found| found.text_at_index(2).contains("is not reproducible"))
         );
         assert_eq!(check_with(&evidence, &mut []), Ok(()), "no controller issued the command");
     }

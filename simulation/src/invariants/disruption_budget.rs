@@ -5,6 +5,7 @@
 //! pod.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use api::selector::LabelSelector;
 use model::object::Object;
 use model::watch_event::{EventType, WatchEvent};
@@ -13,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const BUDGETS: &str = "poddisruptionbudgets.policy";
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let mut evicted: BTreeSet<u128> = BTreeSet::new();
     for command in &evidence.commands {
         for event in command.changes.iter().filter(|event| &*event.object.key.resource == BUDGETS) {
@@ -30,10 +31,11 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
                     let revision = event.revision;
                     return Err(format!(
                         "{key} is consumed at revision {revision} for {name}, which is not deleted"
-                    ));
+                    ))
+                    .at_revision(revision);
                 };
                 evicted.insert(pod.object.uid.0);
-                check_healthy_pods(command, event, &evicted)?;
+                check_healthy_pods(command, event, &evicted).at_revision(event.revision)?;
             }
         }
     }
@@ -147,17 +149,23 @@ mod tests {
         let one = || evict(pods(&["p", "q", "r"]), 0, "p", &["p"]);
         assert_eq!(check(&one().build()), Ok(()));
         let few = evict(pods(&["p", "q"]), 0, "p", &["p"]).build();
-        assert!(check(&few).is_err_and(|found| found.contains("leaves 1 healthy pods")));
+        assert!(
+            check(&few)
+                .is_err_and(|found| found.text_at_revision(5).contains("leaves 1 healthy pods"))
+        );
         let raced = evict(one(), 2, "q", &["p", "q"]).build();
         assert!(
-            check(&raced).is_err_and(|found| found.contains("leaves 1 healthy pods")),
+            check(&raced)
+                .is_err_and(|found| found.text_at_revision(8).contains("leaves 1 healthy pods")),
             "the evictions raced"
         );
         let apart = pods(&["p", "q", "r"])
             .put("c", BUDGETS, budget(&["p"]))
             .put("c", "pods", ending("p"))
             .build();
-        assert!(check(&apart).is_err_and(|found| found.contains("is not deleted")));
+        assert!(
+            check(&apart).is_err_and(|found| found.text_at_revision(5).contains("is not deleted"))
+        );
         let lost = pods(&["p", "q", "r"]).delete("n", "pods", "d", "r");
         assert_eq!(
             check(&evict(lost.clone(), 1, "p", &["p"]).build()),

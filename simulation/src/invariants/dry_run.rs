@@ -1,10 +1,11 @@
 //! A request with `dryRun=All` writes nothing. The workload marks the audit ids and values of dry
 //! runs, and neither may appear in the log.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use crate::workloads::{DRY, VERBS_NAMESPACE};
 use serde_json::Value;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     for command in &evidence.commands {
         let note: Value = serde_json::from_str(&command.note).unwrap_or_default();
         let name = note["audit"].as_str().unwrap_or_default();
@@ -13,7 +14,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             return Err(format!(
                 "the dry run {name} wrote {} at revision {}",
                 first.object.key, first.revision
-            ));
+            ))
+            .at_revision(first.revision);
         }
         for event in
             command.changes.iter().filter(|event| *event.object.key.namespace == *VERBS_NAMESPACE)
@@ -27,7 +29,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
                 return Err(format!(
                     "{} holds a value from a dry run at revision {}",
                     event.object.key, event.revision
-                ));
+                ))
+                .at_revision(event.revision);
             }
         }
     }
@@ -54,11 +57,12 @@ mod tests {
         };
         assert_eq!(evidence("ann:1", json!({"audit": "1"})), Ok(()));
         assert!(
-            evidence("dry:1", json!({"audit": "1"})).is_err_and(|found| found.contains("holds"))
+            evidence("dry:1", json!({"audit": "1"}))
+                .is_err_and(|found| found.text_at_revision(1).contains("holds"))
         );
         assert!(
             evidence("ann:1", json!({"audit": "dry-1-2"}))
-                .is_err_and(|found| found.contains("the dry run dry-1-2"))
+                .is_err_and(|found| found.text_at_revision(1).contains("the dry run dry-1-2"))
         );
     }
 }

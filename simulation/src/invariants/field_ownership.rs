@@ -5,6 +5,7 @@
 //! parses `managedFields` independently of the production code.
 use crate::evidence::Evidence;
 use crate::evidence::api_calls::{ApiCall, PathTarget, parse_path};
+use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
 use crate::workloads::{MANAGERS, VERBS_NAMESPACE};
 use model::object::Object;
 use model::watch_event::{EventType, WatchEvent};
@@ -14,19 +15,19 @@ use std::sync::Arc;
 
 const MAPS: &str = "configmaps";
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let ours = |event: &&Arc<WatchEvent>| {
         let key = &event.object.key;
         event.event_type != EventType::Deleted
             && *key.resource == *MAPS
             && *key.namespace == *VERBS_NAMESPACE
     };
-    let mut brought = BTreeMap::new();
-    for event in evidence.members.reference.events.iter().filter(ours) {
-        check_managers(&event.object)?;
-        brought.insert(event.revision.0, event);
-    }
-    evidence.api_calls.iter().try_for_each(|one| check_unforced_apply(one, &brought))
+    let mut events = evidence.members.reference.events.iter().filter(ours);
+    let brought = events.clone().map(|event| (event.revision.0, event)).collect();
+    let managers =
+        events.try_for_each(|event| check_managers(&event.object).at_revision(event.revision));
+    let applies = evidence.api_calls.iter().map(|call| check_unforced_apply(call, &brought));
+    earliest(&evidence.members, applies.chain([managers]))
 }
 
 /// The writer that a value names.
@@ -70,7 +71,7 @@ fn check_managers(object: &Object) -> Result<(), String> {
 fn check_unforced_apply(
     one: &ApiCall,
     brought: &BTreeMap<u64, &Arc<WatchEvent>>,
-) -> Result<(), String> {
+) -> Result<(), Counterexample> {
     let applies = one.method == "PATCH" && one.code == 200 && one.path.contains("force=false");
     let (true, PathTarget::One(key)) = (applies, parse_path(&one.path)) else { return Ok(()) };
     let at = one.answer["metadata"]["resourceVersion"].as_str().and_then(|word| word.parse().ok());
@@ -90,7 +91,8 @@ fn check_unforced_apply(
             return Err(format!(
                 "{key} at revision {}: {field} was {content}, and {} took it without force",
                 event.revision, one.path
-            ));
+            ))
+            .at_revision(event.revision);
         }
     }
     Ok(())
@@ -121,6 +123,7 @@ mod tests {
         let checked = |value: &str, owners: &[(&str, &str)]| {
             check(&LogBuilder::default().put("a", MAPS, map(value, owners)).build())
                 .err()
+                .map(|found| found.text_at_revision(1))
                 .unwrap_or_default()
         };
         assert_eq!(checked("ann:1", &[("ann", "k")]), "");
@@ -151,6 +154,9 @@ mod tests {
         };
         assert_eq!(taken("ben", true), Ok(()));
         assert_eq!(taken("ann", false), Ok(()));
-        assert!(taken("ben", false).is_err_and(|found| found.contains("without force")));
+        assert!(
+            taken("ben", false)
+                .is_err_and(|found| found.text_at_revision(2).contains("without force"))
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! The Ingress controller exposes a Service, and lets the proxy read a Secret, only if an Ingress
 //! in the same namespace names it in the view of the decision.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use api::kinds::networking::ingress::route_table::{RouteTable, TABLE_KEY};
 use api::unstructured::{items, text};
 use model::object::Object;
@@ -10,7 +11,7 @@ use store::view::View;
 
 const ACTOR: &str = "system:controller:ingress";
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     for command in evidence.commands.iter().filter(|command| &*command.actor == ACTOR) {
         let named = named_by_ingresses(&command.read);
         for event in command.changes.iter().filter(|event| event.event_type != EventType::Deleted) {
@@ -20,7 +21,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
                 return Err(format!(
                     "{} at revision {} exposes {exposed}",
                     event.object.key, event.revision
-                ));
+                ))
+                .at_revision(event.revision);
             }
         }
     }
@@ -90,7 +92,10 @@ mod tests {
             });
             let log =
                 LogBuilder::default().put("user", "ingresses.networking.k8s.io", object.clone());
-            check(&log.put(ACTOR, "configmaps", object).build()).err().unwrap_or_default()
+            check(&log.put(ACTOR, "configmaps", object).build())
+                .err()
+                .map(|found| found.text_at_revision(2))
+                .unwrap_or_default()
         };
         assert_eq!(check("a/web", json!(["tls"])), "");
         assert!(check("b/web", json!(["tls"])).ends_with("Service b/web"));

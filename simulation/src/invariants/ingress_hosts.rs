@@ -1,6 +1,7 @@
 //! The routing table has one namespace for each host, and a namespace keeps a host while one of its
 //! Ingresses names it. No workload shares a host.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use api::kinds::networking::ingress::route_table::{HOST_CLAIMS, RouteTable, TABLE_KEY};
 use api::unstructured::{items, text};
 use model::object::Object;
@@ -9,7 +10,7 @@ use store::view::View;
 
 const ACTOR: &str = "system:controller:ingress";
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     for command in evidence.commands.iter().filter(|command| &*command.actor == ACTOR) {
         for event in &command.changes {
             let result = if &*event.object.key.resource == HOST_CLAIMS {
@@ -18,7 +19,9 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             } else {
                 check_table(&event.object)
             };
-            result.map_err(|error| format!("at revision {}, {error}", event.revision))?;
+            result
+                .map_err(|error| format!("at revision {}, {error}", event.revision))
+                .at_revision(event.revision)?;
         }
     }
     Ok(())
@@ -66,7 +69,11 @@ mod tests {
 
     #[test]
     fn violations_are_found() {
-        let error = |log: LogBuilder| check(&log.build()).err().unwrap_or_default();
+        let error = |log: LogBuilder| {
+            let evidence = log.build();
+            let last = evidence.members.reference.at(u64::MAX).revision().0;
+            check(&evidence).err().map(|found| found.text_at_revision(last)).unwrap_or_default()
+        };
         let table = |secret: &str| {
             let route = json!({"path": "", "exact": false, "backend": "a/web:80"});
             let table = json!({"routes": {"h": [route]}, "tls": {"h": secret}});

@@ -3,7 +3,9 @@
 //! has finished.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
 use model::object::Object;
+use model::revision::Revision;
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,26 +26,33 @@ struct JobState {
     won: BTreeSet<u128>,
     released: BTreeSet<u128>,
     index: BTreeMap<u128, u128>,
+    /// The revision since which the Job has counted fewer successes than there were.
+    behind_since: Option<Revision>,
 }
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let mut all: BTreeMap<u128, JobState> = BTreeMap::new();
     for command in &evidence.commands {
         let touched: BTreeSet<u128> =
             command.changes.iter().filter_map(|event| fold(&mut all, event)).collect();
         // A command is atomic, so only its final state is checked.
         for event in &command.changes {
-            check_created_pod(&all, command, event)?;
-            check_result_is_final(event)?;
+            check_created_pod(&all, command, event).at_revision(event.revision)?;
+            check_result_is_final(event).at_revision(event.revision)?;
         }
-        for known in touched.iter().filter_map(|uid| all.get(uid)) {
-            known.counts().map_err(|reason| {
-                format!("{reason} at revision {}", command.changes[0].revision)
-            })?;
+        let Some(revision) = command.changes.last().map(|last| last.revision) else { continue };
+        for uid in &touched {
+            let Some(known) = all.get_mut(uid) else { continue };
+            known
+                .counts(revision)
+                .map_err(|reason| format!("{reason} at revision {revision}"))
+                .at_revision(revision)?;
         }
     }
-    let rests = evidence.convergence_error.is_none();
-    all.values().filter(|_| rests).try_for_each(JobState::forgets_none)
+    if evidence.convergence_error.is_some() {
+        return Ok(());
+    }
+    earliest(&evidence.members, all.values().map(JobState::forgets_none))
 }
 
 /// Applies one event and returns the uid of the affected Job.
@@ -107,13 +116,15 @@ impl JobState {
         self.value()["spec"]["completionMode"] == "Indexed"
     }
 
-    fn counts(&self) -> Result<(), String> {
+    /// Checks the count of successes after the command that ends with `revision`.
+    fn counts(&mut self, revision: Revision) -> Result<(), String> {
         let Some(job) = &self.job else { return Ok(()) };
         let key = &job.key;
         let value = self.value();
         let counted = succeeded(&value);
         let won = self.won.len() as u64;
         let released = self.released.len() as u64;
+        self.behind_since = (counted < won).then(|| self.behind_since.unwrap_or(revision));
         if counted > won {
             return Err(format!("{key} counts {counted} successes, there were {won}"));
         }
@@ -128,15 +139,13 @@ impl JobState {
         }
     }
 
-    fn forgets_none(&self) -> Result<(), String> {
+    fn forgets_none(&self) -> Result<(), Counterexample> {
         let Some(job) = &self.job else { return Ok(()) };
         let counted = succeeded(&self.value());
         let won = self.won.len() as u64;
-        if counted == won {
-            Ok(())
-        } else {
-            Err(format!("{} counts {counted} successes of {won} in the end", job.key))
-        }
+        let Some(since) = self.behind_since else { return Ok(()) };
+        Err(format!("{} counts {counted} successes of {won} in the end", job.key))
+            .at_revision(since)
     }
 }
 
@@ -265,18 +274,22 @@ mod tests {
         assert_eq!(check(&once.clone().build()), Ok(()));
         assert_eq!(check(&once.clone().delete("a", "pods", "d", "p").build()), Ok(()));
         let twice = once.put("j", JOBS, counted(2)).build();
-        assert!(
-            check(&twice).is_err_and(|found| found.contains("counts 2 successes, there were 1"))
-        );
+        assert!(check(&twice).is_err_and(|found| {
+            found.text_at_revision(6).contains("counts 2 successes, there were 1")
+        }));
         let forgotten = won.clone().put("j", "pods", own("p", "Succeeded", false)).build();
-        assert!(
-            check(&forgotten)
-                .is_err_and(|found| found.contains("counts 0 successes, 1 lost their finalizer"))
-        );
+        assert!(check(&forgotten).is_err_and(|found| {
+            found.text_at_revision(4).contains("counts 0 successes, 1 lost their finalizer")
+        }));
         let lost = won.clone().delete("a", "pods", "d", "p").build();
-        assert!(check(&lost).is_err_and(|found| found.contains("1 lost their finalizer")));
         assert!(
-            check(&won.build()).is_err_and(|found| found.contains("0 successes of 1 in the end"))
+            check(&lost)
+                .is_err_and(|found| found.text_at_revision(4).contains("1 lost their finalizer"))
+        );
+        assert!(
+            check(&won.build()).is_err_and(|found| found
+                .text_at_revision(3)
+                .contains("0 successes of 1 in the end"))
         );
     }
 
@@ -290,10 +303,9 @@ mod tests {
         );
         assert_eq!(check(&two.clone().build()), Ok(()));
         let three = two.put("j", "pods", own("r", "Pending", true)).build();
-        assert!(
-            check(&three)
-                .is_err_and(|found| found.contains("one of 3 active pods, the limit is 2"))
-        );
+        assert!(check(&three).is_err_and(|found| {
+            found.text_at_revision(4).contains("one of 3 active pods, the limit is 2")
+        }));
         let (builder, own) = self::builder();
         let suspended =
             builder.put("a", JOBS, job(json!({"parallelism": 2, "suspend": true}), json!({})));
@@ -303,9 +315,9 @@ mod tests {
             job(json!({"parallelism": 2, "suspend": true}), json!({"ready": 0})),
         );
         let pods = suspended.put("j", "pods", own("p", "Pending", true)).build();
-        assert!(
-            check(&pods).is_err_and(|found| found.contains("one of 1 active pods, the limit is 0"))
-        );
+        assert!(check(&pods).is_err_and(|found| {
+            found.text_at_revision(4).contains("one of 1 active pods, the limit is 0")
+        }));
         let many = (0..4).fold(self::builder().0, |builder, number| {
             let name = format!("p{number}");
             let builder = builder.put("j", "pods", own(&name, "Succeeded", true)).put(
@@ -315,7 +327,10 @@ mod tests {
             );
             builder.put("j", "pods", own(&name, "Succeeded", false))
         });
-        assert!(check(&many.build()).is_err_and(|found| found.contains("counts 4 successes of 3")));
+        assert!(
+            check(&many.build())
+                .is_err_and(|found| found.text_at_revision(12).contains("counts 4 successes of 3"))
+        );
     }
 
     #[test]
@@ -343,13 +358,18 @@ mod tests {
         let one = one.put("j", "pods", own("q", false));
         assert_eq!(check(&one.clone().build()), Ok(()));
         let two = one.clone().put("j", JOBS, job(spec(), json!({"succeeded": 2}))).build();
-        assert!(check(&two).is_err_and(|found| found.contains("counts 2 successes, there were 1")));
+        assert!(check(&two).is_err_and(|found| {
+            found.text_at_revision(7).contains("counts 2 successes, there were 1")
+        }));
         let failed = json!({"succeeded": 1, "conditions": [{"type": "Failed", "status": "True"}]});
         let again = one.put("j", JOBS, job(spec(), failed)).put(
             "j",
             JOBS,
             job(spec(), json!({"succeeded": 1})),
         );
-        assert!(check(&again.build()).is_err_and(|found| found.contains("had finished")));
+        assert!(
+            check(&again.build())
+                .is_err_and(|found| found.text_at_revision(8).contains("had finished"))
+        );
     }
 }

@@ -5,6 +5,7 @@ use crate::evidence::log_calls::{
     LogCall, LogHistory, LogOperation, LogResult, LogWatch, ObservedState, ReadResult,
 };
 use crate::harness::log_client::{RESOURCE, body, command};
+use crate::world::clock::Timed;
 use crate::world::trace::Node;
 use model::command::{Change, CommandId, Condition, Entry, Write};
 use model::object::key::Key;
@@ -36,7 +37,8 @@ pub(crate) fn evidence() -> LogEvidence {
         hash: last.hash(),
         unhealthy_reason: None,
     });
-    evidence.recovery = Recovery { leader: true, wrote: true, members: members.collect() };
+    evidence.recovery =
+        Recovery { leader: true, wrote: true, failing_since: 200, members: members.collect() };
     evidence
 }
 
@@ -84,7 +86,7 @@ fn history(evidence: &LogEvidence, records: &[Record], key: &Key) -> LogHistory 
         client: Node(201),
         interest: WatchFilter::default(),
         from: Revision(0),
-        batches: vec![batch],
+        batches: vec![Timed { time: 40, value: batch }],
         connections: 1,
     });
     history

@@ -2,6 +2,7 @@
 //!
 //! The index gives the order, so no search is needed. A call must not have a higher index than a
 //! call that began after it ended, and a read must return exactly the state at its index.
+use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
 use crate::evidence::log::LogEvidence;
 use crate::evidence::log_calls::{LogCall, LogOperation, LogResult};
 use crate::world::clock::Nanos;
@@ -13,8 +14,9 @@ struct IndexedCall<'a> {
     write: bool,
 }
 
-pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
+pub(crate) fn check(evidence: &LogEvidence) -> Result<(), Counterexample> {
     let mut positioned = Vec::new();
+    let mut results = Vec::new();
     for call in &evidence.history.calls {
         match (&call.operation, &call.result) {
             (LogOperation::Write(command), _) => {
@@ -29,12 +31,19 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
             }
             (LogOperation::Read(_), LogResult::Read(found)) => {
                 positioned.push(IndexedCall { call, index: found.index, write: false });
-                check_read(evidence, call)?;
+                results.push(check_read(evidence, call).at_time(answered(call)));
             }
             _ => {}
         }
     }
-    check_order(positioned)
+    results.push(check_order(evidence, positioned));
+    earliest(evidence, results)
+}
+
+/// Returns the time of the response. A call without one can be wrong only by taking effect before
+/// it began.
+fn answered(call: &LogCall) -> Nanos {
+    call.end.unwrap_or(call.begin)
 }
 
 fn check_read(evidence: &LogEvidence, call: &LogCall) -> Result<(), String> {
@@ -58,7 +67,10 @@ fn check_read(evidence: &LogEvidence, call: &LogCall) -> Result<(), String> {
     ))
 }
 
-fn check_order(positioned: Vec<IndexedCall<'_>>) -> Result<(), String> {
+fn check_order(
+    evidence: &LogEvidence,
+    positioned: Vec<IndexedCall<'_>>,
+) -> Result<(), Counterexample> {
     let mut ends: Vec<(Nanos, &IndexedCall<'_>)> =
         positioned.iter().filter_map(|position| Some((position.call.end?, position))).collect();
     ends.sort_by_key(|(end, _)| *end);
@@ -66,6 +78,7 @@ fn check_order(positioned: Vec<IndexedCall<'_>>) -> Result<(), String> {
     begins.sort_by_key(|position| position.call.begin);
     let mut ends = ends.into_iter().peekable();
     let mut highest: Option<&IndexedCall<'_>> = None;
+    let mut results = Vec::new();
     for position in begins {
         while let Some((_, ended)) = ends.next_if(|(end, _)| *end < position.call.begin) {
             if highest.is_none_or(|highest| ended.index > highest.index) {
@@ -74,7 +87,7 @@ fn check_order(positioned: Vec<IndexedCall<'_>>) -> Result<(), String> {
         }
         let Some(before) = highest else { continue };
         if position.index < before.index || (position.write && position.index == before.index) {
-            return Err(format!(
+            let text = format!(
                 "client {} began at {} ns and took effect at index {}, but client {} had ended at \
                  {:?} ns with index {}",
                 position.call.client.0,
@@ -83,10 +96,11 @@ fn check_order(positioned: Vec<IndexedCall<'_>>) -> Result<(), String> {
                 before.call.client.0,
                 before.call.end,
                 before.index
-            ));
+            );
+            results.push(Err(text).at_time(answered(position.call)));
         }
     }
-    Ok(())
+    earliest(evidence, results)
 }
 
 #[cfg(test)]
@@ -108,16 +122,19 @@ mod tests {
         found.revision = past.revision();
         found.hash = past.hash();
         found.object = past.get("configmaps", "b", "k1").cloned();
-        assert!(check(&stale).is_err_and(|found| found.contains("had ended")));
+        assert!(check(&stale).is_err_and(|found| found.text_at_time(110).contains("had ended")));
         let mut wrong = good.clone();
         let call = wrong.history.calls.last_mut().expect("a read");
         let LogResult::Read(found) = &mut call.result else { panic!("the last call is a read") };
         found.object = None;
-        assert!(check(&wrong).is_err_and(|found| found.contains("the log says")));
+        assert!(check(&wrong).is_err_and(|found| found.text_at_time(110).contains("the log says")));
         let mut early = good;
         let first = early.history.calls[0].clone();
         early.history.calls[0].begin = first.end.expect("the call has ended") + 1_000_000;
         early.history.calls[0].end = None;
-        assert!(check(&early).is_err_and(|found| found.contains("took effect at index")));
+        assert!(
+            check(&early)
+                .is_err_and(|found| found.text_at_time(1_000_015).contains("took effect at index"))
+        );
     }
 }

@@ -3,28 +3,37 @@
 //!
 //! These are etcd's watch guarantees, on which KEP-365 and KEP-956 depend. The recovery phase is
 //! long enough to deliver the last event.
+use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
 use crate::evidence::log::LogEvidence;
 use crate::evidence::log_calls::LogWatch;
 
-pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
-    evidence.history.watches.iter().try_for_each(|watched| check_watch(evidence, watched))
+pub(crate) fn check(evidence: &LogEvidence) -> Result<(), Counterexample> {
+    earliest(
+        evidence,
+        evidence.history.watches.iter().map(|watched| check_watch(evidence, watched)),
+    )
 }
 
-fn check_watch(evidence: &LogEvidence, watched: &LogWatch) -> Result<(), String> {
+fn check_watch(evidence: &LogEvidence, watched: &LogWatch) -> Result<(), Counterexample> {
     let subject =
         format!("watcher {} ({:?} after {})", watched.client.0, watched.interest, watched.from);
-    let through = watched.batches.iter().map(|batch| batch.through).max().unwrap_or(watched.from);
+    let through =
+        watched.batches.iter().map(|batch| batch.value.through).max().unwrap_or(watched.from);
     let mut wanted = evidence
         .reference
         .events
         .iter()
         .filter(|event| event.revision > watched.from && watched.interest.matches(event));
-    for received in watched.batches.iter().flat_map(|batch| &batch.events) {
+    let batches = watched.batches.iter();
+    let events =
+        batches.flat_map(|batch| batch.value.events.iter().map(|event| (batch.time, event)));
+    for (time, received) in events {
         let Some(event) = wanted.next() else {
             return Err(format!(
                 "{subject} received {:?}, but the log has no further event",
                 received.object
-            ));
+            ))
+            .at_time(time);
         };
         let whole = (received.event_type, received.revision, received.time)
             == (event.event_type, event.revision, event.time);
@@ -32,12 +41,14 @@ fn check_watch(evidence: &LogEvidence, watched: &LogWatch) -> Result<(), String>
             return Err(format!(
                 "{subject} received {:?} {:?}, not {:?} {:?}",
                 received.event_type, received.object, event.event_type, event.object
-            ));
+            ))
+            .at_time(time);
         }
     }
     match wanted.next() {
         Some(missed) => {
             Err(format!("{subject} reached {through} but did not receive {:?}", missed.object))
+                .at_revision(missed.revision)
         }
         None => Ok(()),
     }
@@ -53,17 +64,19 @@ mod tests {
         let good = log_example::evidence();
         assert_eq!(check(&good), Ok(()));
         let mut missed = good.clone();
-        missed.history.watches[0].batches[0].events.remove(0);
-        assert!(check(&missed).is_err_and(|found| found.contains("not")));
+        missed.history.watches[0].batches[0].value.events.remove(0);
+        assert!(check(&missed).is_err_and(|found| found.text_at_time(40).contains("not")));
         let mut last = good.clone();
-        last.history.watches[0].batches[0].events.pop();
-        assert!(check(&last).is_err_and(|found| found.contains("did not receive")));
+        last.history.watches[0].batches[0].value.events.pop();
+        assert!(
+            check(&last).is_err_and(|found| found.text_at_revision(3).contains("did not receive"))
+        );
         let mut twice = good.clone();
-        let again = twice.history.watches[0].batches[0].events[0].clone();
-        twice.history.watches[0].batches[0].events.insert(0, again);
+        let again = twice.history.watches[0].batches[0].value.events[0].clone();
+        twice.history.watches[0].batches[0].value.events.insert(0, again);
         assert!(check(&twice).is_err());
         let mut swapped = good;
-        swapped.history.watches[0].batches[0].events.swap(0, 1);
+        swapped.history.watches[0].batches[0].value.events.swap(0, 1);
         assert!(check(&swapped).is_err());
     }
 }

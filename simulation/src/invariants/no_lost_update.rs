@@ -4,11 +4,11 @@
 //! See the Kubernetes API conventions, "Concurrency Control and Consistency". client-go's leader
 //! election depends on this.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use crate::workloads::{COUNTER, LEASE};
-use model::object::Object;
 use serde_json::Value;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     for event in &evidence.members.reference.events {
         let (Some(before), key) = (event.before.as_deref(), &event.object.key) else { continue };
         let is = |(resource, namespace, name): (&str, &str, &str)| {
@@ -23,22 +23,12 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         }
         let old = before.value();
         let new = event.object.value();
-        if is(COUNTER) {
-            counter(&old, &new).map_err(|reason| {
-                format!("{key} at revision {}: {reason}", revision(&event.object))
-            })?;
-        }
-        if is(LEASE) {
-            lease(&old, &new).map_err(|reason| {
-                format!("{key} at revision {}: {reason}", revision(&event.object))
-            })?;
-        }
+        let result = if is(COUNTER) { counter(&old, &new) } else { lease(&old, &new) };
+        result
+            .map_err(|reason| format!("{key} at revision {}: {reason}", event.revision))
+            .at_revision(event.revision)?;
     }
     Ok(())
-}
-
-fn revision(object: &Object) -> u64 {
-    object.revision.0
 }
 
 fn counter(old: &Value, new: &Value) -> Result<(), String> {
@@ -91,8 +81,8 @@ mod tests {
         };
         assert_eq!(check(&counted(&[0, 1, 2])), Ok(()));
         assert!(
-            check(&counted(&[0, 1, 3]))
-                .is_err_and(|found| found.contains("from Some(1) to Some(3)"))
+            check(&counted(&[0, 1, 3, 4, 9]))
+                .is_err_and(|found| found.text_at_revision(3).contains("from Some(1) to Some(3)"))
         );
         assert!(check(&counted(&[5, 5])).is_ok() && check(&counted(&[5, 4])).is_err());
         let lease = |holder: &str, transitions: u64| {
@@ -107,6 +97,9 @@ mod tests {
             spans.iter().fold(LogBuilder::default(), put).build()
         };
         assert_eq!(check(&led(&[("a", 0), ("a", 0), ("b", 1)])), Ok(()));
-        assert!(check(&led(&[("a", 1), ("b", 1)])).is_err_and(|found| found.contains("then by")));
+        assert!(
+            check(&led(&[("a", 1), ("b", 1)]))
+                .is_err_and(|found| found.text_at_revision(2).contains("then by"))
+        );
     }
 }

@@ -4,6 +4,8 @@
 //! The node is taken from the decision's view. Its pods are counted at the revision of the binding.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
+use crate::harness::api_client::DEFAULT_USER;
 use model::object::Object;
 use model::watch_event::EventType;
 use serde_json::{Value, json};
@@ -18,7 +20,7 @@ struct NodeUsage {
     pods: BTreeMap<String, (String, Vec<i64>)>,
 }
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let mut used = NodeUsage::default();
     for command in &evidence.commands {
         for event in command.changes.iter().filter(|event| &*event.object.key.resource == "pods") {
@@ -33,9 +35,10 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
                 continue;
             }
             used.pods.insert(pod.uid.to_string(), (name.clone(), requested(pod)));
-            if before.is_empty() {
-                used.check_capacity(command, pod, &name)?;
-                check_taints(command, pod, &name)?;
+            // A client that binds a pod itself may choose any node.
+            if before.is_empty() && &*command.actor != DEFAULT_USER {
+                used.check_capacity(command, pod, &name).at_revision(event.revision)?;
+                check_taints(command, pod, &name).at_revision(event.revision)?;
             }
         }
     }
@@ -101,7 +104,8 @@ fn check_taints(command: &AppliedCommand, pod: &Object, name: &str) -> Result<()
     }
 }
 
-fn tolerates(toleration: &Value, taint: &Value) -> bool {
+/// Whether the toleration matches the taint, for however long.
+pub(super) fn tolerates(toleration: &Value, taint: &Value) -> bool {
     let any = |member: &str| toleration[member].is_null() || toleration[member] == "";
     let exists = toleration["operator"] == "Exists";
     (any("effect") || toleration["effect"] == taint["effect"])
@@ -126,18 +130,25 @@ mod tests {
             || bind(LogBuilder::default().put("k", "nodes", node("n1", json!({}))), "p", 600);
         assert_eq!(check(&bind(builder(), "q", 400).build()), Ok(()));
         let full = bind(builder(), "q", 401).build();
-        assert!(check(&full).is_err_and(|found| found.contains("1001 of 1000")));
+        assert!(
+            check(&full).is_err_and(|found| found.text_at_revision(5).contains("1001 of 1000"))
+        );
         let freed = bind(builder().delete("a", "pods", "d", "p"), "q", 900).build();
         assert_eq!(check(&freed), Ok(()));
         let taint = json!({"taints": [{"key": "k", "effect": "NoSchedule"}]});
         let kept_away =
             bind(LogBuilder::default().put("k", "nodes", node("n1", taint)), "p", 1).build();
-        assert!(check(&kept_away).is_err_and(|found| found.contains("in spite of")));
+        assert!(
+            check(&kept_away).is_err_and(|found| found.text_at_revision(3).contains("in spite of"))
+        );
         let cordoned = bind(
             LogBuilder::default().put("k", "nodes", node("n1", json!({"unschedulable": true}))),
             "p",
             1,
         );
-        assert!(check(&cordoned.build()).is_err_and(|found| found.contains("cordoned")));
+        assert!(
+            check(&cordoned.build())
+                .is_err_and(|found| found.text_at_revision(3).contains("cordoned"))
+        );
     }
 }

@@ -1,9 +1,10 @@
 //! A node that a member of the majority hears is not marked as Unknown.
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use crate::evidence::{Evidence, HeardNode};
 use api::kinds::conditions::find;
 use std::collections::BTreeMap;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let objects = evidence.members.reference.events.iter().map(|event| &event.object);
     let mut was_unknown = BTreeMap::new();
     for node in objects.filter(|object| &*object.key.resource == "nodes") {
@@ -17,7 +18,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             && evidence.sessions.heard.iter().any(covers)
         {
             let revision = node.revision;
-            return Err(format!("{name} became Unknown at revision {revision}, but was heard"));
+            return Err(format!("{name} became Unknown at revision {revision}, but was heard"))
+                .at_revision(revision);
         }
     }
     Ok(())

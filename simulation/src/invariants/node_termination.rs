@@ -2,16 +2,18 @@
 //! at a shutdown, is not ready and has the condition `DisruptionTarget`, so that Services drop it
 //! and Jobs need not count it.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use api::kinds::conditions::is_true;
 use model::object::Object;
 use serde_json::Value;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     for (pod, value) in ended_by_nodes(evidence) {
         let key = &pod.key;
         let message = &value["status"]["message"];
         if is_true(&value, "Ready") || !is_true(&value, "DisruptionTarget") {
-            return Err(format!("{key} is ready or no DisruptionTarget, although: {message}"));
+            return Err(format!("{key} is ready or no DisruptionTarget, although: {message}"))
+                .at_revision(pod.revision);
         }
 
         let uid = pod.uid.to_string();
@@ -19,7 +21,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         let is_hog = matches!(program, Some("fill" | "allocate"))
             || evidence.lives.iter().any(|life| life.is_hog && life.uid == uid);
         if value["status"]["reason"] == "Evicted" && !is_hog {
-            return Err(format!("{key} was evicted, although it uses little: {message}"));
+            return Err(format!("{key} was evicted, although it uses little: {message}"))
+                .at_revision(pod.revision);
         }
     }
     Ok(())
@@ -59,7 +62,7 @@ mod tests {
                 "conditions": [{"type": condition, "status": "True"}],
             });
             let log = LogBuilder::default().put("system:node:n1", "pods", ended);
-            match (check(&log.build()), violation) {
+            match (check(&log.build()).map_err(|found| found.text_at_revision(1)), violation) {
                 (Err(found), Some(expected)) => assert!(found.contains(expected), "{found}"),
                 (result, expected) => assert_eq!(result.err().as_deref(), expected),
             }

@@ -5,6 +5,7 @@
 //! add no error, so by induction every version is valid. Outside the hostile tenant's namespace,
 //! no controller may even try to write an invalid object, because it would stop making progress.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use crate::workloads::FORGED_NAMESPACE;
 use api::status::Status;
 use api::typed::AnyObject;
@@ -13,16 +14,18 @@ use api::{kinds, schema, validation};
 use model::object::Object;
 use model::watch_event::{EventType, WatchEvent};
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     for command in &evidence.commands {
         for change in &command.changes {
             let object = &change.object;
             let place = || format!("{} at revision {}", object.key, change.revision);
             if let Err(error) = check_change(change) {
-                return Err(format!("{} wrote {}: {error}", command.actor, place()));
+                return Err(format!("{} wrote {}: {error}", command.actor, place()))
+                    .at_revision(change.revision);
             }
             if let Some(message) = reported_refusal(object) {
-                return Err(format!("a write was refused, says {}: {message}", place()));
+                return Err(format!("a write was refused, says {}: {message}", place()))
+                    .at_revision(change.revision);
             }
         }
     }
@@ -84,7 +87,11 @@ mod tests {
 
     #[test]
     fn violations_are_found() {
-        let found = |log: LogBuilder| check(&log.build()).err().unwrap_or_default();
+        let found = |log: LogBuilder| {
+            let evidence = log.build();
+            let last = evidence.members.reference.at(u64::MAX).revision().0;
+            check(&evidence).err().map(|found| found.text_at_revision(last)).unwrap_or_default()
+        };
         let valid = pod(json!({"name": "v", "emptyDir": {}}));
         let invalid = pod(json!({"name": "v", "emptyDir": {}, "hostPath": {"path": "/"}}));
         let created = LogBuilder::default().put("a", "pods", valid);

@@ -1,18 +1,25 @@
 //! While all nodes are lost, the time until their pods are evicted does not run. After such an
 //! outage each pod has its whole toleration again, so the first node that returns evicts nothing.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
+use crate::evidence::scheduling::node_of;
+use crate::workloads::placements::TAINT;
 use api::kinds::conditions::is_true;
 use api::typed::core_v1::{Node, Pod, Toleration};
 use model::revision::Millis;
 use model::watch_event::{EventType, WatchEvent};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A shorter outage may end before a leader has acted on it, because members have faults too.
 const OUTAGE_MIN: Duration = Duration::from_secs(120);
+/// The time of a taint is rounded down to seconds.
+const ROUNDING: Duration = Duration::from_secs(1);
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let mut is_ready = BTreeMap::new();
+    // The nodes that a client has tainted. Its taint evicts pods whatever the other nodes do.
+    let mut tainted = BTreeSet::new();
     let mut outage_began: Option<Millis> = None;
     // The latest time at which a long outage is known to have lasted.
     let mut outage_until = None;
@@ -29,23 +36,27 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             } else {
                 is_ready.insert(key, is_true(&event.object.value(), "Ready"));
             }
+            if event.object.mentions(&["spec", "taints"], TAINT) {
+                tainted.insert(&*key.name);
+            }
             let are_all_lost = !is_ready.is_empty() && !is_ready.values().any(|ready| *ready);
             outage_began = are_all_lost.then(|| outage_began.unwrap_or(event.time));
         } else if let Some(until) = outage_until
             && let Some(toleration) = toleration_of_evicted_pod(event)
-            && (until..until + toleration).contains(&event.time)
+            && !tainted.contains(node_of(&event.object))
+            && (until..until + toleration.saturating_sub(ROUNDING)).contains(&event.time)
         {
             let waited = event.time.since(until);
             return Err(format!(
                 "{key} tolerates {toleration:?}, but was evicted {waited:?} after an outage"
-            ));
+            ))
+            .at_revision(event.revision);
         }
     }
     Ok(())
 }
 
-/// Returns the pod's shortest toleration if this event evicts it for a taint. No workload sets a
-/// `NoExecute` taint, so its node is lost.
+/// Returns the pod's shortest toleration if this event evicts it for a taint.
 fn toleration_of_evicted_pod(event: &WatchEvent) -> Option<Duration> {
     let conditions = Pod::FIELD.status().conditions();
     if event.before.as_ref()?.facet.deleting.is_some()
@@ -85,7 +96,10 @@ mod tests {
             for (event, second) in events.zip([0, 0, 400, evicted_at]) {
                 Arc::make_mut(event).time = Millis(second * 1_000);
             }
-            assert_eq!(check(&evidence).is_ok(), is_allowed);
+            assert_eq!(
+                check(&evidence).map_err(|found| found.text_at_revision(4)).is_ok(),
+                is_allowed
+            );
         }
     }
 }

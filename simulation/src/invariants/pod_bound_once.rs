@@ -1,7 +1,8 @@
 //! A pod is bound once: after `spec.nodeName` is set, it never changes.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let pods = evidence
         .members
         .reference
@@ -19,7 +20,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             return Err(format!(
                 "{} moves from node {was} to {is:?} at revision {}",
                 event.object.key, event.revision
-            ));
+            ))
+            .at_revision(event.revision);
         }
     }
     Ok(())
@@ -41,6 +43,9 @@ mod tests {
         };
         assert_eq!(check(&builder().build()), Ok(()));
         let moved = builder().put("s", "pods", pod("p", "n2", 1)).build();
-        assert!(check(&moved).is_err_and(|found| found.contains("moves from node n1")));
+        assert!(
+            check(&moved)
+                .is_err_and(|found| found.text_at_revision(3).contains("moves from node n1"))
+        );
     }
 }

@@ -4,16 +4,18 @@
 //! The check counts the pods that had nodes in the decision's view and those that the same command
 //! binds.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, Onset};
 use crate::evidence::scheduling::{bound_pods, group_of, node_of};
 use model::object::Object;
 
 const GROUPS: &str = "podgroups.scheduling.k8s.io";
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     for command in &evidence.commands {
         for pod in bound_pods(command) {
-            let violation = |what: &str| {
-                format!("{} is bound at revision {}, but {what}", pod.key, pod.revision)
+            let violation = |what: &str| Counterexample {
+                onset: Onset::Revision(pod.revision),
+                text: format!("{} is bound at revision {}, but {what}", pod.key, pod.revision),
             };
             if !pod.value()["spec"]["schedulingGates"][0].is_null() {
                 return Err(violation("it has a scheduling gate"));
@@ -66,9 +68,15 @@ mod tests {
         );
         let bind = |pods| check(&pending.clone().put_all(scheduler::NAME, 0, pods).build());
         assert_eq!(bind(vec![member("p", "n1"), member("q", "n1")]), Ok(()));
-        assert!(bind(vec![member("p", "n1")]).is_err_and(|found| found.contains("only 1 of 2")));
+        assert!(
+            bind(vec![member("p", "n1")])
+                .is_err_and(|found| found.text_at_revision(4).contains("only 1 of 2"))
+        );
         let mut gated = member("q", "n1");
         gated.1["spec"]["schedulingGates"] = json!([{"name": "g"}]);
-        assert!(bind(vec![member("p", "n1"), gated]).is_err_and(|found| found.contains("gate")));
+        assert!(
+            bind(vec![member("p", "n1"), gated])
+                .is_err_and(|found| found.text_at_revision(5).contains("gate"))
+        );
     }
 }

@@ -2,10 +2,11 @@
 //! state file holds. The cluster reuses the pod's resources and name from then on. A forced
 //! deletion promises nothing: the node may not know of it.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use model::watch_event::EventType;
 use std::collections::BTreeMap;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let reports =
         evidence.commands.iter().filter(|command| command.actor.starts_with("system:node:"));
     let changes = reports
@@ -24,12 +25,15 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             ends.entry(change.object.uid.to_string()).or_insert((state.time, &change.object.key));
         }
     }
-    for life in &evidence.lives {
+    let mut lives: Vec<_> = evidence.lives.iter().collect();
+    lives.sort_by_key(|life| life.from);
+    for life in lives {
         if let Some((time, pod)) = ends.get(&life.uid).filter(|(time, _)| *time < life.from) {
             return Err(format!(
                 "{pod} had ended at {time}, but container {} started at {}",
                 life.container, life.from
-            ));
+            ))
+            .at_time(life.from);
         }
     }
     Ok(())
@@ -70,19 +74,19 @@ mod tests {
                 });
             }
             evidence.lives = vec![ContainerRun {
-                lacked_isolation: false,
-                is_hog: false,
                 machine: Node(1),
                 uid: uid.clone(),
                 pod: "d/a".into(),
                 container: "c".into(),
                 from: 15,
                 to: None,
+                ..ContainerRun::default()
             }];
             assert_eq!(check(&evidence), Ok(()));
             evidence.lives[0].from = 21;
             assert_eq!(
-                check(&evidence).is_err_and(|found| found.contains("had ended at 20")),
+                check(&evidence)
+                    .is_err_and(|found| found.text_at_time(21).contains("had ended at 20")),
                 reported
             );
         }

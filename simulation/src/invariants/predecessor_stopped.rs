@@ -3,9 +3,10 @@
 //! itself, so all containers of a run are judged, before and after each recovery.
 use crate::adapters::machine::ContainerRun;
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use std::collections::BTreeMap;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let lost_runs = evidence.recovery.iter().flat_map(|recovery| &recovery.lost_runs);
     let mut runs: Vec<&ContainerRun> = evidence.lives.iter().chain(lost_runs).collect();
     runs.sort_by_key(|run| (run.from, run.to.is_none(), run.to));
@@ -18,7 +19,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             return Err(format!(
                 "{} ({}) started at {}, while {} ({}) ran on its machine until {:?}",
                 run.pod, run.uid, run.from, earlier.pod, earlier.uid, earlier.to
-            ));
+            ))
+            .at_time(run.from);
         }
         running.push(run);
     }
@@ -83,7 +85,8 @@ mod tests {
                 vec![("n1".into(), vec![used(&kept, "data"), used("lost", claim)])];
             let lost_runs = vec![ContainerRun { to: Some(end), ..run("lost", name) }];
             evidence.recovery = Some(RecoveryEvidence { lost_runs, ..RecoveryEvidence::default() });
-            assert_eq!(check(&evidence).is_ok(), is_allowed, "{name} {claim} {end}");
+            let result = check(&evidence).map_err(|found| found.text_at_time(5));
+            assert_eq!(result.is_ok(), is_allowed, "{name} {claim} {end}");
         }
     }
 }

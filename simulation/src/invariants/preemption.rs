@@ -3,18 +3,20 @@
 //! large pod without a budget can go instead (upstream: DefaultPreemption).
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
+use crate::evidence::counterexample::{Counterexample, Onset};
 use crate::evidence::scheduling::{node_of, pod_changes, victims};
 use api::selector::LabelSelector;
 use model::object::Object;
 use model::watch_event::EventType;
 use store::view::View;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     for command in &evidence.commands {
         for event in victims(command) {
             let victim = &*event.object;
-            let violation = |what: String| {
-                format!("{} is preempted at revision {} {what}", victim.key, event.revision)
+            let violation = |what: String| Counterexample {
+                onset: Onset::Revision(event.revision),
+                text: format!("{} is preempted at revision {} {what}", victim.key, event.revision),
             };
             if !pending_pods(command).any(|pod| may_preempt(pod, victim)) {
                 return Err(violation("without a nominated pod that may preempt it".into()));
@@ -100,7 +102,10 @@ mod tests {
 
     /// Checks a preemption of `victim`, after `change` has edited the preemptor and the victim that
     /// it writes.
-    fn preempt(builder: LogBuilder, change: fn(&mut Value, &mut Value)) -> Result<(), String> {
+    fn preempt(
+        builder: LogBuilder,
+        change: fn(&mut Value, &mut Value),
+    ) -> Result<(), Counterexample> {
         let mut strong = pod("strong", "", 500);
         let mut victim = pod("victim", "n1", 500);
         strong["spec"]["priority"] = 5.into();
@@ -119,7 +124,8 @@ mod tests {
     #[test]
     fn violations_are_found() {
         let fails = |change, text| {
-            preempt(LogBuilder::default(), change).is_err_and(|found| found.contains(text))
+            preempt(LogBuilder::default(), change)
+                .is_err_and(|found| found.text_at_revision(4).contains(text))
         };
         assert_eq!(preempt(LogBuilder::default(), |_, _| ()), Ok(()));
         assert!(fails(|_, victim| victim["spec"]["priority"] = 5.into(), "nominated"));
@@ -150,6 +156,9 @@ mod tests {
             preempt(builder, |_, _| ())
         };
         assert_eq!(beside(100), Ok(()));
-        assert!(beside(500).is_err_and(|found| found.contains("against its budget")));
+        assert!(
+            beside(500)
+                .is_err_and(|found| found.text_at_revision(6).contains("against its budget"))
+        );
     }
 }

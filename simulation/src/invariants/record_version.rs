@@ -1,14 +1,16 @@
 //! The format is not raised while a member cannot read the new format (etcd: the cluster version
 //! is the lowest version of all members).
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let Some((index, time)) = evidence.versions.raised else { return Ok(()) };
     match evidence.versions.old_until.iter().find(|(_, until)| **until > time) {
         Some((member, _)) => Err(format!(
             "entry {index} raises the format, but member {} could not read it at {time} ns",
             member.0
-        )),
+        ))
+        .at_index(index),
         None => Ok(()),
     }
 }
@@ -25,6 +27,6 @@ mod tests {
         evidence.versions.raised = Some((7, 21));
         assert_eq!(check(&evidence), Ok(()));
         evidence.versions.raised = Some((7, 19));
-        assert!(check(&evidence).is_err_and(|found| found.contains("member 2")));
+        assert!(check(&evidence).is_err_and(|found| found.text_at_index(7).contains("member 2")));
     }
 }

@@ -4,6 +4,7 @@
 //! Lowering a limit deletes nothing, and a write based on a view from before the limit existed is
 //! exempt. This check sums the usage independently of the production code.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
@@ -26,7 +27,7 @@ struct QuotaLimits {
     early: BTreeSet<u128>,
 }
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let mut state = QuotaState::default();
     for command in &evidence.commands {
         for event in &command.changes {
@@ -34,7 +35,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         }
         // A command is atomic, so only its final state is checked.
         for event in command.changes.iter().filter(|event| event.event_type != EventType::Deleted) {
-            state.check_write(event, command.read.revision())?;
+            state.check_write(event, command.read.revision()).at_revision(event.revision)?;
         }
     }
     Ok(())
@@ -139,7 +140,9 @@ mod tests {
         };
         assert_eq!(check(&one().build()), Ok(()));
         let two = one().put("a", "pods", pod("q", "", 100)).build();
-        assert!(check(&two).is_err_and(|found| found.contains("2000 of 1000 thousandths of pods")));
+        assert!(check(&two).is_err_and(|found| {
+            found.text_at_revision(3).contains("2000 of 1000 thousandths of pods")
+        }));
         let after = one().delete("a", "pods", "d", "p").put("a", "pods", pod("q", "", 100)).build();
         assert_eq!(check(&after), Ok(()));
         let raised = one().put("a", QUOTAS, quota("2")).put("a", "pods", pod("q", "", 100));
@@ -153,7 +156,9 @@ mod tests {
             .put("a", QUOTAS, quota("9"))
             .put("a", "pods", pod("p", "", 501))
             .build();
-        assert!(check(&large).is_err_and(|found| found.contains("requests.cpu")));
+        assert!(
+            check(&large).is_err_and(|found| found.text_at_revision(2).contains("requests.cpu"))
+        );
     }
 
     #[test]

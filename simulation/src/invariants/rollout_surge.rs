@@ -3,12 +3,14 @@
 //! - A ReplicaSet creates no pod beyond `spec.replicas`.
 //! - A Deployment never scales its ReplicaSets up beyond `spec.replicas` plus `maxSurge`.
 //! - A rollout never removes more available pods than `maxUnavailable` allows.
+//! - A ReplicaSet that deletes pods stops counting them at once, because rollouts trust its status.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use model::object::Object;
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::view::View;
 
@@ -25,7 +27,7 @@ struct ReplicaState {
     objects: BTreeMap<u128, Arc<Object>>,
 }
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let mut now = ReplicaState::default();
     for command in &evidence.commands {
         for event in &command.changes {
@@ -34,10 +36,13 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         // A command is atomic, so only its final state is checked.
         for event in &command.changes {
             match &*event.object.key.resource {
-                "pods" if event.event_type == EventType::Added => now.pod(command, event)?,
+                "pods" if event.event_type == EventType::Added => {
+                    now.pod(command, event).at_revision(event.revision)?
+                }
                 SETS => {
-                    now.set(command, event)?;
-                    check_scale_down(command, event)?;
+                    check_status(command, &event.object).at_revision(event.revision)?;
+                    now.set(command, event).at_revision(event.revision)?;
+                    check_scale_down(command, event).at_revision(event.revision)?;
                 }
                 _ => {}
             }
@@ -92,7 +97,13 @@ impl ReplicaState {
         let Some(owner) = owner else { return Ok(()) };
         let wanted =
             self.most(command, SETS, &event.object.key.namespace, owner, |set, _| replicas(set));
-        let have = self.pods.get(&owner.uid).map_or(0, BTreeMap::len);
+        // An adoption is a decision of its own, which this one may not have seen.
+        let was_orphan = |uid: &u128| {
+            let seen = self.objects.get(uid).and_then(|pod| command.read.get_key(&pod.key));
+            seen.is_some_and(|pod| pod.facet.controller().is_none())
+        };
+        let pods = self.pods.get(&owner.uid).into_iter().flat_map(BTreeMap::keys);
+        let have = pods.filter(|uid| !was_orphan(uid)).count();
         if i64::try_from(have).unwrap_or(i64::MAX) > wanted {
             let key = &event.object.key;
             return Err(format!(
@@ -198,6 +209,34 @@ fn check_scale_down(command: &AppliedCommand, event: &WatchEvent) -> Result<(), 
     Ok(())
 }
 
+/// Checks the status that a ReplicaSet gets in a command that also deletes some of its pods.
+fn check_status(command: &AppliedCommand, set: &Object) -> Result<(), String> {
+    if &*command.actor != "system:controller:replica_set" {
+        return Ok(());
+    }
+    let owned = command.read.list_by_owner(set.uid);
+    let mut pods: BTreeSet<_> =
+        owned.filter(|pod| pod.facet.deleting.is_none()).map(|pod| pod.uid).collect();
+    let mut has_deleted = false;
+    for change in command.changes.iter().filter(|change| &*change.object.key.resource == "pods") {
+        if change.event_type == EventType::Deleted || change.object.facet.deleting.is_some() {
+            has_deleted |= pods.remove(&change.object.uid);
+        } else {
+            pods.insert(change.object.uid);
+        }
+    }
+
+    let counted = set.value_at(&["status", "availableReplicas"]).as_u64().unwrap_or(0);
+    if has_deleted && counted > pods.len() as u64 {
+        return Err(format!(
+            "{} keeps {} pods, but counts {counted} as available",
+            set.key,
+            pods.len()
+        ));
+    }
+    Ok(())
+}
+
 /// Resolves `maxSurge`.
 fn surge(deployment: &Value, desired: i64) -> i64 {
     let strategy = &deployment["spec"]["strategy"];
@@ -254,7 +293,10 @@ mod tests {
         let one = || builder().put("r", "pods", owned("p", &uid));
         assert_eq!(check(&one().build()), Ok(()));
         let two = one().put("r", "pods", owned("q", &uid)).build();
-        assert!(check(&two).is_err_and(|found| found.contains("one of 2, 1 are wanted")));
+        assert!(
+            check(&two)
+                .is_err_and(|found| found.text_at_revision(3).contains("one of 2, 1 are wanted"))
+        );
         let again = one().delete("a", "pods", "d", "p").put("r", "pods", owned("q", &uid)).build();
         assert_eq!(check(&again), Ok(()));
     }
@@ -271,7 +313,11 @@ mod tests {
         let owner = || owner("Deployment", "w", &uid);
         assert_eq!(check(&builder().put("d", SETS, set(4, owner())).build()), Ok(()));
         let more = builder().put("d", SETS, set(5, owner())).build();
-        assert!(check(&more).is_err_and(|found| found.contains("replicas are 5, at most 4")));
+        assert!(
+            check(&more).is_err_and(|found| found
+                .text_at_revision(2)
+                .contains("replicas are 5, at most 4"))
+        );
     }
 
     #[test]
@@ -298,10 +344,9 @@ mod tests {
         let builder = |available| start().put("d", SETS, sized(4, available));
         assert_eq!(check(&builder(4).put("d", SETS, sized(3, 4)).build()), Ok(()));
         let fewer = builder(4).put("d", SETS, sized(2, 4)).build();
-        assert!(
-            check(&fewer)
-                .is_err_and(|found| found.contains("leaves 2 pods available of 4, 3 must be kept"))
-        );
+        assert!(check(&fewer).is_err_and(|found| {
+            found.text_at_revision(3).contains("leaves 2 pods available of 4, 3 must be kept")
+        }));
         // Unavailable pods may be deleted.
         assert_eq!(check(&builder(2).put("d", SETS, sized(2, 2)).build()), Ok(()));
         let scaled =

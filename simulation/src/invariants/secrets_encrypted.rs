@@ -4,6 +4,7 @@
 //! - Each password that a client receives is the one that was written with the Secret's label.
 //! - No Secret is ever current under a key that is forgotten.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, Onset, WithOnset as _, earliest};
 use crate::workloads::secrets::{NAMESPACE, PASSWORD};
 use api::format::base64::encode;
 use apiserver::encryption::sealed_with;
@@ -12,8 +13,12 @@ use model::watch_event::EventType;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    check_log(evidence)?;
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
+    earliest(&evidence.members, [check_log(evidence), check_responses(evidence)])
+}
+
+/// Checks the passwords that clients have received.
+fn check_responses(evidence: &Evidence) -> Result<(), Counterexample> {
     let path = format!("/api/v1/namespaces/{NAMESPACE}/secrets");
     for call in evidence.api_calls.iter().filter(|call| call.path.starts_with(&path)) {
         // A member that lacks a new key still deletes, and says that it cannot show the values.
@@ -27,7 +32,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             return Err(format!(
                 "{} {} returned a wrong password: {wrong}",
                 call.method, call.path
-            ));
+            ))
+            .at_time(call.end);
         }
     }
     Ok(())
@@ -41,7 +47,7 @@ fn has_wrong_password(secret: &Value) -> bool {
     })
 }
 
-fn check_log(evidence: &Evidence) -> Result<(), String> {
+fn check_log(evidence: &Evidence) -> Result<(), Counterexample> {
     let mut state = EncryptionState::default();
     let mut keys = BTreeMap::new();
     let encoded = encode(PASSWORD.as_bytes());
@@ -51,7 +57,10 @@ fn check_log(evidence: &Evidence) -> Result<(), String> {
         let object = &event.object;
         let key = &event.object.key;
         if *key == model::cluster::key(state::NAME) {
-            state = serde_json::from_slice(&object.bytes).map_err(|error| error.to_string())?;
+            state = serde_json::from_slice(&object.bytes).map_err(|error| Counterexample {
+                onset: Onset::Revision(event.revision),
+                text: error.to_string(),
+            })?;
             is_required = state.plain_text.is_none();
         } else if &*key.resource != "secrets" {
             continue;
@@ -65,10 +74,12 @@ fn check_log(evidence: &Evidence) -> Result<(), String> {
         let text = String::from_utf8_lossy(&object.bytes);
         let must_hide = is_required || sealed_with(&object.bytes).is_some();
         if must_hide && (text.contains(PASSWORD) || text.contains(&encoded)) {
-            return Err(format!("{key} has a password at revision {}", event.revision));
+            return Err(format!("{key} has a password at revision {}", event.revision))
+                .at_revision(event.revision);
         }
         if let Some((key, id)) = keys.iter().find(|(_, id)| state.forgotten.contains(id)) {
-            return Err(format!("{key} has the forgotten key {id} at revision {}", event.revision));
+            return Err(format!("{key} has the forgotten key {id} at revision {}", event.revision))
+                .at_revision(event.revision);
         }
     }
     Ok(())
@@ -99,8 +110,14 @@ mod tests {
             check(&log.put("a", model::cluster::RESOURCE, state(forgotten)).build()).err()
         };
         assert_eq!(found("ciphertext", "b"), None);
-        assert!(found(PASSWORD, "b").is_some_and(|found| found.contains("has a password")));
-        assert!(found("ciphertext", "a").is_some_and(|found| found.contains("forgotten key")));
+        assert!(
+            found(PASSWORD, "b")
+                .is_some_and(|found| found.text_at_revision(2).contains("has a password"))
+        );
+        assert!(
+            found("ciphertext", "a")
+                .is_some_and(|found| found.text_at_revision(3).contains("forgotten key"))
+        );
         assert!(has_wrong_password(&json!({"metadata": {"labels": {"serial": "1"}}})));
     }
 }

@@ -1,9 +1,10 @@
 //! Every observed state of a member equals the fold of the committed log up to its index, also
 //! after restarts (Raft's state machine safety).
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use crate::evidence::log::LogEvidence;
 use std::collections::BTreeMap;
 
-pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
+pub(crate) fn check(evidence: &LogEvidence) -> Result<(), Counterexample> {
     let mut seen = BTreeMap::new();
     for sight in &evidence.history.observed_states {
         let state = (sight.revision, sight.hash);
@@ -14,13 +15,15 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
             return Err(format!(
                 "two states at index {}: {subject} shows {state:?}, {} showed {:?}",
                 sight.index, before.1, before.0
-            ));
+            ))
+            .at_time(sight.time);
         }
         if sight.index > evidence.reference.last {
             return Err(format!(
                 "{subject} shows index {}, the committed log ends at {}",
                 sight.index, evidence.reference.last
-            ));
+            ))
+            .at_time(sight.time);
         }
         let fold = evidence.reference.at(sight.index);
         if (fold.revision(), fold.hash()) != state {
@@ -28,7 +31,8 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
                 "{subject} shows {state:?} at index {}, the log folds to {:?}",
                 sight.index,
                 (fold.revision(), fold.hash())
-            ));
+            ))
+            .at_time(sight.time);
         }
     }
     Ok(())
@@ -46,13 +50,14 @@ mod tests {
         assert_eq!(check(&good), Ok(()));
         let mut differs = good.clone();
         differs.history.observed_states[1].hash = StateHash(7);
-        assert!(check(&differs).is_err_and(|found| found.contains("index")));
+        differs.history.observed_states[1].time = 2;
+        assert!(check(&differs).is_err_and(|found| found.text_at_time(2).contains("index")));
         let mut ahead = good.clone();
         ahead.history.observed_states[0].index = 99;
-        assert!(check(&ahead).is_err_and(|found| found.contains("log ends at")));
+        assert!(check(&ahead).is_err_and(|found| found.text_at_time(1).contains("log ends at")));
         let mut wrong = good;
         wrong.history.observed_states.truncate(1);
         wrong.history.observed_states[0].hash = StateHash(7);
-        assert!(check(&wrong).is_err_and(|found| found.contains("folds to")));
+        assert!(check(&wrong).is_err_and(|found| found.text_at_time(1).contains("folds to")));
     }
 }

@@ -1,12 +1,13 @@
 //! Two StatefulSet pods with the same name never run at the same time, even during a partition.
 //! Applications depend on this, because the name identifies a volume or a member of a quorum.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
 use crate::world::clock::Nanos;
 use std::collections::BTreeMap;
 
 const KIND: &str = "StatefulSet";
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let events = &evidence.members.reference.events;
     let of_sets = events.iter().map(|event| &event.object).filter(|object| {
         &*object.key.resource == "pods"
@@ -19,6 +20,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             spans.entry(*key).or_default().push((life.from, life.to, &life.uid));
         }
     }
+    let mut results = Vec::new();
     for (key, mut spans) in spans {
         spans.sort_unstable();
         // The end time of each running pod with this name. `None` if it never stopped.
@@ -26,15 +28,15 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         for (from, to, uid) in spans {
             running.retain(|_, end| end.is_none_or(|end| end > from));
             if let Some((other, end)) = running.iter().find(|(other, _)| **other != uid) {
-                return Err(format!(
-                    "{key} began at {from} as {uid}, while {other} ran until {end:?}"
-                ));
+                let text =
+                    format!("{key} began at {from} as {uid}, while {other} ran until {end:?}");
+                results.push(Err(text).at_time(from));
             }
             let end = running.entry(uid).or_insert(to);
             *end = end.zip(to).map(|(end, to)| end.max(to));
         }
     }
-    Ok(())
+    earliest(&evidence.members, results)
 }
 
 #[cfg(test)]
@@ -53,14 +55,13 @@ mod tests {
             pod
         };
         let life = |machine, uid: &str, from, to| ContainerRun {
-            lacked_isolation: false,
-            is_hog: false,
             machine: Node(machine),
             uid: uid.into(),
             pod: "d/db-0".into(),
             container: "c".into(),
             from,
             to,
+            ..ContainerRun::default()
         };
         for (kind, found) in [(KIND, true), ("ReplicaSet", false)] {
             let first = LogBuilder::default().put("s", "pods", one(kind));
@@ -76,7 +77,8 @@ mod tests {
             // A partitioned node keeps running the old pod.
             evidence.lives[1].to = None;
             assert_eq!(
-                check(&evidence).is_err_and(|found| found.contains("db-0 began at 9")),
+                check(&evidence)
+                    .is_err_and(|found| found.text_at_time(9).contains("db-0 began at 9")),
                 found
             );
         }

@@ -2,6 +2,7 @@
 //! ordinals are ready, and deletes one only while no other is terminating. Each decision is checked
 //! against the view that it read.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use model::object::Object;
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
@@ -10,10 +11,10 @@ use store::view::View;
 const ACTOR: &str = "system:controller:stateful_set";
 const SETS: &str = "statefulsets.apps";
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     for command in evidence.commands.iter().filter(|command| &*command.actor == ACTOR) {
         for event in command.changes.iter().filter(|event| &*event.object.key.resource == "pods") {
-            check_event(&command.read, event)?;
+            check_event(&command.read, event).at_revision(event.revision)?;
         }
     }
     Ok(())
@@ -113,7 +114,7 @@ mod tests {
             assert_eq!(check(&two("True").build()), Ok(()));
             let found = check(&two("False").build());
             assert_eq!(
-                found.is_err_and(|found| found.contains("db-0 is not ready")),
+                found.is_err_and(|found| found.text_at_revision(3).contains("db-0 is not ready")),
                 breaks,
                 "{policy}"
             );
@@ -121,7 +122,8 @@ mod tests {
             assert_eq!(check(&ending.clone().build()), Ok(()));
             let found = check(&put(ending, "db-0", "True", true).build());
             assert_eq!(
-                found.is_err_and(|found| found.contains("is still terminating")),
+                found
+                    .is_err_and(|found| found.text_at_revision(5).contains("is still terminating")),
                 breaks,
                 "{policy}"
             );

@@ -2,6 +2,7 @@
 //! it if it is new. The undone command may be an undo, so an undo of an undo changes nothing.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use model::object::Object;
 use model::watch_event::EventType;
 use serde_json::Value;
@@ -9,7 +10,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     for (undo, undone) in undos(evidence) {
         // The undo of one object leaves the other changes of its command.
         let named = revisions(undo).expect("an undo names its revisions");
@@ -30,10 +31,12 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             let found = data(result);
             let wanted = data(event.before.as_ref());
             if found != wanted {
+                let last = undo.changes.last().expect("an applied command has a change");
                 return Err(format!(
                     "the undo of revision {} gives {key} the data {found:?}, but it had {wanted:?}",
                     event.revision
-                ));
+                ))
+                .at_revision(last.revision);
             }
         }
     }
@@ -93,6 +96,9 @@ mod tests {
             check(&evidence)
         };
         assert_eq!(checked(&["old", "new", "old"]), Ok(()));
-        assert!(checked(&["old", "new", "other"]).is_err_and(|found| found.contains("but it had")));
+        assert!(
+            checked(&["old", "new", "other"])
+                .is_err_and(|found| found.text_at_revision(3).contains("but it had"))
+        );
     }
 }

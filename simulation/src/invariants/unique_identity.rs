@@ -2,29 +2,37 @@
 //! balancer port, pod CIDR and host port of a node belongs to at most one object. No Service gets
 //! the port of SSH.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
 use model::object::Object;
 use model::object::key::Key;
 use model::watch_event::EventType;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
+    earliest(&evidence.members, [check_uids(evidence), check_addresses(evidence)])
+}
+
+/// Checks that each object gets a new uid, and keeps it.
+fn check_uids(evidence: &Evidence) -> Result<(), Counterexample> {
     let mut created = BTreeMap::new();
     for event in &evidence.members.reference.events {
         let object = &event.object;
         if event.event_type == EventType::Added {
             if let Some(before) = created.insert(object.uid.0, object.key.clone()) {
-                return Err(format!("{} and {before} have the uid {}", object.key, object.uid));
+                return Err(format!("{} and {before} have the uid {}", object.key, object.uid))
+                    .at_revision(event.revision);
             }
         } else if event.before.as_ref().is_some_and(|before| before.uid != object.uid) {
-            return Err(format!("{} changes its uid at revision {}", object.key, event.revision));
+            return Err(format!("{} changes its uid at revision {}", object.key, event.revision))
+                .at_revision(event.revision);
         }
     }
-    check_addresses(evidence)
+    Ok(())
 }
 
 /// Checks that an address or port is released before another object gets it.
-fn check_addresses(evidence: &Evidence) -> Result<(), String> {
+fn check_addresses(evidence: &Evidence) -> Result<(), Counterexample> {
     let mut owners =
         BTreeMap::from([("port 22/TCP of all nodes".to_owned(), Key::new("machines", "", "sshd"))]);
     for event in &evidence.members.reference.events {
@@ -42,7 +50,8 @@ fn check_addresses(evidence: &Evidence) -> Result<(), String> {
                 return Err(format!(
                     "{key} has {now} at revision {}, which {other} still has",
                     event.revision
-                ));
+                ))
+                .at_revision(event.revision);
             }
         }
     }
@@ -117,7 +126,9 @@ mod tests {
         let mut again = (*evidence.members.reference.events[0]).clone();
         again.revision = model::revision::Revision(9);
         evidence.members.reference.events.push(std::sync::Arc::new(again));
-        assert!(check(&evidence).is_err_and(|found| found.contains("have the uid")));
+        assert!(
+            check(&evidence).is_err_and(|found| found.text_at_revision(9).contains("have the uid"))
+        );
     }
 
     #[test]
@@ -134,7 +145,7 @@ mod tests {
             one.clone().delete("a", "services", "a", "s").put("a", "services", service("t"));
         assert_eq!(check(&after.build()), Ok(()));
         let twice = one.put("a", "services", service("t")).build();
-        assert!(check(&twice).is_err_and(|found| found.contains("10.96.0.9")));
+        assert!(check(&twice).is_err_and(|found| found.text_at_revision(2).contains("10.96.0.9")));
     }
 
     #[test]
@@ -150,9 +161,13 @@ mod tests {
         let with = |port| check(&one.clone().put("a", "services", service("t", port)).build());
         assert_eq!(with(json!({"port": 80, "error": "rutter.dev/PortUnavailable"})), Ok(()));
         assert!(
-            with(json!({"port": 80})).is_err_and(|found| found.contains("services/a/s still has"))
+            with(json!({"port": 80}))
+                .is_err_and(|found| found.text_at_revision(2).contains("services/a/s still has"))
         );
-        assert!(with(json!({"port": 22})).is_err_and(|found| found.contains("sshd")));
+        assert!(
+            with(json!({"port": 22}))
+                .is_err_and(|found| found.text_at_revision(2).contains("sshd"))
+        );
     }
 
     #[test]
@@ -167,7 +182,11 @@ mod tests {
         let one = LogBuilder::default().put("a", "services", service("s", "TCP"));
         assert_eq!(check(&one.clone().put("a", "services", service("t", "UDP")).build()), Ok(()));
         let twice = one.put("a", "services", service("t", "TCP")).build();
-        assert!(check(&twice).is_err_and(|found| found.contains("port 30080/TCP of all nodes")));
+        assert!(
+            check(&twice).is_err_and(|found| found
+                .text_at_revision(2)
+                .contains("port 30080/TCP of all nodes"))
+        );
         let pod = |name: &str, node: &str| {
             let mut pod = pod(name, node, 1);
             pod["spec"]["containers"][0]["ports"] =
@@ -177,6 +196,9 @@ mod tests {
         let one = LogBuilder::default().put("a", "pods", pod("p", "n1"));
         assert_eq!(check(&one.clone().put("a", "pods", pod("q", "n2")).build()), Ok(()));
         let twice = one.put("a", "pods", pod("q", "n1")).build();
-        assert!(check(&twice).is_err_and(|found| found.contains("port 8080/TCP of node n1")));
+        assert!(
+            check(&twice)
+                .is_err_and(|found| found.text_at_revision(2).contains("port 8080/TCP of node n1"))
+        );
     }
 }

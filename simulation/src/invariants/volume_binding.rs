@@ -2,6 +2,7 @@
 //! every bound volume has a claim that names it or has been deleted, and a pod that has just been
 //! scheduled has only bound claims.
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use api::kinds::core::persistent_volume::bound_claim;
 use api::kinds::core::pod::references::volume_claims;
 use api::unstructured::text;
@@ -15,7 +16,7 @@ use std::collections::BTreeMap;
 /// The claims and volumes.
 type Objects = BTreeMap<Key, Value>;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let mut objects = Objects::new();
     let mut events = evidence.members.reference.events.iter().peekable();
     for command in &evidence.commands {
@@ -37,7 +38,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         let mut pods = scheduled.map(|event| &event.object).filter(|pod| may_use_claims(pod));
         pods.try_for_each(|pod| check_pod(pod, &objects))
             .and_then(|()| if changed { check_pairs(&objects) } else { Ok(()) })
-            .map_err(|error| format!("{error} at revision {}", last.revision))?;
+            .map_err(|error| format!("{error} at revision {}", last.revision))
+            .at_revision(last.revision)?;
     }
     Ok(())
 }
@@ -119,7 +121,11 @@ mod tests {
             (vec![volume()], "/v is bound on one side"),
             (vec![volume(), bound("c"), bound("second")], "/second is bound on one side"),
         ] {
-            assert!(after(writes).is_err_and(|found| found.contains(expected)), "{expected}");
+            let last = 2 + writes.len() as u64;
+            assert!(
+                after(writes).is_err_and(|found| found.text_at_revision(last).contains(expected)),
+                "{expected}"
+            );
         }
     }
 }

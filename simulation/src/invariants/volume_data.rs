@@ -4,28 +4,35 @@
 //! files that its claim had on that machine.
 use crate::adapters::volumes::VolumeUse;
 use crate::evidence::Evidence;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use std::collections::BTreeMap;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    let mut homes = BTreeMap::new();
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
+    let mut all_uses = Vec::new();
     for (node, uses) in &evidence.volume_uses {
-        let mut written: BTreeMap<_, Vec<String>> = BTreeMap::new();
-        for VolumeUse { installs, claim, pod, found, .. } in uses.iter().filter(|used| used.local) {
-            if let Some(other) = homes.insert(claim, node).filter(|other| *other != node)
-                && evidence.recovery.is_none()
-            {
-                return Err(format!("the volume of claim {claim} was used on {other} and {node}"));
-            }
-            let expected = written.entry((claim, installs)).or_default();
-            let is_kept =
-                evidence.recovery.is_some() && expected.iter().all(|file| found.contains(file));
-            if found != expected && !is_kept {
-                return Err(format!(
-                    "pod {pod} found {found:?} for claim {claim} on {node}, expected {expected:?}"
-                ));
-            }
-            expected.push(pod.clone());
+        all_uses.extend(uses.iter().filter(|used| used.local).map(|used| (node, used)));
+    }
+    all_uses.sort_by_key(|(_, used)| used.time);
+
+    let mut homes = BTreeMap::new();
+    let mut written: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for (node, VolumeUse { time, installs, claim, pod, found, .. }) in all_uses {
+        if let Some(other) = homes.insert(claim, node).filter(|other| *other != node)
+            && evidence.recovery.is_none()
+        {
+            return Err(format!("the volume of claim {claim} was used on {other} and {node}"))
+                .at_time(*time);
         }
+        let expected = written.entry((node, claim, installs)).or_default();
+        let is_kept =
+            evidence.recovery.is_some() && expected.iter().all(|file| found.contains(file));
+        if found != expected && !is_kept {
+            return Err(format!(
+                "pod {pod} found {found:?} for claim {claim} on {node}, expected {expected:?}"
+            ))
+            .at_time(*time);
+        }
+        expected.push(pod.clone());
     }
     Ok(())
 }
@@ -37,6 +44,7 @@ mod tests {
     #[test]
     fn violations_are_found() {
         let used = |claim: &str, files: usize| VolumeUse {
+            time: 5 + files as u64,
             installs: 0,
             claim: claim.into(),
             pod: "p".into(),
@@ -49,13 +57,17 @@ mod tests {
             check(&Evidence { volume_uses, ..Evidence::default() })
         };
         assert_eq!(run(used("c", 1), vec![used("other", 0)]), Ok(()));
-        assert!(run(used("c", 0), Vec::new()).is_err_and(|found| found.contains("found []")));
         assert!(
-            run(used("other", 1), Vec::new()).is_err_and(|found| found.contains("expected []"))
+            run(used("c", 0), Vec::new())
+                .is_err_and(|found| found.text_at_time(5).contains("found []"))
+        );
+        assert!(
+            run(used("other", 1), Vec::new())
+                .is_err_and(|found| found.text_at_time(6).contains("expected []"))
         );
         assert!(
             run(used("c", 1), vec![used("c", 0)])
-                .is_err_and(|found| found.contains("on n1 and n2"))
+                .is_err_and(|found| found.text_at_time(5).contains("on n1 and n2"))
         );
     }
 }

@@ -4,6 +4,7 @@
 use crate::adapters::webhook::{REFUSED_LABEL, SIDECAR, UNBOUND_POD};
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
+use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use crate::workloads::webhooks::{SIDECARS, UNANSWERED};
 use api::admission::bind_review;
 use api::kinds::core::pod::binding::is_bind;
@@ -12,7 +13,7 @@ use api::typed::core_v1::{Pod, ResourceQuota};
 use model::object::Object;
 use model::watch_event::EventType;
 
-pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
+pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     for command in &evidence.commands {
         let added = command.changes.iter().filter(|event| event.event_type == EventType::Added);
         let pods: Vec<&Object> = added
@@ -20,11 +21,11 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             .filter(|object| &*object.key.resource == Pod::RESOURCE)
             .filter(|pod| [SIDECARS, UNANSWERED].contains(&&*pod.key.namespace))
             .collect();
-        pods.iter().try_for_each(|pod| check_pod(command, pod))?;
+        pods.iter().try_for_each(|pod| check_pod(command, pod).at_revision(pod.revision))?;
         check_charge(command, &pods)?;
         for event in &command.changes {
             if event.before.as_ref().is_some_and(|before| is_bind(before, &event.object)) {
-                check_bind(evidence, command, &event.object)?;
+                check_bind(evidence, command, &event.object).at_revision(event.revision)?;
             }
         }
     }
@@ -78,7 +79,7 @@ fn check_pod(command: &AppliedCommand, pod: &Object) -> Result<(), String> {
     Ok(())
 }
 
-fn check_charge(command: &AppliedCommand, pods: &[&Object]) -> Result<(), String> {
+fn check_charge(command: &AppliedCommand, pods: &[&Object]) -> Result<(), Counterexample> {
     let used = |quota: &Object| {
         let amount = quota.value()["status"]["used"]["requests.cpu"].as_str()?.to_owned();
         Some(api::quantity::thousandths(&amount))
@@ -94,7 +95,8 @@ fn check_charge(command: &AppliedCommand, pods: &[&Object]) -> Result<(), String
         Some(charged) if charged != requested => Err(format!(
             "at revision {}, pods that request {requested}m are charged with {charged}m",
             quota.revision
-        )),
+        ))
+        .at_revision(quota.revision),
         _ => Ok(()),
     }
 }
@@ -137,7 +139,10 @@ mod tests {
         );
         let result = |behind, pod, used| {
             let objects = vec![(Pod::RESOURCE, pod), (ResourceQuota::RESOURCE, quota(used))];
-            check(&log.clone().put_all("a", behind, objects).build()).err().unwrap_or_default()
+            check(&log.clone().put_all("a", behind, objects).build())
+                .err()
+                .map(|found| found.text)
+                .unwrap_or_default()
         };
 
         assert_eq!(result(0, replica(&["sidecar-1"]), "15m"), "");
@@ -156,7 +161,10 @@ mod tests {
             let pending = log.clone().put("a", Pod::RESOURCE, pod.clone());
             pod["spec"]["nodeName"] = "n1".into();
             pod["metadata"]["annotations"] = json!({SIDECAR: seen});
-            check(&pending.put("a", Pod::RESOURCE, pod).build()).err().unwrap_or_default()
+            check(&pending.put("a", Pod::RESOURCE, pod).build())
+                .err()
+                .map(|found| found.text_at_revision(4))
+                .unwrap_or_default()
         };
         assert_eq!(bind("p", "n1"), "");
         assert!(bind("p", "n2").contains("the webhook saw"));

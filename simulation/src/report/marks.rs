@@ -1,6 +1,6 @@
 //! The faults and violations of a run, with times on the log's clock, for the console's timeline.
-use crate::evidence::log::{LogEvidence, Violation};
-use crate::evidence::{FAULT_PHASE, Transition};
+use crate::evidence::log::LogEvidence;
+use crate::evidence::violation::Violation;
 use crate::invariants::describe;
 use crate::run::Run;
 use crate::scenario::Scenario;
@@ -22,6 +22,17 @@ pub struct Mark {
     text: String,
     time: String,
     end_time: Option<String>,
+    /// The revision at which a violation first held, if it has one.
+    revision: Option<u64>,
+}
+
+impl Mark {
+    /// Returns the revision of the earliest violation that has one. Revisions tell the order even
+    /// if the log's clock was set back.
+    #[must_use]
+    pub fn first_violated_revision(marks: &[Self]) -> Option<u64> {
+        marks.iter().filter_map(|mark| mark.revision).min()
+    }
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -31,23 +42,23 @@ enum MarkType {
     Violation,
 }
 
-/// Invariants are checked after the run, so a violation has the time of the log's end.
+/// A violation without a moment is drawn at the log's end, and its text says that it has none.
 pub(crate) fn of_run(scenario: &Scenario, run: &Run) -> Vec<Mark> {
     let clock = LogClock::of(&run.evidence.members);
-    let mut events = run.evidence.process_events.iter();
-    let phase = events.find(|event| event.process == FAULT_PHASE && event.what == Transition::Up);
+    let faults_began = run.evidence.faults_began();
 
     let mut marks = Vec::new();
     for step in &crate::faults::permanent::with_durations(&scenario.plan) {
         // A run may end before its faults begin.
-        let begin = phase.map(|phase| phase.time + step.at * MILLISECOND);
+        let begin = faults_began.map(|began| began + step.at * MILLISECOND);
         let Some(begin) = begin.filter(|begin| *begin <= run.time) else { continue };
         let end = run.time.min(begin + step.lasts * MILLISECOND);
         let time = clock.at(begin);
         marks.push(Mark {
             mark_type: MarkType::Fault,
             name: step.fault.name.to_owned(),
-            text: format!("{step}: {}", step.fault.description),
+            text: format!("{step}: {}", step.description()),
+            revision: None,
             time: Millis(time).rfc3339_micro(),
             // The log's time may have been set back meanwhile.
             end_time: Some(Millis(clock.at(end).max(time)).rfc3339_micro()),
@@ -55,12 +66,19 @@ pub(crate) fn of_run(scenario: &Scenario, run: &Run) -> Vec<Mark> {
     }
 
     let end = clock.0.last().map_or_else(|| clock.at(run.time), |(_, time)| *time);
-    for Violation { invariant, found } in &run.violations {
+    for violation in &run.violations {
+        let Violation { invariant, found, moment, .. } = violation;
+        let time = moment.and_then(|moment| moment.nanos).map_or(end, |nanos| clock.at(nanos));
         marks.push(Mark {
             mark_type: MarkType::Violation,
             name: invariant.clone(),
-            text: format!("expected: {}; found: {found}", describe(invariant)),
-            time: Millis(end).rfc3339_micro(),
+            text: format!(
+                "moment: {}; expected: {}; found: {found}",
+                violation.describe_moment(),
+                describe(invariant)
+            ),
+            revision: moment.and_then(|moment| moment.revision),
+            time: Millis(time).rfc3339_micro(),
             end_time: None,
         });
     }

@@ -8,6 +8,7 @@ use crate::faults;
 use crate::workloads;
 use crate::world::Order;
 use crate::world::random::RandomStream;
+use std::collections::BTreeMap;
 
 /// Seeds per thousand that use real QUIC. It costs a few times as much as simulated sessions.
 const QUIC: u64 = 100;
@@ -18,8 +19,11 @@ const SLOW_ELECTIONS: u64 = 100;
 const PERMANENT_FAULTS: u64 = 200;
 /// Seeds per thousand with an outage of several minutes.
 const LONG_OUTAGE: u64 = 20;
+/// Seeds per thousand that take rare branches, and the share of the branches that each selects.
+const RARE_BRANCHES: u64 = 500;
+const RARE_BRANCH_SELECTED: u64 = 200;
 /// The workloads that are drawn beside permanent faults. They leave nodes and admission alone.
-const SERVICE_WORKLOADS: [&str; 8] = [
+pub(crate) const SERVICE_WORKLOADS: [&str; 8] = [
     "rollouts",
     "counters",
     "leases",
@@ -77,7 +81,10 @@ impl Scenario {
             client_groups: draw_client_groups(&mut RandomStream::new(seed, "whole crews")),
             custom_ranges: RandomStream::new(seed, "ranges").chance(CUSTOM_RANGES),
             election_millis: draw_election_timeouts(seed, size),
+            rare_branches: BTreeMap::new(),
+            reseeds: BTreeMap::new(),
             from: None,
+            bug: None,
             expected: Vec::new(),
             plan: faults::draw(&mut RandomStream::new(seed, "whole plan"), size, &kinds(None)),
         };
@@ -93,6 +100,8 @@ impl Scenario {
         if settings.draws_permanent_faults().unwrap_or(random.chance(PERMANENT_FAULTS)) {
             drawn.plan = faults::permanent::draw(random, size);
             drawn.client_groups.retain(|group| SERVICE_WORKLOADS.contains(&&*group.workload));
+        } else if settings.is_open() {
+            drawn.rare_branches = draw_rare_branches(&mut RandomStream::new(seed, "branches"));
         }
         let mut scenario =
             settings.apply_to(if size.members_only() { for_members_only(drawn) } else { drawn });
@@ -131,6 +140,22 @@ fn for_members_only(scenario: Scenario) -> Scenario {
         keep_bytes: None,
         ..scenario
     }
+}
+
+/// Selects some rare branches, and draws their chances. Each branch has its own stream, so a new
+/// one changes only the seeds that select it.
+pub(crate) fn draw_rare_branches(random: &mut RandomStream) -> BTreeMap<String, u64> {
+    let mut chances = BTreeMap::new();
+    let base = random.bits();
+    if random.chance(RARE_BRANCHES) {
+        for name in crate::world::marks::branch_names() {
+            let mut random = RandomStream::new(base, name);
+            if random.chance(RARE_BRANCH_SELECTED) {
+                chances.insert(name.to_owned(), *random.pick(&[10, 100, 500]));
+            }
+        }
+    }
+    chances
 }
 
 fn draw_election_timeouts(seed: u64, size: Size) -> Vec<u64> {

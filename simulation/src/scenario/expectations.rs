@@ -1,6 +1,6 @@
 //! The `expect` lines of a scenario file: bounds on the coverage counters. For example, a scenario
 //! about drains tests nothing unless evictions occur.
-use crate::evidence::log::Violation;
+use crate::evidence::violation::Violation;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -89,7 +89,9 @@ impl Expectation {
         Ok(Self { at_least: *bound == "least", count: count.parse().map_err(|_| form())?, counter })
     }
 
-    fn met(&self, counted: u64) -> bool {
+    /// Whether a run with these counters meets the line.
+    pub(crate) fn is_met(&self, counters: &BTreeMap<&'static str, u64>) -> bool {
+        let counted = counters.get(self.counter.as_str()).copied().unwrap_or(0);
         if self.at_least { counted >= self.count } else { counted <= self.count }
     }
 }
@@ -107,10 +109,10 @@ pub(crate) fn check(
     counted: &BTreeMap<&'static str, u64>,
 ) -> Option<Violation> {
     let number = |name: &str| counted.get(name).copied().unwrap_or(0);
-    let missed = expected.iter().filter(|line| !line.met(number(&line.counter)));
+    let missed = expected.iter().filter(|line| !line.is_met(counted));
     let messages: Vec<String> =
         missed.map(|line| format!("`{line}`: {} were counted", number(&line.counter))).collect();
-    (!messages.is_empty()).then(|| Violation::new(EXPECTED, messages.join("; ")))
+    (!messages.is_empty()).then(|| Violation::of_whole_run(EXPECTED, messages.join("; ")))
 }
 
 #[cfg(test)]

@@ -9,6 +9,8 @@ use crate::faults::{self, Fault, Plan, PlannedFault};
 use crate::harness::backup::Backup;
 use crate::workloads;
 use crate::world::Order;
+use model::injected_bugs::Bug;
+use std::collections::BTreeMap;
 
 /// The most clients and planned faults of a scenario. A larger run would take hours.
 const CLIENTS_MAX: u16 = 90;
@@ -26,6 +28,8 @@ pub struct ScenarioFile {
     pub size: Size,
     /// The fault kinds that a seed may draw.
     pub faults: Vec<&'static Fault>,
+    /// The bug that is injected into each run.
+    pub bug: Option<Bug>,
     order: Option<Order>,
     sessions: Option<SessionKind>,
     network_micros: Option<u64>,
@@ -43,7 +47,9 @@ pub struct ScenarioFile {
     clocks_exact: bool,
     /// Clock index, drift in parts per million, and offset in milliseconds.
     clocks: Vec<(usize, i32, i64)>,
-    client_groups: Vec<ClientGroup>,
+    client_groups: Option<Vec<ClientGroup>>,
+    rare_branches: Option<BTreeMap<String, u64>>,
+    reseeds: BTreeMap<u64, u64>,
     /// A fixed plan, in place of a drawn one.
     plan: Option<Plan>,
     /// Whether the file or a flag has set `faults`.
@@ -59,6 +65,7 @@ impl Default for ScenarioFile {
         Self {
             size: Size::default(),
             faults: faults::ALL.to_vec(),
+            bug: None,
             order: None,
             sessions: None,
             network_micros: None,
@@ -74,7 +81,9 @@ impl Default for ScenarioFile {
             election_millis: None,
             clocks_exact: false,
             clocks: Vec::new(),
-            client_groups: Vec::new(),
+            client_groups: None,
+            rare_branches: None,
+            reseeds: BTreeMap::new(),
             plan: None,
             faults_restricted: false,
             faults_permanent: false,
@@ -146,10 +155,21 @@ impl ScenarioFile {
     fn line(&mut self, line: &str) -> Result<(), String> {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words.as_slice() {
-            ["clients", count, workload] => self.client_groups.push(ClientGroup {
-                workload: workloads::find(workload)?.name.to_owned(),
-                count: number(count, 1, CLIENTS_MAX)?,
-            }),
+            ["clients", "none"] => self.client_groups = Some(Vec::new()),
+            ["clients", count, workload] => {
+                self.client_groups.get_or_insert_default().push(ClientGroup {
+                    workload: workloads::find(workload)?.name.to_owned(),
+                    count: number(count, 1, CLIENTS_MAX)?,
+                })
+            }
+            ["rare-branches", "none"] => self.rare_branches = Some(BTreeMap::new()),
+            ["rare-branch", name, chance] => {
+                let chances = self.rare_branches.get_or_insert_default();
+                chances.insert(find_rare_branch(name)?, number(chance, 1, 900)?);
+            }
+            ["reseed", "at", time, "with", seed] => {
+                self.reseeds.insert(millis(time)?, number(seed, 1, u64::MAX)?);
+            }
             ["faults", "none"] => {
                 self.plan = Some(Plan::new());
                 self.faults = Vec::new();
@@ -289,14 +309,15 @@ impl ScenarioFile {
         // Without nodes the members serve no API, which every other workload needs.
         if self.size.members_only()
             && let Some(group) =
-                self.client_groups.iter().find(|group| group.workload != LOG_WORKLOAD)
+                self.client_groups.iter().flatten().find(|group| group.workload != LOG_WORKLOAD)
         {
             return Err(format!(
                 "the workload `{}` needs nodes: add nodes, or use `{LOG_WORKLOAD}`",
                 group.workload
             ));
         }
-        let clients: u64 = self.client_groups.iter().map(|group| u64::from(group.count)).sum();
+        let clients: u64 =
+            self.client_groups.iter().flatten().map(|group| u64::from(group.count)).sum();
         if clients > u64::from(CLIENTS_MAX) {
             return Err(format!(
                 "the scenario has {clients} clients, but the limit is {CLIENTS_MAX}"
@@ -312,11 +333,16 @@ impl ScenarioFile {
 
     /// Returns whether the drawn plan has permanent faults. `None` leaves that to the seed.
     pub(crate) fn draws_permanent_faults(&self) -> Option<bool> {
-        let is_open = !self.faults_restricted
+        (!self.is_open()).then_some(self.faults_permanent)
+    }
+
+    /// Returns whether the seed chooses all clients and faults. Only then may it add what a file
+    /// has not asked for: permanent faults and rare branches.
+    pub(crate) fn is_open(&self) -> bool {
+        !self.faults_restricted
             && self.plan.is_none()
-            && self.client_groups.is_empty()
-            && self.from.is_none();
-        (!is_open).then_some(self.faults_permanent)
+            && self.client_groups.is_none()
+            && self.from.is_none()
     }
 
     /// Overrides the drawn settings with the fixed ones.
@@ -343,11 +369,10 @@ impl ScenarioFile {
             checkpoint_entries: self.checkpoint_entries.unwrap_or(drawn.checkpoint_entries),
             custom_ranges: self.custom_ranges.unwrap_or(drawn.custom_ranges),
             election_millis: self.election_millis.clone().unwrap_or(drawn.election_millis),
-            client_groups: if self.client_groups.is_empty() {
-                drawn.client_groups
-            } else {
-                self.client_groups.clone()
-            },
+            client_groups: self.client_groups.clone().unwrap_or(drawn.client_groups),
+            rare_branches: self.rare_branches.clone().unwrap_or(drawn.rare_branches),
+            reseeds: self.reseeds.clone(),
+            bug: self.bug,
             plan: self.plan.clone().unwrap_or(drawn.plan),
             from: self.from.clone(),
             expected: self.expected.clone(),
@@ -360,7 +385,17 @@ const SYNTAX: &str = "lines are members N, nodes N, for TIME, clients N WORKLOAD
     at TIME for TIME FAULT …, expect at least|most NUMBER COUNTER, order fifo|random, \
     sessions simulated|quic, network TIME, disk TIME, client-pause TIME, pod-cpu Nm, \
     segment BYTES, keep BYTES|all, watch-cache EVENTS, checkpoint ENTRIES, \
-    ranges default|custom, election-timeouts TIME …, runtime …, clock …";
+    ranges default|custom, election-timeouts TIME …, runtime …, clock …, \
+    rare-branch NAME THOUSANDTHS, rare-branches none, reseed at TIME with SEED";
+
+/// Checks the name of a rare branch. The error lists all names.
+fn find_rare_branch(name: &str) -> Result<String, String> {
+    let all = crate::world::marks::branch_names();
+    if !all.contains(&name) {
+        return Err(format!("there is no rare branch `{name}`: use one of {}", all.join(", ")));
+    }
+    Ok(name.to_owned())
+}
 
 /// Looks up a kind of fault. The error lists all names.
 fn find_fault(name: &str) -> Result<&'static Fault, String> {
@@ -450,6 +485,8 @@ mod tests {
             ("network 0s", "from 1us"),
             ("disk 99999999999us", "to 50000us"),
             ("nodes 0\nclients 1 rollouts", "needs nodes"),
+            ("rare-branch shortcut 10", "no rare branch"),
+            ("reseed at 1s with 0", "from 1 to"),
             ("hello", "not understood"),
             ("expect wonders", "say `expect at least"),
             ("expect at least 3 wonders", "not counted"),

@@ -5,6 +5,7 @@ use crate::evidence::log_calls::{LogWatch, Recorder};
 use crate::harness::log_client::RESOURCE;
 use crate::harness::log_endpoint::{LogEndpoints, LogRequest, LogResponse};
 use crate::world::World;
+use crate::world::clock::Timed;
 use crate::world::random::RandomStream;
 use crate::world::trace::Node;
 use model::revision::Revision;
@@ -62,6 +63,7 @@ impl LogWatcher {
                     rt::timeout(until.since(rt::now()), batches.recv()).await
                 {
                     cursor = self.resume(&batch);
+                    let batch = Timed::now(batch);
                     self.recorder.with(|history| history.watches[number].batches.push(batch));
                 }
             }

@@ -4,6 +4,7 @@ use super::timers::answer;
 use super::worker::{Workload, WorkloadClient};
 use crate::evidence::PodCare;
 use crate::harness::Harness;
+use crate::world::clock::task_time;
 use crate::world::polling::until;
 use api::typed::core_v1::Pod;
 use model::object::Object;
@@ -109,6 +110,7 @@ async fn look_into(pod: &Object, look: &str, worker: &mut WorkloadClient) -> Opt
     let review =
         answer(worker, "POST", "/apis/authentication.k8s.io/v1/tokenreviews", review).await;
     Some(PodCare {
+        time: task_time(),
         pod: run.pod,
         age,
         has_valid_token: review["status"]["authenticated"] == true,

@@ -1,6 +1,7 @@
 //! Objects with timers that exist while the clocks are wrong, and are observed afterwards.
 use super::worker::WorkloadClient;
 use crate::harness::Harness;
+use crate::world::clock::Timed;
 use crate::world::polling::until;
 use api::typed::batch_v1::CronJob;
 use api::typed::core_v1::Secret;
@@ -47,7 +48,7 @@ pub(crate) async fn observe(
     harness: &Harness,
     worker: &mut WorkloadClient,
     agreed: rt::Instant,
-) -> Vec<(&'static str, bool)> {
+) -> Vec<(&'static str, Timed<bool>)> {
     worker.prepare_convergence().await;
     let _ = until(agreed.after(MINUTE).since(rt::now()), || {
         harness.restart_failed();
@@ -67,11 +68,11 @@ pub(crate) async fn observe(
         || require(last_job().is_some_and(|time| is_recent(time) && Some(time) != first_job));
 
     let statements = vec![
-        ("the log has the right time", log_time.is_some_and(is_recent)),
-        ("a probe runs", probe_runs(harness).await),
-        ("a service account's token works", service_account_token_works(worker).await),
-        ("a join token is kept", join_token_is_kept(harness, worker).await),
-        ("a CronJob fires", until(MINUTE + SLACK, next_job).await.is_ok()),
+        ("the log has the right time", Timed::now(log_time.is_some_and(is_recent))),
+        ("a probe runs", Timed::now(probe_runs(harness).await)),
+        ("a service account's token works", Timed::now(service_account_token_works(worker).await)),
+        ("a join token is kept", Timed::now(join_token_is_kept(harness, worker).await)),
+        ("a CronJob fires", Timed::now(until(MINUTE + SLACK, next_job).await.is_ok())),
     ];
     answer(worker, "DELETE", &format!("/api/v1/namespaces/{NAMESPACE}"), Value::Null).await;
     statements

@@ -63,7 +63,7 @@ impl WorkloadClient {
         counts: &Counts,
         watches: &ApiWatches,
     ) -> Self {
-        let random = RandomStream::new(scenario.seed, &format!("client {}", node.0));
+        let random = harness.world.stream(&format!("client {}", node.0));
         let nodes = u64::from(scenario.size.nodes);
         let counts = counts.clone();
         let watches = watches.clone();
@@ -110,6 +110,66 @@ impl WorkloadClient {
     pub(super) async fn send(&mut self, request: ApiRequest) -> Option<(u16, Value)> {
         let response = self.client.send(request).await;
         self.counted(response)
+    }
+
+    /// Sends requests at nearly the same time, each through any member, and waits for all.
+    pub(super) async fn send_together(&mut self, requests: Vec<ApiRequest>) {
+        // The time in which two requests can race depends on the scenario's disks and network.
+        let spread_micros = *self.random.pick(&[1, 2_000, 20_000]);
+        let mut calls = Vec::new();
+        for request in requests {
+            let member = self.random.below(self.client.member_count() as u64) as usize;
+            let mut client = self.client.for_each_member().nth(member).expect("the member exists");
+            let delay = Duration::from_micros(self.random.below(spread_micros));
+            calls.push(async move {
+                rt::sleep(delay).await;
+                client.send(request).await
+            });
+        }
+        for response in futures::future::join_all(calls).await {
+            self.counted(response);
+        }
+    }
+
+    /// Creates an object of the core group, and its namespace if that is missing. Returns the
+    /// object if it is known to be stored.
+    pub(super) async fn create(
+        &mut self,
+        namespace: &str,
+        resource: &str,
+        object: Value,
+    ) -> Option<Value> {
+        let path = format!("/api/v1/namespaces/{namespace}/{resource}");
+        let mut response = self.ask("POST", &path, object.clone()).await?;
+        if response.0 == 404 {
+            self.namespace(namespace).await;
+            response = self.ask("POST", &path, object).await?;
+        }
+        (response.0 == 201).then_some(response.1)
+    }
+
+    /// Removes one finalizer from the objects of a core resource, and leaves their others. Returns
+    /// whether no object had it. In that case it sends no request.
+    pub(super) async fn remove_finalizer(
+        &mut self,
+        namespace: &str,
+        resource: &str,
+        finalizer: &str,
+    ) -> bool {
+        let view = self.harness.newest_view();
+        let objects: Vec<Value> =
+            view.list(resource, Some(namespace)).map(|object| object.value()).collect();
+        let mut was_absent = true;
+        for object in objects {
+            let finalizers = api::unstructured::items(&object, "/metadata/finalizers");
+            let others: Vec<&Value> = finalizers.iter().filter(|name| *name != finalizer).collect();
+            if others.len() < finalizers.len() {
+                was_absent = false;
+                let path = format!("/api/v1/namespaces/{namespace}/{resource}/{}", name(&object));
+                self.ask("PATCH", &path, json!({"metadata": {"finalizers": others}})).await;
+            }
+        }
+        was_absent
     }
 
     fn counted(&self, response: ApiResponse) -> Option<(u16, Value)> {

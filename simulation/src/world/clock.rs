@@ -1,5 +1,6 @@
 //! The clocks of a simulated node: a monotonic clock with offset, drift and suspension, and a wall
 //! clock that can jump. A timer never fires early by its node's clock.
+use std::cell::Cell;
 
 /// Nanoseconds of virtual time since the simulation began.
 pub type Nanos = u64;
@@ -8,6 +9,31 @@ pub type Nanos = u64;
 pub const WALL_START_MILLIS: i64 = 1_767_225_600_000;
 
 const MILLION: i128 = 1_000_000;
+
+thread_local! {
+    /// The executor sets it before it polls a task. Each run has a thread of its own.
+    pub(super) static TASK_TIME: Cell<Nanos> = const { Cell::new(0) };
+}
+
+/// Returns the virtual time of the running task, to date evidence where no `World` is at hand.
+/// `rt::now` cannot do that, because each node's clock has its own offset and drift.
+pub(crate) fn task_time() -> Nanos {
+    TASK_TIME.get()
+}
+
+/// An observation with its virtual time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Timed<T> {
+    pub time: Nanos,
+    pub value: T,
+}
+
+impl<T> Timed<T> {
+    /// Dates what the running task has just observed.
+    pub(crate) fn now(value: T) -> Self {
+        Self { time: task_time(), value }
+    }
+}
 
 /// The clocks of one node.
 #[derive(Clone, Debug, Default)]

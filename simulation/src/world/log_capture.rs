@@ -1,6 +1,7 @@
 //! Captures the `tracing` output of the simulated processes for a failure report. Normal runs skip
 //! this cost.
 use crate::world::World;
+use crate::world::clock::Nanos;
 use crate::world::trace::Node;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
@@ -16,8 +17,8 @@ use tracing::{Event, Level, Metadata, Subscriber};
 pub enum CaptureMode {
     #[default]
     Off,
-    /// Keeps the last lines of each process, except those of openraft.
-    Recent,
+    /// Keeps the last lines of each process up to this virtual time, except those of openraft.
+    Until(Nanos),
 }
 
 /// Lines kept for each node.
@@ -81,8 +82,9 @@ impl Subscriber for LogCapture {
         let node = self.world.current().unwrap_or_default();
         match self.mode {
             CaptureMode::Off => {}
-            CaptureMode::Recent if event.metadata().target().starts_with("openraft") => {}
-            CaptureMode::Recent => {
+            CaptureMode::Until(end) if self.world.time() > end => {}
+            CaptureMode::Until(_) if event.metadata().target().starts_with("openraft") => {}
+            CaptureMode::Until(_) => {
                 let time = self.world.time();
                 let seconds = time / 1_000_000_000;
                 let micros = time / 1_000 % 1_000_000;

@@ -3,11 +3,44 @@
 //!
 //! The generator is implemented here, so that upgrading a dependency cannot change the meaning of a
 //! seed.
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The source of all streams of one run. It can change their further numbers in the middle of the
+/// run, wherever the streams are kept.
+#[derive(Clone, Debug)]
+pub(super) struct StreamSource {
+    pub(super) seed: u64,
+    /// The argument of the last `reseed`, or 0.
+    new_seed: Arc<AtomicU64>,
+}
+
+impl StreamSource {
+    pub(super) fn new(seed: u64) -> Self {
+        Self { seed, new_seed: Arc::default() }
+    }
+
+    /// Returns the stream of this name.
+    pub(super) fn stream(&self, name: &str) -> RandomStream {
+        RandomStream { new_seed: Some(self.new_seed.clone()), ..RandomStream::new(self.seed, name) }
+    }
+
+    /// Makes the further numbers of all streams depend on `seed` too.
+    pub(super) fn reseed(&self, seed: u64) {
+        self.new_seed.store(seed, Ordering::Relaxed);
+    }
+}
 
 /// xoshiro256** (Blackman and Vigna, "Scrambled linear pseudorandom number generators"), seeded by
 /// BLAKE3 of (seed, name).
 #[derive(Clone, Debug)]
-pub struct RandomStream([u64; 4]);
+pub struct RandomStream {
+    state: [u64; 4],
+    /// Where the stream's source announces a new seed.
+    new_seed: Option<Arc<AtomicU64>>,
+    /// The last such seed that went into `state`, or 0.
+    applied_seed: u64,
+}
 
 impl RandomStream {
     /// Returns the stream of this name under this seed.
@@ -20,12 +53,18 @@ impl RandomStream {
         for (word, bytes) in state.iter_mut().zip(hasher.finalize().as_bytes().chunks_exact(8)) {
             *word = u64::from_le_bytes(bytes.try_into().expect("a chunk has eight bytes"));
         }
-        Self(state)
+        Self { state, new_seed: None, applied_seed: 0 }
     }
 
     /// Returns the next 64 random bits.
     pub fn bits(&mut self) -> u64 {
-        let s = &mut self.0;
+        let new_seed = self.new_seed.as_ref().map_or(0, |seed| seed.load(Ordering::Relaxed));
+        if new_seed != self.applied_seed {
+            self.applied_seed = new_seed;
+            self.state = Self::new(new_seed ^ self.state[0], "reseeded").state;
+        }
+
+        let s = &mut self.state;
         let result = s[1].wrapping_mul(5).rotate_left(7).wrapping_mul(9);
         let t = s[1] << 17;
         s[2] ^= s[0];

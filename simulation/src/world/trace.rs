@@ -45,6 +45,8 @@ pub struct Trace {
     count: u64,
     checkpoints: Vec<u64>,
     last: VecDeque<TraceEvent>,
+    /// Events after this time do not replace the last ones, so that a report can show those.
+    pub last_until: Option<Nanos>,
     /// Keeps up to `CHECKPOINT_EVENTS` events after this event number, to examine a difference in a
     /// second run.
     pub window: Option<u64>,
@@ -63,10 +65,12 @@ impl Trace {
             self.checkpoints.push(self.digest);
         }
         let line = TraceEvent { number: self.count, time, node, what, a, b };
-        if self.last.len() == LINES_KEPT {
-            self.last.pop_front();
+        if self.last_until.is_none_or(|end| time <= end) {
+            if self.last.len() == LINES_KEPT {
+                self.last.pop_front();
+            }
+            self.last.push_back(line);
         }
-        self.last.push_back(line);
         if self.window.is_some_and(|start| self.count > start)
             && (self.windowed.len() as u64) < CHECKPOINT_EVENTS
         {

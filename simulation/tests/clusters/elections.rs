@@ -50,3 +50,29 @@ fn distance_causes_no_election() {
         assert_eq!(elections(1, &format!("{REGIONS}\nsessions {sessions}")), [0; 0], "{sessions}");
     }
 }
+
+/// The power fails ever later, until it does so between the two entries that exchange the voters.
+#[test]
+fn a_new_leader_completes_an_interrupted_replacement() {
+    let is_completed = |millis: u64| {
+        let text = format!(
+            "nodes 0\nfor 2s\nsessions simulated\nnetwork 200us\ndisk 20ms\nclients none\n\
+             at 0s for 500ms replace m3\nat {millis}ms for 100ms power-loss"
+        );
+        let settings = simulation::ScenarioFile::read(&text).expect("the scenario is valid");
+        let options = simulation::Options { seeds: 1, settings, ..Default::default() };
+        super::sweep(&options).marks.get("interrupted-membership-change-finished").runs > 0
+    };
+    assert!((550..2_000).step_by(15).any(is_completed));
+}
+
+/// Each move changes the membership just when the tasks that follow it start. None may spin.
+#[test]
+fn a_member_can_start_at_a_new_address_many_times() {
+    let mut text = "members 1\nnodes 1\nfor 20s\norder random\nsessions simulated\ndisk 100us\n\
+        clients none\n"
+        .to_owned();
+    text.extend((0..50).map(|turn| format!("at {}ms for 50ms migrate-all\n", turn * 400)));
+    let settings = simulation::ScenarioFile::read(&text).expect("the scenario is valid");
+    super::sweep(&simulation::Options { seeds: 3, settings, ..Default::default() });
+}

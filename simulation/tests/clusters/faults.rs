@@ -11,9 +11,16 @@ const SHARES: usize = 4;
 
 /// A short run may not notice these kinds. `src/adapters/host_faults/tests/network.rs` tests the
 /// effects of the first three, and the contract test of volume plug-ins that of the fourth. The
-/// last leaves the cluster alone, and its scenario counts its effects.
-const TESTED_SEPARATELY: [&str; 5] =
-    ["no-network-updates", "flush-rules", "port-taken", "lost-volume-replies", "damaged-backup"];
+/// fifth leaves the cluster alone, and the last needs a running pod. The scenarios of these two
+/// count their effects.
+const TESTED_SEPARATELY: [&str; 6] = [
+    "no-network-updates",
+    "flush-rules",
+    "port-taken",
+    "lost-volume-replies",
+    "damaged-backup",
+    "shared-disk",
+];
 
 /// The targets and the amount to use for a kind.
 fn arguments(kind: &str) -> &'static str {
@@ -28,7 +35,6 @@ fn arguments(kind: &str) -> &'static str {
         "lost-majority" => "m2",
         "damaged-survivor" | "deleted-file" => "m2 1",
         "restore" => "n2",
-        "shared-disk" => "m1 n1 100",
         "cut" | "hold" => "m1 m2",
         "no-send" | "no-receive" => "m1",
         "latency" | "starve" => "m1 100",
@@ -59,9 +65,7 @@ fn arguments(kind: &str) -> &'static str {
 fn outcome(kind: Option<&str>) -> String {
     let sessions =
         if kind.is_some_and(|kind| kind != "address-change") { "simulated" } else { "quic" };
-    // This fault needs a running pod.
-    let at = if kind == Some("shared-disk") { 3 } else { 0 };
-    let fault = kind.map(|kind| format!("at {at}s for 4s {kind} {}", arguments(kind)));
+    let fault = kind.map(|kind| format!("at 0s for 4s {kind} {}", arguments(kind)));
     run(sessions, fault.as_deref().unwrap_or("faults none"))
 }
 

@@ -1,5 +1,5 @@
 //! The simulator finds each injected bug in its recorded scenario.
-use simulation::find_bug::Detection;
+use simulation::search::find_bug::Detection;
 
 const SEEDS: u64 = 60;
 /// The number of tests that share the bugs. Short tests spread evenly over cores and CI's parts.

@@ -6,6 +6,7 @@ use crate::log::frame::{Kind, Position};
 use crate::log::index::{Damage, LogIndex, Offsets, Segment};
 use crate::log::reader::{Reader, truncated_to};
 use crate::log::segment::{SegmentHeader, scan};
+use model::injected_bugs::{Bug, injected};
 use std::ops::Range;
 
 impl Reader {
@@ -52,6 +53,7 @@ impl Reader {
         let files = log_index.fetched.iter().map(|fetched| &fetched.file).chain(sealed);
         files
             .filter(|file| file.damage.as_ref().is_none_or(|damage| damage.from > file.header.next))
+            .filter(|file| file.damage.is_none() || !injected(Bug::DamagedSegmentNotVerified))
             .map(|file| (file.name.clone(), file.bytes))
             .collect()
     }

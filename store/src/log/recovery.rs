@@ -71,6 +71,7 @@ pub(crate) fn recover(
     }
     if repair {
         if end.torn {
+            model::mark!("torn-write-truncated");
             tracing::warn!(
                 segment = name(last),
                 at = end.whole,
@@ -111,6 +112,7 @@ fn remove_incomplete_segment(
         });
     }
     if repair {
+        model::mark!("incomplete-segment-removed");
         tracing::warn!(
             segment = name(sequence),
             "the last log segment is incomplete after a crash; deleting it and continuing"
@@ -179,6 +181,7 @@ fn push_unreadable(
             SegmentHeader { cluster: last.cluster, sequence, next, ..SegmentHeader::default() }
         }
     };
+    model::mark!("log-opened-with-unreadable-segment");
     let damage = Damage { from: header.next, error };
     damage.warn();
     let segment = Segment { damage: Some(damage), ..Segment::new(name(sequence), header, 0) };
@@ -244,6 +247,7 @@ fn read_last(
                 if next > now.next || next < offsets.first {
                     return Err(damaged("a truncation refers to a missing entry"));
                 }
+                model::mark!("truncation-replayed-at-restart");
                 offsets.truncate(next);
                 // The frame carries the term, time and hash of the last remaining entry.
                 now.next = next;

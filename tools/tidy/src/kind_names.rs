@@ -93,6 +93,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "routes the subresources that open a connection"),
     ("apiserver/src/streams/node_proxy.rs", "Pod", "`/pods` is a path of the kubelet API"),
     ("apiserver/src/streams/proxy.rs", "Pod Service", "finds the address to connect to"),
+    ("cli/src/commands/simulate/search.rs", "Node", "the name of a flag"),
     ("cli/src/commands/log.rs", "IPAddress Namespace", "their changes deserve no hint"),
     ("apiserver/src/handlers/recording.rs", "Node Pod", "a forecast needs these kinds"),
     ("cli/src/commands/test/end_state.rs", "ConfigMap ControllerRevision EndpointSlice Endpoints \

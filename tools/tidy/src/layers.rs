@@ -66,7 +66,7 @@ const PURE_CRATES: [(&str, &[&str]); 10] = [
     ("lib/messages", &["serde", "serde_json", "bytes", "blake3", "flate2"]),
     ("lib/feed", &["serde", "serde_json", "bytes"]),
     ("lib/reconciler", &["serde_json"]),
-    ("lib/model", &["serde", "serde_json", "rkyv", "bytes", "blake3", "crc32c", "jiff"]),
+    ("lib/model", &["serde", "serde_json", "rkyv", "bytes", "blake3", "crc32c", "jiff", "linkme"]),
     ("lib/cel", &["serde_json", "cel-interpreter", "regex-syntax", "semver"]),
     (
         "api",
@@ -161,7 +161,8 @@ fn pure_crates_do_no_io() {
                 || path.ends_with("tests.rs")
                 || path.components().any(|c| c.as_os_str() == "checkpoint");
             for banned in ["std::fs", "std::net", "std::process", "std::env", "std::thread"] {
-                let code = code_of(&read(&path));
+                // The question whether a test is already failing starts no thread.
+                let code = code_of(&read(&path)).replace("std::thread::panicking", "");
                 assert!(
                     allowed || !code.contains(banned),
                     "{}: a pure crate must not use {banned}",
@@ -241,7 +242,16 @@ fn pure_crates_have_no_global_mutable_state() {
     });
     // Release builds do not compile this state.
     found.retain(|place| !place.starts_with("lib/model/src/injected_bugs.rs"));
+    // A mark returns nothing, so this state cannot change the result of pure code.
+    found.retain(|place| !place.starts_with("lib/model/src/marks.rs"));
     assert_none(&found, "let the caller own this state and pass it in");
+}
+
+#[test]
+fn pure_crates_have_no_rare_branches() {
+    let found =
+        code_lines(&PURE_CRATES.map(|(name, _)| name), |line| line.contains("rare_branch!"));
+    assert_none(&found, "a rare branch is a random choice: move it to a caller that is not pure");
 }
 
 #[test]

@@ -35,11 +35,15 @@ fn each_mechanism_has_one_place() {
 #[test]
 fn production_code_does_not_use_the_feature_testing_of_the_model() {
     let gates = code_lines(&["lib/model"], |line| line.contains(r#"feature = "testing""#));
-    assert_eq!(gates.len(), 3, "add each new item of the feature to this test: {gates:?}");
+    assert_eq!(gates.len(), 8, "add each new item of the feature to this test: {gates:?}");
 
     let folders = crate_folders();
     let folders: Vec<&str> = folders.iter().map(String::as_str).collect();
     let mut found = code_lines(&folders, |line| line.contains("encode_version_1"));
     found.retain(|location| !location.starts_with("lib/model/src/record"));
     assert_none(&found, "only tests may call this function");
+
+    let mut found = code_lines(&folders, |line| line.contains("ExpectedMarks"));
+    found.retain(|location| !location.starts_with("lib/model/src/marks.rs"));
+    assert_none(&found, "only tests may expect marks");
 }

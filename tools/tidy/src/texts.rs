@@ -99,9 +99,8 @@ fn words(line: &str) -> Vec<String> {
 #[test]
 fn code_and_documents_use_standard_words() {
     let mut found = Vec::new();
-    let scenarios =
-        ["scenarios", "seeds"].map(|folder| files(&root().join("simulation").join(folder)));
-    let texts = [all_sources(), web_sources(), documents(), scenarios.concat()].concat();
+    let scenarios = files(&root().join("simulation/scenarios"));
+    let texts = [all_sources(), web_sources(), documents(), scenarios].concat();
     for path in texts {
         for (number, line) in (1..).zip(read(&path).lines()) {
             for word in words(line) {

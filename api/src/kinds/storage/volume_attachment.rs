@@ -15,6 +15,7 @@ use crate::validation::checks::{
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
+use model::injected_bugs::{Bug, injected};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -77,7 +78,7 @@ impl<'a> Attachable<'a> {
             spec.nfs().present().map(|_| format!("kubernetes.io/nfs/{name}"))?
         };
         let reserved = Self { attacher: RESERVATION, handle: unique_name.clone(), unique_name };
-        is_for_one_node(volume.json()).then_some(reserved)
+        (is_for_one_node(volume.json()) && !injected(Bug::VolumeNotReserved)).then_some(reserved)
     }
 
     /// Whether a VolumeAttachment waits for the driver's attacher.

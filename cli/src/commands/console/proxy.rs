@@ -28,6 +28,8 @@ pub(super) struct ConsoleProxy {
     upstream: Arc<Upstream>,
     /// The content of `session.json`.
     session: Bytes,
+    /// The revision at which the page opens, or `None` for the present.
+    revision: Option<u64>,
     /// The first segment of each path.
     secret: String,
     /// A second secret that redirects to the page once, and the time at which it expires.
@@ -35,13 +37,14 @@ pub(super) struct ConsoleProxy {
 }
 
 impl ConsoleProxy {
-    pub(super) fn new(upstream: Arc<Upstream>, session: Bytes) -> Self {
-        Self { upstream, session, secret: new_secret(), ticket: Mutex::new(None) }
+    pub(super) fn new(upstream: Arc<Upstream>, session: Bytes, revision: Option<u64>) -> Self {
+        Self { upstream, session, revision, secret: new_secret(), ticket: Mutex::new(None) }
     }
 
-    /// The path of the page.
+    /// The path of the page. Its fragment selects the moment (`console/src/model/scope.ts`).
     pub(super) fn page(&self) -> String {
-        format!("/{}/console/", self.secret)
+        let fragment = self.revision.map(|at| format!("#/?at={at}")).unwrap_or_default();
+        format!("/{}/console/{fragment}", self.secret)
     }
 
     /// Returns a path that redirects to the page once, within `TICKET_LIFETIME`.

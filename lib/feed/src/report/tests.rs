@@ -81,6 +81,7 @@ fn a_node_writes_the_status_of_its_own_pods_only() {
 
 #[test]
 fn a_node_reclaims_only_the_released_volumes_that_name_it() {
+    let _marks = model::marks::ExpectedMarks::new(&["reclaim-reported-for-changed-volume"]);
     let volume = |policy: &str| {
         let metadata = json!({"name": policy, "annotations": {"rutter.dev/reclaim-node": "n1"}});
         let volume = json!({

@@ -91,6 +91,7 @@ pub(super) async fn dial(
         let next = untried.next();
         attempts.extend(next.map(|index| (index, sessions.connect(&addresses[index]))));
         if attempts.is_empty() {
+            model::mark!("node-reached-no-member");
             let no_members = || LinkError::Closed("no address of a member is known".into());
             return Err(failure.unwrap_or_else(no_members));
         }

@@ -52,6 +52,7 @@ impl KnownLog {
         if generation >= self.generation {
             return Ok(());
         }
+        model::mark!("node-refused-superseded-member");
         Err(LinkError::ForeignCluster(format!(
             "the member has generation {generation}, but the cluster was recovered without it and \
              has generation {}; if this member is the one to keep, correct its clock and run \

@@ -36,7 +36,16 @@ struct TestCluster {
 }
 
 fn simulate<F: Future<Output = ()> + Send + 'static>(test: fn(TestCluster) -> F) {
+    simulate_reaching(&[], test);
+}
+
+/// Like `simulate`, and fails unless the run reaches these marks.
+fn simulate_reaching<F: Future<Output = ()> + Send + 'static>(
+    marks: &'static [&'static str],
+    test: fn(TestCluster) -> F,
+) {
     let run = move || {
+        let _marks = model::marks::ExpectedMarks::new(marks);
         let scenario =
             Scenario::drawn(1, &ScenarioFile::read(SCENARIO).expect("the scenario is valid"));
         let world = World::new(scenario.seed, scenario.order);
@@ -106,7 +115,7 @@ async fn sleep(seconds: u64) {
 
 #[test]
 fn a_pod_starts_within_five_seconds_while_a_pull_a_mount_and_a_listing_hang() {
-    simulate(|mut cluster| async move {
+    simulate_reaching(&["container-listing-failed"], |mut cluster| async move {
         cluster.create_pod("old").await;
         sleep(5).await;
         assert!(cluster.is_running("old"));

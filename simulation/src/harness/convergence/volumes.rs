@@ -1,14 +1,19 @@
 //! Checks that no storage leaks: released volumes are reclaimed, each directory has its volume, and
-//! no volume stays published for a deleted pod.
+//! no volume stays published for a deleted or finished pod. Mounted files must be current.
 use super::workloads::{awaits_reclaim, is_terminated};
 use crate::adapters::volume_plugin::SOURCES;
 use crate::adapters::volumes::SimulatedVolumes;
+use api::format::base64::encode;
 use api::kinds::core::persistent_volume::source_name;
 use api::kinds::core::pod::references::volume_claims;
 use api::typed::core_v1::Node;
 use api::typed::storage_v1::VolumeAttachment;
+use api::unstructured::{items, text};
 use api::volume_binding::objects::{CLAIMS, VOLUMES, may_use_claims};
+use apiserver::encryption::Keys;
+use model::object::Object;
 use model::object::uid::Uid;
+use node::volume::Volumes as _;
 use node::volume::driver::VolumeDriver as _;
 use std::collections::{BTreeMap, BTreeSet};
 use store::view::View;
@@ -25,12 +30,55 @@ pub(super) fn check_volumes(
         return Err(format!("{} is not reclaimed: {}", volume.key, volume.value()["status"]));
     }
     for (node, volumes) in machines {
-        let exists = |uid: &str| {
+        let is_live = |uid: &str| {
             view.list_by_field("pods", "spec.nodeName", node)
-                .any(|pod| Uid::parse(uid) == Some(pod.uid))
+                .any(|pod| Uid::parse(uid) == Some(pod.uid) && !is_terminated(pod))
         };
-        if let Some(uid) = volumes.pods().into_iter().find(|uid| !exists(uid)) {
-            return Err(format!("node {node} still publishes a volume for the deleted pod {uid}"));
+        if let Some(uid) =
+            volumes.pods().into_iter().chain(volumes.uids()).find(|uid| !is_live(uid))
+        {
+            return Err(format!("node {node} keeps a volume of the finished or deleted pod {uid}"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that each running pod sees the present values of the ConfigMaps and Secrets that it
+/// mounts as a whole.
+pub(super) fn check_files(
+    view: &View,
+    keys: &Keys,
+    machines: &BTreeMap<String, SimulatedVolumes>,
+) -> Result<(), String> {
+    for (node, volumes) in machines {
+        let pods = view.list_by_field("pods", "spec.nodeName", node);
+        for pod in pods.filter(|pod| !is_terminated(pod)) {
+            for volume in items(&pod.value_at(&["spec"]), "/volumes") {
+                let (resource, source, name) = match volume.get("secret") {
+                    Some(source) => ("secrets", source, "/secretName"),
+                    None => ("configmaps", &volume["configMap"], "/name"),
+                };
+                if source["items"].is_null()
+                    && let Some(object) = view.get(resource, &pod.key.namespace, text(source, name))
+                {
+                    let opened = keys.open(object).map_err(|error| format!("{error:?}"))?;
+                    check_source(pod, &opened, volumes)?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Compares the files of a pod with a ConfigMap or a decrypted Secret.
+fn check_source(pod: &Object, source: &Object, volumes: &SimulatedVolumes) -> Result<(), String> {
+    for (name, wanted) in source.value_at(&["data"]).as_object().into_iter().flatten() {
+        let mut found = volumes.file(&pod.uid.to_string(), name);
+        if &*source.key.resource == "secrets" {
+            found = found.map(|text| encode(text.as_bytes()));
+        }
+        if found.as_deref() != wanted.as_str() {
+            return Err(format!("{} finds {found:?} as {name} of {}", pod.key, source.key));
         }
     }
     Ok(())

@@ -131,12 +131,16 @@ pub(crate) fn check_pod_count(view: &View, set: &Object) -> Result<(), String> {
 }
 
 /// Returns whether a pod has terminated, has released its address, and has no finalizer. With
-/// `restartPolicy: Always`, only an eviction or a shutdown may have ended it.
+/// `restartPolicy: Always`, only an eviction, a shutdown, or a change of its node's labels or
+/// taints may have ended it.
 pub(crate) fn is_terminated(pod: &Object) -> bool {
     let is_terminated = matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"));
     let is_ended_by_node = || {
         let reason = pod.value_at(&["status", "reason"]);
-        matches!(reason.as_str(), Some("Evicted" | "Terminated" | "NodeShutdown"))
+        matches!(
+            reason.as_str(),
+            Some("Evicted" | "Terminated" | "NodeShutdown" | "NodeAffinity" | "TaintToleration")
+        )
     };
     let works_on = is_terminated
         && pod.facet.field("spec.restartPolicy") == Some("Always")

@@ -118,20 +118,28 @@ impl Verdict<'_> {
         )
     }
 
-    /// The object was removed during the call, or it was terminating.
+    /// The object was removed during the call, or it was terminating. The version that the
+    /// deletion has found must meet the preconditions.
     fn check_deletion(&self, key: &Key) -> Result<(), String> {
+        let expected = &self.call.preconditions;
+        let is_expected = |object: &Object| {
+            expected.revision.is_none_or(|revision| revision == object.revision.0)
+                && expected.uid.as_ref().is_none_or(|uid| *uid == object.uid.to_string())
+        };
         let is_deleted = |event: &WatchEvent| {
+            let was_expected = event.before.as_deref().is_none_or(is_expected);
             if deleted(event) {
-                event.revision.0 > self.window.0
+                event.revision.0 > self.window.0 && was_expected
             } else {
                 event.object.facet.deleting.is_some()
+                    && (was_expected || is_expected(&event.object))
             }
         };
         self.versions.check_state(
             key,
             self.window,
             |state| state.is_some_and(is_deleted),
-            "deleted",
+            "deleted under the request's preconditions",
         )
     }
 

@@ -166,14 +166,22 @@ impl<'a> ObjectVersions<'a> {
                 }
             }
         }
-        if page || ["limit=", "Selector="].iter().any(|part| one.path.contains(part)) {
+        let label = required_label(one);
+        let has_other_selector =
+            one.path.matches("Selector=").count() > usize::from(label.is_some());
+        if page || has_other_selector || one.path.contains("limit=") {
             return Ok(());
         }
         let here = |key: &&&Key| {
             &*key.resource == resource
                 && namespace.is_none_or(|namespace| &*key.namespace == namespace)
         };
-        let wanted = self.all.keys().filter(here).filter(|key| self.at(key, at).is_some()).count();
+        let present = self.all.keys().filter(here).filter_map(|key| self.at(key, at));
+        let wanted = present
+            .filter(|event| {
+                label.is_none_or(|(name, value)| event.object.facet.label(name) == Some(value))
+            })
+            .count();
         if wanted == items.len() {
             Ok(())
         } else {
@@ -187,6 +195,12 @@ impl<'a> ObjectVersions<'a> {
         let count = versions.partition_point(|(from, _)| *from <= revision);
         versions.get(count.checked_sub(1)?).map(|(_, event)| *event).filter(|event| !deleted(event))
     }
+}
+
+/// Returns the name and the value of the call's label selector, if that is one plain equation.
+fn required_label(call: &ApiCall) -> Option<(&str, &str)> {
+    let (name, value) = call.parameter("labelSelector")?.split_once("%3D")?;
+    name.chars().chain(value.chars()).all(char::is_alphanumeric).then_some((name, value))
 }
 
 pub(super) fn deleted(event: &WatchEvent) -> bool {

@@ -194,6 +194,7 @@ impl Disk for SharedDisk {
 
 #[test]
 fn a_log_on_a_full_disk_uses_its_reserve_then_waits_and_goes_on_with_space() {
+    let _marks = model::marks::ExpectedMarks::new(&["log-reserve-exhausted"]);
     let disk = Arc::new(SharedDisk::default());
     let options = Options { reserve_bytes: 32 << 10, ..SMALL };
     let write = |log: &Log| {

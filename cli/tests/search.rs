@@ -1,0 +1,96 @@
+//! `rutter simulate --search` and the score, as programs.
+//!
+//! Which scenarios a search runs depends on real CPU times. These tests use only the technique
+//! `small` with a fixed seed, whose scenarios do not, so that they cannot meet a new bug by chance.
+use crate::cluster::{rutter, text};
+use serde_json::Value;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+
+const FIXED: &str = "--techniques small --threads 1 --seed 1";
+
+fn command(folder: &Path, arguments: &str) -> Command {
+    let mut command = Command::new(rutter());
+    command.arg("simulate").args(arguments.split(' ')).current_dir(folder);
+    command
+}
+
+fn simulate(folder: &Path, arguments: &str) -> Output {
+    command(folder, arguments).output().expect("rutter runs")
+}
+
+/// Returns the numbers of runs and of kept scenarios that a command reports.
+fn counts(folder: &Path, arguments: &str) -> [u64; 2] {
+    let output = simulate(folder, &format!("{arguments} --output json"));
+    let report: Value = serde_json::from_slice(&output.stdout).expect("the report is JSON");
+    [&report["techniques"]["small"]["runs"], &report["scenarios"]]
+        .map(|count| count.as_u64().expect("a number"))
+}
+
+/// Starts a long search, and kills it after its status line of this number. Returns that line.
+fn kill_after_line(folder: &Path, number: usize) -> String {
+    let mut search = command(folder, &format!("--search 1h --corpus a --keep-going {FIXED}"));
+    let mut search = search.stderr(Stdio::piped()).spawn().expect("rutter runs");
+    let lines = BufReader::new(search.stderr.as_mut().expect("a pipe")).lines();
+    let line = lines.map_while(Result::ok).filter(|line| line.contains(" runs=")).nth(number);
+    let second = simulate(folder, "--search 1s --corpus a");
+    search.kill().expect("the search can be killed");
+    search.wait().expect("the search ends");
+    assert!(text(&second.stderr).contains("another search uses a"), "{second:?}");
+    line.expect("the search reports its progress")
+}
+
+#[test]
+fn a_killed_search_continues_and_corpora_merge() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let folder = folder.path();
+    kill_after_line(folder, 1);
+    let [runs, kept] = counts(folder, "--corpus a");
+    assert!(kept > 0);
+    let status = kill_after_line(folder, 0);
+    assert!(!status.starts_with("0 of"), "{status}");
+    assert!(status.contains(&format!(" runs={runs} ")), "{status}");
+    assert!(status.contains(&format!(" kept={kept} ")), "{status}");
+
+    let first = counts(folder, "--corpus a");
+    let second = counts(folder, "--search 1s --corpus b --techniques small --threads 1 --seed 2");
+    for _ in 0..2 {
+        let merged = counts(folder, "--corpus b --merge a");
+        assert_eq!(merged, [first[0] + second[0], first[1] + second[1]]);
+    }
+}
+
+#[test]
+fn a_failure_repeats_from_its_command_and_stays_in_the_corpus() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let folder = folder.path();
+    simulate(folder, &format!("--search 10m --corpus a --inject watch-event-repeated {FIXED}"));
+    let report = simulate(folder, "--corpus a");
+    assert_eq!(report.status.code(), Some(1));
+
+    let report = text(&report.stdout);
+    let (found, arguments) =
+        report.split_once("\n  to reproduce: rutter simulate ").expect("a command is printed");
+    let (_, violation) = found.split_once("violated ").expect("the violation is named");
+    let (_, counterexample) = violation.split_once(": ").expect("it has a counterexample");
+    let again = simulate(folder, arguments.trim());
+    assert!(text(&again.stdout).contains(counterexample), "{again:?}");
+}
+
+#[test]
+fn the_score_has_a_table_and_a_plot_and_measures_nothing_twice() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/bench/simulator_score.py");
+    let flags = "--corpus corpus --corpus-seconds 0 --page score.md --bugs watch-event-repeated \
+        --searches guided --techniques small";
+    for left in ["1 of 1 bugs are left", "0 of 1 bugs are left"] {
+        let mut score = Command::new("python3");
+        score.args(["-B", script]).arg(rutter()).args(flags.split(' ')).current_dir(&folder);
+        let output = score.output().expect("Python runs");
+        assert!(output.status.success() && text(&output.stderr).contains(left), "{output:?}");
+    }
+    let page = std::fs::read_to_string(folder.path().join("score.md")).expect("it is written");
+    assert!(page.contains("Guided search: 1 of 1 measured bugs were found."), "{page}");
+    assert!(folder.path().join("score.svg").exists());
+}

@@ -1,0 +1,271 @@
+//! A search that learns from its runs. It keeps the scenarios that have reached something new, and
+//! varies those.
+//!
+//! # How it works
+//!
+//! Each thread repeats three steps. It makes a scenario with the technique that is furthest behind
+//! its share of the CPU time (`totals.rs`, `variation.rs`). It runs that scenario. And it offers
+//! what the run has reached (`coverage.rs`) to the corpus (`corpus.rs`), which is saved at once
+//! (`directory.rs`).
+//!
+//! The search as a whole does not repeat, because it weighs real CPU times. Each of its runs does:
+//! a scenario is printed as a file and parsed again before it runs, so that file decides the run.
+mod corpus;
+mod coverage;
+mod directory;
+pub mod find_bug;
+mod totals;
+mod variation;
+
+use crate::run::{Capture, Run};
+use crate::scenario::Scenario;
+use crate::scenario::file::ScenarioFile;
+use crate::sweep::in_fresh_thread;
+use crate::world::random::RandomStream;
+use corpus::Corpus;
+use coverage::Coverage;
+use directory::TimeUsed;
+pub use directory::{CorpusDirectory, CorpusError, SavedFailure};
+use model::injected_bugs::Bug;
+use parking_lot::Mutex;
+use std::time::Duration;
+pub use totals::{Effort, Technique, Totals};
+use variation::Generator;
+
+/// The time between two reports of progress.
+const STATUS_INTERVAL: Duration = Duration::from_secs(10);
+/// After so many unreasonable variations, a small scenario is drawn in their place.
+const ATTEMPTS_MAX: u32 = 20;
+
+/// The settings of a search.
+#[derive(Clone, Debug)]
+pub struct SearchOptions {
+    /// The real time after which no more runs begin.
+    pub millis: u64,
+    /// Cores to use; at least one.
+    pub threads: usize,
+    /// The seed of the search's own choices. Machines that search together need different ones.
+    pub seed: u64,
+    /// Whether the search goes on after a failure.
+    pub keep_going: bool,
+    /// The techniques to use; at least one.
+    pub techniques: Vec<Technique>,
+    /// The bug that is injected into every run.
+    pub bug: Option<Bug>,
+}
+
+/// A notification from a running search.
+#[derive(Clone, Copy, Debug)]
+pub enum SearchProgress<'a> {
+    /// A line about its progress, or a warning.
+    Status(&'a str),
+    /// A run has failed, and its scenario is saved.
+    Failed(&'a SavedFailure),
+}
+
+/// The state of a corpus, with the results of all searches that have used it.
+#[derive(Clone, Debug, serde::Serialize)]
+pub struct SearchReport {
+    #[serde(flatten)]
+    pub totals: Totals,
+    /// The number of kept scenarios.
+    pub scenarios: usize,
+    /// The number of pairs that they reach.
+    pub pairs: usize,
+    pub failures: Vec<SavedFailure>,
+}
+
+/// Searches until the time has passed, or a run has failed. If the last search in this directory
+/// was given the same time and has not used it up, this one uses only the rest.
+///
+/// # Errors
+/// If the corpus cannot be read or written.
+pub fn search(
+    directory: &CorpusDirectory,
+    options: &SearchOptions,
+    progress: &(dyn Fn(SearchProgress<'_>) + Sync),
+) -> Result<SearchReport, CorpusError> {
+    let corpus = directory.read_corpus(&|warning| progress(SearchProgress::Status(warning)))?;
+    let earlier = directory.read_totals()?;
+    let unfinished = directory.read_unfinished()?;
+    let unfinished = unfinished.filter(|time| time.total_millis == options.millis);
+    // With the same seed, a search that continues must not draw the same scenarios again.
+    let random = RandomStream::new(options.seed, &format!("search {}", earlier.sum().runs));
+    let search = GuidedSearch {
+        directory,
+        options,
+        progress,
+        id: rt::random(),
+        began: rt::now(),
+        earlier_millis: unfinished.map_or(0, |time| time.used_millis),
+        earlier,
+        state: Mutex::new(SearchState {
+            corpus,
+            generator: Generator::new(random),
+            totals: Totals::default(),
+            charged_millis: [0; Technique::ALL.len()],
+            next_status: rt::now(),
+            is_stopped: false,
+            error: None,
+        }),
+    };
+    std::thread::scope(|scope| {
+        for thread in 1..=options.threads {
+            let search = &search;
+            scope.spawn(move || search.work(thread));
+        }
+    });
+
+    let SearchState { corpus, error, .. } = search.state.into_inner();
+    error.map_or(Ok(()), Err)?;
+    Ok(SearchReport {
+        totals: directory.read_totals()?,
+        scenarios: corpus.len(),
+        pairs: corpus.pairs(),
+        failures: directory.read_failures()?,
+    })
+}
+
+/// What the threads of a search share.
+struct GuidedSearch<'a> {
+    directory: &'a CorpusDirectory,
+    options: &'a SearchOptions,
+    progress: &'a (dyn Fn(SearchProgress<'_>) + Sync),
+    /// The name of this search's totals in the directory.
+    id: u64,
+    began: rt::Instant,
+    /// The time that was used before an interruption.
+    earlier_millis: u64,
+    /// The totals of the earlier searches in the directory.
+    earlier: Totals,
+    state: Mutex<SearchState>,
+}
+
+/// The part of a search that changes.
+struct SearchState {
+    corpus: Corpus,
+    generator: Generator,
+    totals: Totals,
+    /// The CPU time of each technique, with an estimate for its runs that have not ended.
+    charged_millis: [u64; Technique::ALL.len()],
+    next_status: rt::Instant,
+    is_stopped: bool,
+    error: Option<CorpusError>,
+}
+
+impl GuidedSearch<'_> {
+    /// The loop of one thread. An error stops all threads.
+    fn work(&self, thread: usize) {
+        while let Some((technique, scenario)) = self.next_run() {
+            let result = self.directory.begin_run(thread, &scenario).and_then(|()| {
+                let run = in_fresh_thread(&scenario, Capture::default());
+                self.record(technique, &scenario, &run)
+            });
+            if let Err(error) = result {
+                self.state.lock().error.get_or_insert(error);
+            }
+        }
+    }
+
+    /// Returns what to run next, or `None` if the search is over.
+    fn next_run(&self) -> Option<(Technique, Scenario)> {
+        let mut state = self.state.lock();
+        if state.is_stopped || state.error.is_some() || self.options.millis == 0 {
+            return None;
+        }
+        if rt::now() >= state.next_status {
+            state.next_status = rt::now().after(STATUS_INTERVAL);
+            (self.progress)(SearchProgress::Status(&self.format_status(&state)));
+        }
+        let technique = *self.options.techniques.iter().min_by_key(|technique| {
+            let after_run = state.charged_millis[**technique as usize] + technique.usual_millis();
+            after_run / technique.share()
+        })?;
+        state.charged_millis[technique as usize] += technique.usual_millis();
+        Some((technique, Scenario { bug: self.options.bug, ..state.make_scenario(technique) }))
+    }
+
+    /// Counts a run, and saves its scenario if it has failed or has reached something new.
+    fn record(
+        &self,
+        technique: Technique,
+        scenario: &Scenario,
+        run: &Run,
+    ) -> Result<(), CorpusError> {
+        let Run { cpu_millis, bug_reached, .. } = *run;
+        let mut effort = Effort { runs: 1, cpu_millis, bug_reached, ..Effort::default() };
+        let coverage = Coverage::of(scenario, &run.marks.visits, cpu_millis);
+        let mut state = self.state.lock();
+
+        // A failed scenario is not varied, because that would only find the same bug again.
+        let mut failure = None;
+        if let Some(violation) = run.violations.first() {
+            let line = format!("{}: {}", violation.invariant, violation.found.replace('\n', " "));
+            failure = Some(self.directory.save_failure(scenario, line)?);
+            effort.failures = 1;
+            state.is_stopped |= !self.options.keep_going;
+        } else {
+            let gain = state.corpus.offer(scenario.clone(), coverage.clone());
+            effort.new_features = gain.new_features;
+            if gain.is_kept {
+                self.directory.keep(scenario, &coverage)?;
+            }
+        }
+
+        let charged = &mut state.charged_millis[technique as usize];
+        *charged = *charged + cpu_millis - technique.usual_millis();
+        state.totals.techniques.entry(technique.name().to_owned()).or_default().add(&effort);
+        state.totals.marks.add(&run.marks.counts);
+        let time = self.time_used();
+        state.is_stopped |= time.used_millis >= time.total_millis;
+        self.directory.save_progress(self.id, &state.totals, time)?;
+        if let Some(failure) = &failure {
+            (self.progress)(SearchProgress::Failed(failure));
+        }
+        Ok(())
+    }
+
+    fn time_used(&self) -> TimeUsed {
+        let millis = rt::now().since(self.began).as_millis() as u64;
+        let used_millis = self.earlier_millis.saturating_add(millis);
+        TimeUsed { total_millis: self.options.millis, used_millis }
+    }
+
+    fn format_status(&self, state: &SearchState) -> String {
+        let mut totals = self.earlier.clone();
+        totals.add(&state.totals);
+        let Effort { runs, failures, .. } = totals.sum();
+        format!(
+            "{} of {} s: runs={runs} failed={failures} kept={} pairs={}; {}",
+            self.time_used().used_millis / 1_000,
+            self.options.millis / 1_000,
+            state.corpus.len(),
+            state.corpus.pairs(),
+            totals.marks.summary()
+        )
+    }
+}
+
+impl SearchState {
+    /// Makes a scenario that a file can express. While the corpus is empty, the techniques that
+    /// need it draw small scenarios.
+    fn make_scenario(&mut self, technique: Technique) -> Scenario {
+        let has_parent = matches!(technique, Technique::Branch | Technique::Vary);
+        let parent = has_parent.then(|| self.corpus.choose()).flatten();
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let scenario = match (technique, parent.clone().filter(|_| attempts <= ATTEMPTS_MAX)) {
+                (Technique::Ordinary, _) => self.generator.ordinary(),
+                (Technique::Branch, Some((parent, mark))) => self.generator.branch(parent, &mark),
+                (_, Some((parent, _))) => self.generator.vary(parent),
+                (_, None) => self.generator.small(),
+            };
+            if (technique == Technique::Ordinary || variation::is_reasonable(&scenario))
+                && let Ok(file) = ScenarioFile::read(&scenario.to_string())
+            {
+                return Scenario::drawn(scenario.seed, &file);
+            }
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! What a run has reached, in the form that the corpus stores and the search compares.
+//!
+//! A *feature* is a mark, a kind of fault, a workload, or a pair of marks or faults of which the
+//! second came shortly after the first. Bugs hide where two rare things overlap, which two marks in
+//! one run would not show, since they may be a minute apart.
+use crate::scenario::Scenario;
+use crate::world::marks::Visit;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Two marks are a pair if the second follows within so many virtual milliseconds.
+const PAIR_MILLIS: u64 = 200;
+
+/// The features of one run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Coverage {
+    /// The CPU time of the run.
+    pub(super) cpu_millis: u64,
+    pub(super) reached: Vec<Reached>,
+}
+
+/// A mark, a kind of fault or a workload of a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Reached {
+    pub(super) name: String,
+    pub(super) times: u64,
+    /// The moment of the first visit, in milliseconds since the beginning of the fault phase.
+    pub(super) millis: u64,
+    /// The number of the process that made this visit, or 0 for a fault or a workload.
+    pub(super) process: u16,
+    /// The second halves of its pairs, as positions in [`Coverage::reached`].
+    pub(super) followers: BTreeSet<usize>,
+}
+
+impl Coverage {
+    /// Collects the features of a run of `scenario`.
+    pub(super) fn of(scenario: &Scenario, visits: &[Visit], cpu_millis: u64) -> Self {
+        let marks = visits.iter().map(|one| (one.millis, one.name.to_owned(), one.process.0));
+        let faults =
+            scenario.plan.iter().map(|step| (step.at, format!("fault {}", step.fault.name), 0));
+        let mut timeline: Vec<(u64, String, u16)> = marks.chain(faults).collect();
+        timeline.sort_by_key(|(millis, ..)| *millis);
+
+        let mut reached: Vec<Reached> = Vec::new();
+        // This has the last moment of each position in `reached`, as long as it can begin a pair.
+        let mut recent: BTreeMap<usize, u64> = BTreeMap::new();
+        for (millis, name, process) in timeline {
+            let position = reached.iter().position(|one| one.name == name).unwrap_or_else(|| {
+                reached.push(Reached { name, millis, process, ..Reached::default() });
+                reached.len() - 1
+            });
+            reached[position].times += 1;
+            recent.retain(|earlier, last| *earlier != position && millis - *last <= PAIR_MILLIS);
+            for earlier in recent.keys() {
+                reached[*earlier].followers.insert(position);
+            }
+            recent.insert(position, millis);
+        }
+
+        for group in &scenario.client_groups {
+            let name = format!("workload {}", group.workload);
+            reached.push(Reached { name, times: 1, ..Reached::default() });
+        }
+        Self { cpu_millis, reached }
+    }
+
+    /// Whether each pair names a position that exists. A damaged file may not.
+    pub(super) fn is_consistent(&self) -> bool {
+        let mut followers = self.reached.iter().flat_map(|one| &one.followers);
+        followers.all(|position| *position < self.reached.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ScenarioFile;
+    use crate::world::trace::Node;
+
+    #[test]
+    fn a_pair_is_close_in_time_and_has_an_order() {
+        let file = ScenarioFile::read("clients 1 jobs\nat 1100ms for 1s stop m1").expect("valid");
+        let visits = [("a", 10), ("b", 20), ("c", 900), ("a", 1_000)].map(|(name, millis)| Visit {
+            name,
+            millis,
+            process: Node(1),
+        });
+        let reached = Coverage::of(&Scenario::drawn(1, &file), &visits, 1).reached;
+        let found: Vec<(&str, u64, Vec<usize>)> = reached
+            .iter()
+            .map(|one| (&*one.name, one.times, one.followers.iter().copied().collect()))
+            .collect();
+        let expected = [
+            ("a", 2, vec![1, 3]),
+            ("b", 1, vec![]),
+            ("c", 1, vec![0, 3]),
+            ("fault stop", 1, vec![]),
+            ("workload jobs", 1, vec![]),
+        ];
+        assert_eq!(found, expected);
+    }
+}

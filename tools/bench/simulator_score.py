@@ -1,0 +1,289 @@
+#!/usr/bin/env python3
+"""Measures how much CPU time the simulator needs to find each injected bug, without a scenario or
+a hint. Writes a table and a plot. After an interruption, the same command measures only the rest.
+docs/internals/search.md explains the score."""
+
+import argparse
+import concurrent.futures
+import hashlib
+import json
+import math
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import chart
+
+ROOT = Path(__file__).resolve().parents[2]
+SEARCHES = {"seeds": "independent seeds", "guided": "guided search"}
+COLOURS = {"seeds": "#cc6d1a", "guided": "#2f81f7"}
+# The kernel ends a search when this script dies, also by kill -9.
+DIES_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"]
+
+
+class ScoreError(Exception):
+    """The score cannot be measured. The text says what to do."""
+
+
+def parse_arguments():
+    parser = argparse.ArgumentParser(description=__doc__)
+    add = parser.add_argument
+    add("rutter", type=Path, help="a program that was built with injected bugs")
+    add("--corpus", type=Path, required=True, help="is filled first, if it has had less time")
+    add("--corpus-seconds", type=int, default=3600, help="CPU time for the corpus (3600)")
+    add("--limit", type=int, default=300, help="CPU seconds for each bug (300)")
+    add("--bugs", nargs="*", default=[], help="only these bugs")
+    add("--searches", nargs="*", choices=SEARCHES, default=[], help="only these searches")
+    add("--techniques", help="only these techniques of the guided search")
+    add("--seed", type=int, default=1, help="the first seed of each search (1)")
+    add("--jobs", type=int, default=len(os.sched_getaffinity(0)), help="bugs at the same time")
+    add("--page", type=Path, default=ROOT / "docs/internals/score.md", help="the page to write")
+    add("--output", choices=["text", "json"], default="text")
+    options = parser.parse_args()
+    if min(options.limit, options.jobs) < 1:
+        parser.error("--limit and --jobs must be at least 1")
+    return options
+
+
+def all_bugs():
+    source = (ROOT / "lib/model/src/injected_bugs.rs").read_text()
+    return re.findall(r'^    \w+ "([a-z0-9-]+)"$', source, re.MULTILINE)
+
+
+def simulate(options, *arguments):
+    return [*DIES_WITH_PARENT, str(options.rutter), "simulate", *map(str, arguments)]
+
+
+def efforts(corpus):
+    """The accounts of all techniques of all searches in a corpus."""
+    totals = [json.loads(path.read_text()) for path in corpus.glob("searches/*.json")]
+    return [effort for one in totals for effort in one["techniques"].values()]
+
+
+def fill_corpus(options):
+    """Searches without a bug until the corpus has had its CPU time, and returns that."""
+    while True:
+        seconds = sum(effort["cpu_millis"] for effort in efforts(options.corpus)) // 1000
+        rest = (options.corpus_seconds - seconds) // options.jobs
+        if rest < 1:
+            return seconds
+        print(f"making the corpus: {seconds} of {options.corpus_seconds} CPU s", file=sys.stderr)
+        flags = ["--search", f"{rest}s", "--corpus", options.corpus, "--threads", options.jobs]
+        if subprocess.run(simulate(options, *flags), stdout=sys.stderr).returncode != 0:
+            raise ScoreError("the search has failed without an injected bug; fix that first")
+
+
+def run_until(command, pattern, limit):
+    """Runs a command until a line of its output matches, or it has used `limit` CPU seconds.
+    Returns the match or None, the CPU seconds, and the output."""
+    limited = ["prlimit", "--core=0", f"--cpu={limit}:{limit + 10}", *command]
+    output, match = "", None
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
+    with subprocess.Popen(limited, **pipes) as process:
+        for line in process.stdout:
+            output += line
+            if match := re.match(pattern, line):
+                # `process.kill` could collect the process, and its CPU time would be lost.
+                os.kill(process.pid, signal.SIGKILL)
+                break
+        _, status, usage = os.wait4(process.pid, 0)
+    if not match and os.waitstatus_to_exitcode(status) != -signal.SIGXCPU:
+        last_line = output.strip().rpartition("\n")[2]
+        raise ScoreError(f"`{' '.join(command[3:])}` has ended early: {last_line}")
+    return match, round(usage.ru_utime + usage.ru_stime, 1), output
+
+
+def measure(options, search, bug):
+    """Runs one search for one bug, on one core."""
+    common = ["--inject", bug, "--threads", 1, "--seed", options.seed]
+    with tempfile.TemporaryDirectory() as folder:
+        folder = Path(folder)
+        if search == "seeds":
+            scenario = folder / "plain.txt"
+            scenario.write_text("rare-branches none\n")
+            command = simulate(options, *common, "--scenario", scenario, "--runs", 1_000_000)
+            match, seconds, output = run_until(command, r"seed \d+ violated (.*)", options.limit)
+            counts = [int(count) for count in re.findall(r"bug-reached=(\d+)", output)]
+            runs, reached = len(counts), sum(counts)
+            seed = options.seed + runs - 1
+        else:
+            # What this search learns must not help the next one.
+            (folder / "searches").mkdir()
+            if (options.corpus / "scenarios").exists():
+                shutil.copytree(options.corpus / "scenarios", folder / "scenarios")
+            common += ["--techniques", options.techniques] if options.techniques else []
+            command = simulate(options, *common, "--search", "24h", "--corpus", folder)
+            match, seconds, _ = run_until(command, r"violated (.*)", options.limit)
+            runs = sum(effort["runs"] for effort in efforts(folder))
+            reached = sum(effort["bug_reached"] for effort in efforts(folder))
+            if match:
+                scenario = next(folder.glob("failures/*.txt"))
+                seed = re.match(r"# seed (\d+)", scenario.read_text())[1]
+
+        result = {"seconds": seconds, "runs": runs}
+        if not match:
+            reason = f"reached {reached} times, but no invariant saw harm"
+            return result | {"missed": reason if reached else "its code was never reached"}
+
+        # A violation counts only if the bug has caused it.
+        saved = options.corpus.with_name(f"{options.corpus.name}-found") / f"{search}-{bug}.txt"
+        saved.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(scenario, saved)
+        again = simulate(options, "--scenario", saved, "--runs", 1, "--seed", seed)
+        if subprocess.run(again, capture_output=True).returncode != 0:
+            print(f"this fails without a bug: {' '.join(again[3:])}", file=sys.stderr)
+            return result | {"missed": "a run failed that also fails without the bug"}
+        return result | {"invariant": re.search(r"\w+", match[1])[0]}
+
+
+def found_times(results):
+    """{bug: CPU seconds} for the bugs that one search has found."""
+    return {bug: one["seconds"] for bug, one in results.items() if "invariant" in one}
+
+
+def describe(result):
+    if not result:
+        return "not measured"
+    if "missed" in result:
+        return f"**missed** in {result['seconds']:.0f} s: {result['missed']}"
+    return f"{result['seconds']:.1f} s, {result['invariant']}"
+
+
+def summarize(score):
+    """Returns the totals as a list of sentences."""
+    lines = []
+    for search, title in SEARCHES.items():
+        found, measured = len(found_times(score[search])), len(score[search])
+        lines.append(f"{title.capitalize()}: {found} of {measured} measured bugs were found.")
+    seeds, guided = (found_times(score[search]) for search in SEARCHES)
+    if both := seeds.keys() & guided.keys():
+        before, after = (sum(times[bug] for bug in both) for times in (seeds, guided))
+        lines.append(
+            f"The {len(both)} bugs that both have found took {before:.0f} s and {after:.0f} s, "
+            f"which is {after / before:.0%}."
+        )
+    return lines
+
+
+def draw(score, limit):
+    """Plots the share of the bugs that each search has found within a time."""
+    left, right, top, bottom = 60, chart.WIDTH - 30, 40, 300
+
+    def x(seconds):
+        return left + (right - left) * min(1, math.log(max(seconds, 1)) / math.log(limit + 1))
+
+    def y(share):
+        return bottom - (bottom - top) * share
+
+    shapes = [chart.text(right, bottom + 42, "CPU seconds for one bug", "end")]
+    for share in (0, 0.25, 0.5, 0.75, 1):
+        shapes.append(chart.rectangle(left, y(share), right - left, 1, chart.GREY, 0.3))
+        shapes.append(chart.text(left - 8, y(share) + 4, f"{share:.0%}", "end"))
+    for seconds in (tick for tick in (1, 3, 10, 30, 100, 300, 1000) if tick <= limit):
+        shapes.append(chart.text(x(seconds), bottom + 20, str(seconds), "middle"))
+    for position, (search, title) in enumerate(SEARCHES.items()):
+        colour = COLOURS[search]
+        shapes.append(chart.text(left + 260 * position, 20, f"found by {title}", colour=colour))
+        times = enumerate(sorted(found_times(score[search]).values()), 1)
+        steps = [f"H{x(time):.0f}V{y(count / len(score[search])):.0f}" for count, time in times]
+        path = "\n".join([f"M{left} {bottom}", *steps, f"H{right}"])
+        shapes.append(f'<path d="{path}" fill="none" stroke="{colour}" stroke-width="2"/>')
+    return chart.document(bottom + 55, shapes)
+
+
+def save(options, score):
+    """Writes the results, and from them the page and its plot."""
+    plot = options.page.with_suffix(".svg")
+    lines = [
+        "# The simulator's score",
+        "",
+        "`make simulate-score` writes this page. It has the CPU time until each injected bug",
+        "violated an invariant. [The search](search.md#the-score) explains how to read it.",
+        "",
+        *(f"- {line}" for line in summarize(score)),
+        "",
+        f"![The share of the bugs that was found within a time]({plot.name})",
+        "",
+        f"| bug | {' | '.join(SEARCHES.values())} |",
+        "|---|---|---|",
+    ]
+    for bug in all_bugs():
+        lines.append(f"| {bug} | {' | '.join(describe(score[one].get(bug)) for one in SEARCHES)} |")
+    lines += ["", "| search | bugs | measured with |", "|---|---|---|"]
+    for search, title in SEARCHES.items():
+        setups = [result["setup"] for result in score[search].values()]
+        lines += [f"| {title} | {setups.count(one)} | {one} |" for one in sorted(set(setups))]
+
+    unfinished = options.page.with_suffix(".new")
+    unfinished.write_text(json.dumps(score, indent=1, sort_keys=True) + "\n")
+    unfinished.replace(options.page.with_suffix(".json"))
+    options.page.write_text("\n".join(lines) + "\n")
+    plot.write_text(draw(score, options.limit))
+
+
+def load(options):
+    """Returns the earlier results as {search: {bug: result}}, without bugs that were removed."""
+    path = options.page.with_suffix(".json")
+    try:
+        saved = json.loads(path.read_text()) if path.exists() else {}
+    except ValueError as error:
+        raise ScoreError(f"{path} is damaged: {error}; restore or remove it") from error
+    bugs = all_bugs()
+    return {
+        search: {bug: result for bug, result in saved.get(search, {}).items() if bug in bugs}
+        for search in SEARCHES
+    }
+
+
+def measure_search(options, search, score):
+    """Measures each bug that has no result from this program with these settings."""
+    program = hashlib.sha256(options.rutter.read_bytes()).hexdigest()[:8]
+    setup = f"program {program}, seed {options.seed}, {options.limit} s"
+    if search == "guided":
+        setup += f", a corpus of {fill_corpus(options)} s"
+        setup += f", only {options.techniques}" if options.techniques else ""
+    results = score[search]
+    wanted = options.bugs or all_bugs()
+    missing = [bug for bug in wanted if results.get(bug, {}).get("setup") != setup]
+    print(f"{search}: {len(missing)} of {len(wanted)} bugs are left to measure", file=sys.stderr)
+
+    pool = concurrent.futures.ThreadPoolExecutor(options.jobs)
+    bugs = {pool.submit(measure, options, search, bug): bug for bug in missing}
+    try:
+        for number, future in enumerate(concurrent.futures.as_completed(bugs), 1):
+            bug = bugs[future]
+            results[bug] = future.result() | {"setup": setup}
+            save(options, score)
+            print(f"{number} of {len(missing)}: {bug}: {describe(results[bug])}", file=sys.stderr)
+    finally:
+        pool.shutdown(wait=False, cancel_futures=True)
+
+
+def main():
+    options = parse_arguments()
+    if unknown := sorted(set(options.bugs) - set(all_bugs())):
+        raise ScoreError(f"there is no bug {unknown[0]}; docs/internals/simulation.md lists them")
+    trial = simulate(options, "--inject", all_bugs()[-1], "--print")
+    if subprocess.run(trial, capture_output=True).returncode != 0:
+        raise ScoreError(f"{options.rutter} lacks the injected bugs; let `make` build the program")
+
+    score = load(options)
+    save(options, score)
+    for search in options.searches or SEARCHES:
+        measure_search(options, search, score)
+    summary = "\n".join([*summarize(score), f"The table is in {options.page}."])
+    print(json.dumps(score) if options.output == "json" else summary)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (ScoreError, OSError) as error:
+        sys.exit(f"simulate-score: {error}")
+    except KeyboardInterrupt:
+        sys.exit("simulate-score: interrupted; the same command continues")
