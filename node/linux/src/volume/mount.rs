@@ -150,8 +150,8 @@ pub(super) fn unmount_below(dir: &Path) -> Result<(), VolumeError> {
     Ok(())
 }
 
-/// Keeps the unmounts within this mount, at any depth, from reaching its peers.
-fn stop_propagation(mount_point: &Path) -> Result<(), SystemError> {
+/// Keeps the mounts and unmounts within this mount, at any depth, from reaching its peers.
+pub(super) fn stop_propagation(mount_point: &Path) -> Result<(), SystemError> {
     let none = None::<&str>;
     match mount(none, mount_point, none, MsFlags::MS_SLAVE | MsFlags::MS_REC, none) {
         Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),

@@ -1,11 +1,11 @@
 //! Creates the mount points of volumes that lie inside a read-only volume, where the runtime cannot
 //! create them (kubelet: `MakeNestedMountpoints`).
-use super::atomic_writer;
 use super::subpath::{self, PointKind};
+use super::{atomic_writer, mount};
 use crate::context::Context as _;
 use crate::limits::VOLUME_DEPTH_MAX;
 use node::pod::spec::Volume;
-use node::runtime::Mount;
+use node::runtime::{Mount, Propagation};
 use node::volume::{SubPathError, VolumeError};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -35,6 +35,24 @@ pub(super) fn make_mount_points(mounts: &[MountedVolume<'_>]) -> Result<(), Volu
             volume: outer.volume.name.clone(),
             source,
         })?;
+        isolate_earlier_mount(outer, path)?;
+    }
+    Ok(())
+}
+
+/// A CRI runtime lets a mount within a `Bidirectional` volume reach the host, where it outlives its
+/// container. The next container mounts on top of it. That would propagate to the inner volume's
+/// source, and stay there after the pod's end. So this stops the earlier mount's propagation.
+///
+/// Within a host path, the mount may be the machine's own, which must not be changed.
+fn isolate_earlier_mount(outer: &MountedVolume<'_>, path: &Path) -> Result<(), VolumeError> {
+    if outer.mount.propagation != Propagation::Bidirectional || outer.volume.host_path.is_some() {
+        return Ok(());
+    }
+    let source = &outer.mount.source;
+    let mount_point = source.canonicalize().at(source)?.join(path);
+    if mount::is_listed(&mount_point)? {
+        mount::stop_propagation(&mount_point)?;
     }
     Ok(())
 }

@@ -555,6 +555,35 @@ fn unmounting_stacked_copies_of_a_tree_leaves_the_machines_own_mounts() {
 }
 
 #[test]
+fn restarts_with_a_host_path_in_a_bidirectional_volume_leave_no_mount_on_the_host() {
+    if !require(&[Need::Mounts]) {
+        return;
+    }
+    let fixture = Fixture::new();
+    let host = fixture.dir.path().join("host");
+    std::fs::create_dir_all(host.join("data")).expect("made");
+    mount::share(&host).expect("shared");
+    let volumes = json!([
+        {"name": "outer", "emptyDir": {}},
+        {"name": "inner", "hostPath": {"path": host.join("data")}},
+    ]);
+    let mounts = json!([
+        {"name": "outer", "mountPath": "/outer", "mountPropagation": "Bidirectional"},
+        {"name": "inner", "mountPath": "/outer/inner"},
+    ]);
+    let pod = pod(volumes, mounts, json!({}));
+    fixture.volumes.make(&pod, &Sources::default()).expect("made");
+    for _ in 0..3 {
+        let mounts = fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]).expect("mounts");
+        // This is what reaches the host when a CRI runtime starts the container.
+        bind_tree(&mounts[1].source, &mounts[0].source.join("inner"));
+    }
+
+    fixture.volumes.remove("u1").expect("removed");
+    assert_eq!(mount::below(&host.join("data")).expect("listed"), []);
+}
+
+#[test]
 fn a_mount_in_a_volume_is_reported_and_its_files_are_neither_changed_nor_removed() {
     if !require(&[Need::Mounts]) {
         return;
