@@ -100,7 +100,8 @@ impl KubernetesEvent<'_> {
         let event = match &old {
             Some(old) => {
                 let mut value = old.value();
-                value["count"] = value["count"].as_i64().unwrap_or(1).saturating_add(1).into();
+                let count = value["count"].as_i64().unwrap_or(1).saturating_add(1);
+                value["count"] = count.min(i32::MAX.into()).into();
                 value["lastTimestamp"] = now.rfc3339().into();
                 value
             }

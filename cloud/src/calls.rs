@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use model::backoff::doubling;
+use model::injected_bugs::{Bug, injected};
 use model::object::Object;
 use model::object::key::Key;
 use std::collections::{BTreeMap, BTreeSet};
@@ -192,7 +193,10 @@ impl Calls {
 
     fn count(&mut self, Finished { call, ended, result, .. }: &Finished) {
         let subject = call.subject();
-        self.busy.remove(&subject);
+        let is_throttled = matches!(result, Err(CallError::Cloud(CloudError::Throttled(_))));
+        if !(is_throttled && injected(Bug::ThrottledCallNotRepeated)) {
+            self.busy.remove(&subject);
+        }
         match result {
             Ok(_) => {
                 self.failed.remove(&(subject, call.deletes()));

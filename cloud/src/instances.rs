@@ -175,6 +175,7 @@ impl Instances {
             (uid, self.absent_since.get(&uid).copied().unwrap_or(now))
         };
         self.absent_since = absent.map(since).collect();
+        model::mark!("list-lacks-a-machine", if !self.absent_since.is_empty());
         let is_long = |since: rt::Instant| {
             began >= since.after(2 * CLOUD_LIST_AGE_MAX) || injected(Bug::OneListTrusted)
         };
@@ -223,7 +224,10 @@ impl Instances {
         self.draining.iter().filter(|_| !injected(Bug::DrainSkipped)).flat_map(move |node| {
             let pods = drain::occupants(view, node)
                 .filter(move |pod| pod.facet.deleting.is_none() && may_evict(&self.nodes[node]));
-            pods.map(|pod| Call::Evict { node: node.to_string(), pod: pod.clone() })
+            pods.map(|pod| {
+                model::mark!("drain-evicts-pod");
+                Call::Evict { node: node.to_string(), pod: pod.clone() }
+            })
         })
     }
 

@@ -182,8 +182,10 @@ impl LoadBalancers {
             self.services.get(*uid).is_none_or(|one| !one.is_claimed && !is_wanted(one))
                 && !injected(Bug::LeftLoadBalancersKept)
         };
-        let delete = |uid: &String| Call::DeleteLoadBalancer { service: None, uid: uid.clone() };
-        calls.extend(self.existing.keys().filter(is_left).map(delete));
+        for uid in self.existing.keys().filter(is_left) {
+            model::mark!("load-balancer-outlived-its-service");
+            calls.push(Call::DeleteLoadBalancer { service: None, uid: uid.clone() });
+        }
     }
 }
 

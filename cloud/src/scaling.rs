@@ -249,6 +249,7 @@ impl Scaler {
                 **size < groups[*name].nodes_max || injected(Bug::GroupLimitIgnored)
             };
             let mut order: Vec<_> = sizes.iter().filter(is_below_limit).collect();
+            model::mark!("all-node-groups-at-their-limit", if order.is_empty());
             order.sort_by_key(|(_, size)| **size);
             let found = order.into_iter().find_map(|(group, _)| {
                 // Each Node takes a revision, so no name is used twice.

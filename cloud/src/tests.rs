@@ -535,3 +535,23 @@ fn a_service_keeps_its_finalizer_until_its_load_balancer_is_deleted() {
     assert!(value["metadata"]["finalizers"].is_null());
     assert!(value["status"]["loadBalancer"]["ingress"].is_null());
 }
+
+#[test]
+fn the_drain_of_a_lost_node_ends_thirty_seconds_after_the_grace_period_of_its_pod() {
+    let _marks = model::marks::ExpectedMarks::new(&["drain-waits-for-pod-of-lost-node"]);
+    let mut leader = Leader::with_added_node();
+    leader.scale(10);
+    let mut evicted = pod("p", "a-1", "100m");
+    evicted["metadata"]["deletionTimestamp"] = Millis(40_000).rfc3339().into();
+    leader.put("pods", evicted);
+    let mut lost = leader.node("a-1");
+    lost["status"]["conditions"] = json!([{"type": "Ready", "status": "Unknown"}]);
+    leader.put("nodes", lost);
+
+    for (seconds, drained) in [(69, None), (70, Some("true"))] {
+        leader.seconds = seconds;
+        leader.run_controllers();
+        let node = leader.node("a-1");
+        assert_eq!(node["metadata"]["annotations"][DRAINED_ANNOTATION].as_str(), drained);
+    }
+}

@@ -130,10 +130,19 @@ async fn rounds(
             for sender in asked {
                 sender.send(index.clone()).ignore_error("the read may have timed out");
             }
+            index
         });
         // Between regions, the wait for an earlier round would double the time of a read.
-        if rt::timeout(READ_ROUND_INTERVAL_MAX, &mut answering).await.is_none() {
+        let answered = rt::timeout(READ_ROUND_INTERVAL_MAX, &mut answering).await;
+        let Some(index) = answered else {
             rt::spawn("read round", answering);
+            continue;
+        };
+        if !queue.is_empty() && injected(Bug::ReadJoinsRunningRound) {
+            // An error only means that no more reads wait.
+            while let Ok(late) = queue.try_recv() {
+                late.send(index.clone()).ignore_error("the read may have timed out");
+            }
         }
     }
 }

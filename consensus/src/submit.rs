@@ -101,8 +101,9 @@ struct QueuedCommands {
     commands: Vec<Command>,
     bytes: usize,
     proposer: Proposer,
-    /// Another member forwarded the commands. They are not forwarded a second time.
-    forwarded: bool,
+    /// When the commands arrived, if another member has forwarded them. They are not forwarded a
+    /// second time.
+    forwarded_at: Option<rt::Instant>,
     result: oneshot::Sender<ProposalResult>,
 }
 
@@ -114,7 +115,11 @@ impl QueuedCommands {
     }
 
     /// Why member `me` can neither propose nor forward these commands under `lead`.
-    fn refusal(&self, me: u64, lead: Leadership) -> Option<&'static str> {
+    fn refusal(&self, me: u64, lead: Leadership, now: rt::Instant) -> Option<&'static str> {
+        // The member that has forwarded them has given up, but cannot say so if it is cut off.
+        if self.forwarded_at.is_some_and(|arrival| now.since(arrival) > FORWARD_WAIT_MAX) {
+            return Some("the commands have waited too long for the leader");
+        }
         if self.proposer.has_lost_term(lead) {
             return Some("this member no longer leads in that term");
         }
@@ -122,7 +127,7 @@ impl QueuedCommands {
             _ if lead.here => None,
             None => Some("there is no leader"),
             Some(leader) if leader == me => Some("the leader is not ready yet"),
-            Some(_) => self.forwarded.then_some("this member is not the leader"),
+            Some(_) => self.forwarded_at.map(|_| "this member is not the leader"),
         }
     }
 }
@@ -246,9 +251,9 @@ impl Submitter {
             // Make one attempt. The outcome may arrive before the leader's answer, or although that
             // answer is lost, so the two are awaited together.
             if lead.leader.is_some() {
-                // `false` says that no other member has forwarded these commands, so this member
+                // `None` says that no other member has forwarded these commands, so this member
                 // may still forward them to the leader.
-                let result = self.enqueue(stored.clone(), bytes, proposer, false);
+                let result = self.enqueue(stored.clone(), bytes, proposer, None);
                 let outcome = (&mut waiter.outcome).map(Progress::Outcome);
                 let result = rt::race(outcome, result.map(Progress::Proposal));
                 match rt::timeout(deadline.since(rt::now()), result).await {
@@ -318,7 +323,7 @@ impl Submitter {
         if bytes > COMMAND_BYTES_MAX {
             return ProposalResult::NotAccepted(format!("a batch cannot have {bytes} bytes"));
         }
-        self.enqueue(commands, bytes, proposer, true).await
+        self.enqueue(commands, bytes, proposer, Some(rt::now())).await
     }
 
     /// Passes commands to the submit task, and returns the result of that one attempt. A full queue
@@ -328,10 +333,10 @@ impl Submitter {
         commands: Vec<Command>,
         bytes: usize,
         proposer: Proposer,
-        forwarded: bool,
+        forwarded_at: Option<rt::Instant>,
     ) -> BoxFuture<'static, ProposalResult> {
         let (result, receiver) = oneshot::channel();
-        let group = QueuedCommands { commands, bytes, proposer, forwarded, result };
+        let group = QueuedCommands { commands, bytes, proposer, forwarded_at, result };
         match self.queue.try_send(group) {
             Err(mpsc::error::TrySendError::Full(_)) => {
                 futures::future::ready(ProposalResult::NotAccepted(format!(
@@ -490,13 +495,18 @@ impl Batcher {
         let mut batch = Vec::new();
         let mut bytes = 0;
         let mut commands = 0;
+        let now = rt::now();
         while let Some(group) = self.taken.pop_front().or_else(|| self.queue.try_recv().ok()) {
             // Its caller has given up. On a leader that was cut off, that may have been hours ago.
             if group.result.is_closed() && !injected(Bug::TimedOutCommandSent) {
+                model::mark!("abandoned-command-dropped");
                 continue;
             }
-            if let Some(error) = group.refusal(self.me, lead) {
-                model::mark!("forwarded-command-reached-non-leader", if group.forwarded);
+            if let Some(error) = group.refusal(self.me, lead, now) {
+                model::mark!(
+                    "forwarded-command-reached-non-leader",
+                    if group.forwarded_at.is_some() && !lead.here
+                );
                 notify(vec![group.result], &ProposalResult::NotAccepted(error.into()));
                 continue;
             }
@@ -630,5 +640,25 @@ fn notify(callers: Vec<oneshot::Sender<ProposalResult>>, result: &ProposalResult
         caller
             .send(result.clone())
             .ignore_error("the caller may have received its outcome already");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_leader_refuses_forwarded_commands_whose_sender_has_given_up() {
+        let arrival = rt::Instant(0);
+        let group = QueuedCommands {
+            commands: Vec::new(),
+            bytes: 0,
+            proposer: Proposer::AnyLeader,
+            forwarded_at: Some(arrival),
+            result: oneshot::channel().0,
+        };
+        let lead = Leadership { term: 1, leader: Some(1), here: true };
+        assert_eq!(group.refusal(1, lead, arrival.after(FORWARD_WAIT_MAX)), None);
+        assert!(group.refusal(1, lead, arrival.after(FORWARD_WAIT_MAX * 2)).is_some());
     }
 }

@@ -229,8 +229,9 @@ async fn removed(member: &Member) {
     eventually_async("the member learns of its removal", status).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_removed_member_learns_of_its_removal_and_stops_serving() -> Test {
+    let _marks = model::marks::ExpectedMarks::new(&["member-learned-of-its-removal"]);
     let network = Network::default();
     let (members, disks) = network.three().await;
     done(&members[0].submit(put(1, "a", "x", Condition::Absent)).await?);

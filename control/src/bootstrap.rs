@@ -166,7 +166,9 @@ impl ClusterBootstrap {
         let members = self.member.members();
         // Raft still sends heartbeats to a member whose removal is not committed.
         serving.retain(|id| {
-            members.iter().any(|entry| entry.info.id == *id) || injected(Bug::RemovedMemberListed)
+            let is_member = members.iter().any(|entry| entry.info.id == *id);
+            model::mark!("removed-member-still-answers", if !is_member);
+            is_member || injected(Bug::RemovedMemberListed)
         });
 
         // 2. Resolve the members' addresses, because an endpoint needs an IP address and a real

@@ -24,6 +24,8 @@ mod ready_keys;
 mod reviews;
 mod slow_lanes;
 mod standby_cache;
+#[cfg(test)]
+mod tests;
 pub mod timings;
 mod work_queue;
 

@@ -327,6 +327,7 @@ impl Nodes {
         // 2. Catch up with the cluster, or send the node to another member. The node's revision and
         //    certificate can be judged only on a current view. Here and below, a future is boxed if
         //    each session would otherwise keep its memory.
+        model::mark!("node-is-ahead-of-member", if seen > self.member.view().revision().0);
         if !Box::pin(self.can_welcome(generation)).await {
             model::mark!("node-redirected-to-other-member");
             return self.redirect(session, sender).await;

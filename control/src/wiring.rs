@@ -358,7 +358,11 @@ async fn found_cluster(
 ) -> Result<(), ControlError> {
     member.bootstrap().await.map_err(|error| ControlError::Log(error.into()))?;
     crate::format::found(member).await?;
-    if identity.entered {
+    // A recovery from a log that is damaged in its first entries has lost even the ranges.
+    let view = member.view();
+    let has_lost_ranges = view.cluster().generation > 0
+        && api::cluster_network::ClusterNetwork::read_if_founded(&*view).is_none();
+    if identity.entered && !has_lost_ranges {
         return Ok(());
     }
     crate::bootstrap::network::found(member, &addresses.network).await

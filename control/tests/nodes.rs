@@ -1,5 +1,7 @@
 //! In-memory node sessions with a standalone member: handshake, updates, reports, streams, liveness
 //! and misbehaving nodes.
+use apiserver::encryption::Keys;
+use apiserver::encryption::key::EncryptionKey;
 use apiserver::interfaces::metrics_source::MetricsSource as _;
 use apiserver::interfaces::nodes::Nodes as _;
 use consensus::Member;
@@ -575,4 +577,41 @@ async fn a_node_reports_the_usage_of_its_own_pods_only() {
     let samples = nodes.samples(&subjects).await.expect("the member leads");
     assert_eq!(samples.iter().map(Option::is_some).collect::<Vec<_>>(), [true, false, false]);
     assert_eq!(member.view().revision(), revision);
+}
+
+#[tokio::test]
+async fn a_secret_that_was_left_out_is_sent_when_its_key_has_arrived() {
+    let _marks = model::marks::ExpectedMarks::new(&["node-feed-restarted-for-new-key"]);
+    let member = Member::standalone();
+    let keys = Keys::default();
+    let nodes = running(Nodes::new(member.clone(), "m1", None).opening(keys.clone()));
+    let encryption_key = EncryptionKey::generate();
+    let key = ObjectKey::new("secrets", "ns", "password");
+    let secret = json!({
+        "apiVersion": "v1", "kind": "Secret",
+        "metadata": {"namespace": "ns", "name": "password"}, "data": {"a": "YQ=="},
+    });
+    let plain = api::kinds::body("secrets", &secret).expect("a body");
+    let change = Change::Put(encryption_key.seal(&key, &plain).expect("it is small"));
+    write(&member, Write { key, condition: Condition::Absent, change }).await;
+    let mut reader = pod("reader", "n1");
+    reader["spec"]["containers"][0]["envFrom"] = json!([{"secretRef": {"name": "password"}}]);
+    put(&member, "pods", reader).await;
+
+    let mut agent = Agent::connect(&nodes, "n1", 0).await;
+    agent.receive_all(&["welcome full=true"]).await;
+    // The feed waits this long for the key, and then goes on without the Secret.
+    rt::sleep(control::limits::REQUEST_TIMEOUT).await;
+    agent.receive_all(&["set pods reader", "through"]).await;
+
+    keys.set([std::sync::Arc::new(encryption_key)]);
+    // Any change wakes the feed before its timer does.
+    agent.send(FromNode::Register { object: node_object("n1") }).await;
+    assert!(agent.receive().await.starts_with("welcome"));
+    loop {
+        match agent.receive().await.as_str() {
+            "set secrets password" => break,
+            other => assert_ne!(other, "through", "the Secret is still left out"),
+        }
+    }
 }

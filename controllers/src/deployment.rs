@@ -14,6 +14,7 @@ mod rollout;
 mod status;
 
 use crate::framework::controller::Controller;
+use crate::framework::fields::saturated;
 use crate::framework::namespaces;
 use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::{
@@ -304,7 +305,10 @@ impl DeploymentSync<'_> {
             return Ok(None);
         }
         if collisions > 0 {
-            Deployment::FIELD.status().collision_count().set(&mut self.value, collisions);
+            Deployment::FIELD
+                .status()
+                .collision_count()
+                .set(&mut self.value, saturated(collisions));
         }
 
         // The set starts with as many replicas as the strategy allows beside the old sets.
@@ -378,7 +382,8 @@ impl DeploymentSync<'_> {
         let wake_at = put_status(&mut value, self.limits, counts, &newest, (self.view, self.now));
         let terminating =
             self.sets.iter().filter_map(|set| set.replica_set().status().terminating_replicas());
-        Deployment::FIELD.status().terminating_replicas().set(&mut value, terminating.sum::<i64>());
+        let terminating = saturated(terminating.sum::<i64>());
+        Deployment::FIELD.status().terminating_replicas().set(&mut value, terminating);
         let sets = new.into_iter().chain(0..self.sets.len()).map(|at| &self.sets[at].value);
         status::put_replica_failure(&mut value, sets, self.now);
         self.writes.extend(replace(self.object, &value)?);
@@ -403,7 +408,7 @@ impl DeploymentSync<'_> {
     fn write_set(&mut self, at: usize, newest: bool, resize: bool) -> Result<(), ObjectError> {
         let set = &mut self.sets[at];
         let was = set.replica_set().spec().replicas().unwrap_or(1);
-        let wanted = set.numbers.wanted;
+        let wanted = i64::from(saturated(set.numbers.wanted));
         if wanted != was {
             ReplicaSet::FIELD.spec().replicas().set(&mut set.value, wanted);
             bump_generation(&mut set.value);

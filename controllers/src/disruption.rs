@@ -10,6 +10,7 @@ mod scale;
 use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::events;
+use crate::framework::fields::saturated;
 use crate::framework::objects::ObjectError;
 use crate::framework::pods::{PodSummary, is_minor_update};
 use crate::framework::selectors::{has_labels, selected};
@@ -242,7 +243,7 @@ impl BudgetSync<'_> {
 
     /// Writes the counts into the status, with the condition that follows from them.
     fn count(&self, value: &mut Value, disrupted: &DisruptedPods, counts: [i64; 4]) {
-        let [healthy, desired, expected, allowed] = counts;
+        let [healthy, desired, expected, allowed] = counts.map(saturated);
         let status = PodDisruptionBudget::FIELD.status();
         status.current_healthy().set(value, healthy);
         status.desired_healthy().set(value, desired);

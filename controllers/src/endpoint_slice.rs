@@ -26,14 +26,16 @@ use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
 use model::object::{Object, raw};
-use model::watch_event::WatchEvent;
+use model::watch_event::{EventType, WatchEvent};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
 const SERVICE_LABEL: &str = "kubernetes.io/service-name";
+const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 const MANAGER_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGER: &str = "endpointslice-controller.k8s.io";
 /// Capacity for an endpoint, so that it is usually allocated once.
@@ -61,18 +63,33 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 
             // A pod with new labels must also leave the Services that selected its old labels.
             let relabeled = states().find(|pod| pod.facet.labels != object.facet.labels);
-            let mut keys = BTreeSet::new();
-            for pod in [object].into_iter().chain(relabeled) {
-                for service in view.list_selecting(Service::RESOURCE, pod) {
-                    if has_labels(pod, SELECTOR.of(service).as_bytes()) && has_selector(service) {
-                        keys.insert(service.key.clone());
-                    }
-                }
-            }
-            keys.into_iter().collect()
+            services_of([object].into_iter().chain(relabeled), view)
+        }
+        // Each endpoint has the zone of its node.
+        Node::RESOURCE if changes_zone(event) => {
+            services_of(view.list_by_field(Pod::RESOURCE, "spec.nodeName", &object.key.name), view)
         }
         _ => Vec::new(),
     }
+}
+
+/// Whether a Node gets another zone, or comes or goes with one.
+fn changes_zone(event: &WatchEvent) -> bool {
+    let other = event.before.as_ref().filter(|_| event.event_type == EventType::Modified);
+    event.object.facet.label(ZONE_LABEL) != other.and_then(|node| node.facet.label(ZONE_LABEL))
+}
+
+/// Returns the Services that select any of these pods.
+fn services_of<'a>(pods: impl Iterator<Item = &'a Arc<Object>>, view: &View) -> Vec<Key> {
+    let mut keys = BTreeSet::new();
+    for pod in pods {
+        for service in view.list_selecting(Service::RESOURCE, pod) {
+            if has_labels(pod, SELECTOR.of(service).as_bytes()) && has_selector(service) {
+                keys.insert(service.key.clone());
+            }
+        }
+    }
+    keys.into_iter().collect()
 }
 
 /// Whether two states of a pod have the same IP address, host name and named ports.
@@ -304,7 +321,7 @@ impl<'a> SliceSync<'a> {
         out.extend_from_slice(b"},");
 
         let node = self.context.view.get(Node::RESOURCE, "", pod.node);
-        let zone = node.and_then(|node| node.facet.label("topology.kubernetes.io/zone"));
+        let zone = node.and_then(|node| node.facet.label(ZONE_LABEL));
         if let Some(hints) = self.hints(pod.node, zone) {
             push_json(&mut out, r#""hints":"#, hints);
             out.push(b',');

@@ -58,6 +58,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let has_new_policy = is_finalizing(object)
         && before.and_then(policy) != policy(object)
         && !(before.is_some_and(is_finalizing) && injected(Bug::DeletionPolicyChangeMissed));
+    model::mark!("deletion-policy-changed", if has_new_policy && before.is_some_and(is_finalizing));
     if deleted || has_new_policy {
         keys.extend(view.list_by_owner(object.uid).map(|dependent| dependent.key.clone()));
     }

@@ -13,6 +13,7 @@ use api::kinds::core::pod::conditions::mark_disrupted;
 use api::typed::PodPhase;
 use api::typed::core_v1::{Node, Pod};
 use model::decision::Decision;
+use model::injected_bugs::{Bug, injected};
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Millis;
@@ -67,6 +68,11 @@ pub(crate) fn out_of_service(node: &Object) -> bool {
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
+        Node::RESOURCE
+            if event.event_type == EventType::Deleted && injected(Bug::DeletedNodeKeepsPods) =>
+        {
+            Vec::new()
+        }
         Node::RESOURCE if event.event_type == EventType::Deleted || out_of_service(object) => view
             .list_by_field(Pod::RESOURCE, "spec.nodeName", &object.key.name)
             .map(|pod| pod.key.clone())

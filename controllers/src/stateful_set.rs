@@ -349,6 +349,7 @@ impl<'a> StatefulSetSync<'a> {
 
             // A terminating pod may still run, so it keeps its name until its node removes it.
             if pod.object.facet.deleting.is_some() {
+                model::mark!("stateful-pod-waits-for-its-predecessor");
                 if injected(Bug::PodRecreatedEarly) {
                     self.put(Some(remove(&pod.object)));
                 }
@@ -563,8 +564,8 @@ impl<'a> StatefulSetSync<'a> {
         for (ordinal, pod) in condemned {
             let may_delete = !self.ordered
                 || self.healthy(&pod)
-                || pod.finished()
-                || lowest_unhealthy == Some(ordinal);
+                || lowest_unhealthy == Some(ordinal)
+                || (pod.finished() && !injected(Bug::FinishedPodsBlockScaleDown));
             if may_delete && pod.object.facet.deleting.is_none() {
                 self.delete(&pod)?;
             }

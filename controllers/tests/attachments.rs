@@ -209,3 +209,27 @@ fn a_mounted_volume_stays_with_its_node_when_its_driver_stops_attaching() {
     add_pod(&mut cluster, "beside", &nodes[0], "data");
     assert_eq!(attached_nodes(&cluster), [nodes[0].clone(), nodes[0].clone()]);
 }
+
+#[test]
+fn a_volume_that_is_wanted_during_its_detachment_is_attached_anew_afterwards() {
+    let _marks = model::marks::ExpectedMarks::new(&["volume-wanted-again-while-detaching"]);
+    let (mut cluster, nodes) = cluster("ReadWriteOnce");
+    add_pod(&mut cluster, "old", &nodes[0], "data");
+    let name = attachment(&cluster);
+    change(&mut cluster, ATTACHMENTS, &name, |attachment| {
+        attachment["status"]["attached"] = true.into();
+        let finalizers = attachment["metadata"]["finalizers"].as_array_mut().expect("a list");
+        finalizers.push("attacher/x".into());
+    });
+    change(&mut cluster, "pods", "old", |pod| pod["status"]["phase"] = "Succeeded".into());
+
+    // The attachment still says `attached`, but the node must not mount the volume.
+    add_pod(&mut cluster, "new", &nodes[0], "data");
+    let node = cluster.get("nodes", "", &nodes[0]).expect("the Node");
+    assert!(node["status"]["volumesAttached"].is_null(), "{node}");
+
+    let key = Key::new(ATTACHMENTS, "", &name);
+    cluster.submit(vec![Write { key, condition: Condition::Exists, change: Change::Delete }], "");
+    cluster.run_controllers();
+    assert_eq!(attached_nodes(&cluster), nodes[..1]);
+}

@@ -1,5 +1,5 @@
 //! Tests of templates that the API server accepts, but whose objects it would refuse.
-use crate::cluster::jobs::job;
+use crate::cluster::jobs::{JOBS, current_job, end_all, job, started};
 use crate::cluster::{Cluster, condition, daemon_set, deployment, pod, replica_set, stateful_set};
 use api::unstructured::{items, set, text};
 use serde_json::{Value, json};
@@ -191,4 +191,29 @@ fn a_pod_with_a_forged_address_is_no_endpoint_and_does_not_stop_the_others() {
     let endpoints = cluster.get("endpoints", "default", "web").expect("the Endpoints");
     let listed = items(&endpoints["subsets"][0], "/addresses").iter();
     assert_eq!(listed.map(|address| &address["ip"]).collect::<Vec<_>>(), ["10.244.0.7"]);
+}
+
+#[test]
+fn a_forged_count_stays_at_the_limit_of_its_type() {
+    for (field, phase) in [("failed", "Failed"), ("succeeded", "Succeeded")] {
+        let mut cluster = started(json!({}));
+        cluster.update(JOBS, "default", "w", |job| job["status"][field] = i32::MAX.into());
+        end_all(&mut cluster, phase);
+        let status = &current_job(&cluster)["status"];
+        assert_eq!((&status[field], &status["active"]), (&json!(i32::MAX), &Value::Null));
+    }
+}
+
+#[test]
+fn no_internal_write_has_a_number_that_its_field_cannot_hold() {
+    let cluster = started(json!({"activeDeadlineSeconds": 1_i64 << 40}));
+    let view = cluster.view();
+    let stored = view.get(JOBS, "default", "w").expect("the Job");
+    let with_failures = |count: i64| {
+        let mut job = stored.value();
+        job["status"]["failed"] = count.into();
+        api::writes::update(stored, &job).map(drop).map_err(|error| error.to_string())
+    };
+    assert_eq!(with_failures((1 << 31) - 1), Ok(()));
+    assert!(with_failures(1 << 31).is_err_and(|error| error.contains("int32")));
 }

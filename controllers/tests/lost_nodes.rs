@@ -116,6 +116,7 @@ fn tolerations_begin_anew_after_all_nodes_were_lost() {
 
 #[test]
 fn tolerations_begin_anew_when_the_members_return() {
+    let _marks = model::marks::ExpectedMarks::new(&["taint-eviction-postponed-by-new-leader"]);
     let mut cluster = cluster_with_lost_pod();
     assert_eq!(tainted_after(&mut cluster, 20), 1);
     let view = cluster.view();
@@ -171,4 +172,24 @@ fn a_heartbeat_causes_no_pass_over_all_nodes() {
     });
     let decided = cluster.run_only(|controller| controller == "node_lifecycle");
     assert_eq!(decided.iter().map(|key| &*key.name).collect::<Vec<_>>(), ["n2"]);
+}
+
+/// The node's key may be decided before the key that removes the taints of all nodes.
+#[test]
+fn an_overdue_pod_stays_if_the_last_ready_node_has_just_been_lost() {
+    let _marks = model::marks::ExpectedMarks::new(&["taint-eviction-paused-with-all-nodes-lost"]);
+    let mut cluster = cluster_with_lost_pod();
+    assert_eq!(tainted_after(&mut cluster, 20), 1);
+    let controller = controllers::all().iter().find(|found| found.name == "node_lifecycle");
+    let controller = controller.expect("it exists");
+    let key = Key::new("nodes", "", "n1");
+    let now = cluster.now() + Duration::from_secs(600);
+    assert_eq!(controller.decision(Context::at(&cluster.view(), now), &key).commands.len(), 1);
+
+    cluster.update("nodes", "", "n2", |node| {
+        node["status"]["conditions"] = json!([{"type": "Ready", "status": "Unknown"}]);
+    });
+    let paused = controller.decision(Context::at(&cluster.view(), now), &key);
+    assert!(paused.commands.is_empty(), "{paused:?}");
+    assert!(paused.wake_at.is_some_and(|time| time > now), "{paused:?}");
 }

@@ -158,3 +158,18 @@ fn hints_follow_the_traffic_distribution() {
         assert_eq!(endpoints(&cluster)[0]["hints"], hints);
     }
 }
+
+#[test]
+fn an_endpoint_follows_the_zone_of_its_node() {
+    let mut cluster = Cluster::new(1);
+    cluster.create("services", service("web", json!([{"port": 80, "targetPort": 80}])));
+    cluster.create(SETS, replica_set("web", 1));
+    cluster.settle();
+    for zone in ["x", "y"] {
+        cluster.update("nodes", "", "n1", |node| {
+            node["metadata"]["labels"]["topology.kubernetes.io/zone"] = zone.into();
+        });
+        cluster.settle();
+        assert_eq!(endpoints(&cluster)[0]["zone"], zone);
+    }
+}

@@ -377,6 +377,7 @@ fn a_pod_with_a_zero_grace_period_still_waits_for_its_node() {
 
 #[test]
 fn a_failed_pod_is_recreated() {
+    let _marks = model::marks::ExpectedMarks::new(&["ended-stateful-pod-replaced"]);
     let mut cluster = converged(|_| {});
     cluster.settle();
     let old = uid(&cluster, "db-1");

@@ -439,3 +439,19 @@ fn the_class_of_k3s_is_served_unless_local_path_provisioner_is_installed() {
     storage.0.select_part("storage", "off");
     assert!(storage.0.get(CLASSES, "", "local-path").is_some(), "the user's class stays");
 }
+
+#[test]
+fn a_pending_claim_forgets_a_selected_node_that_was_deleted() {
+    let _marks = model::marks::ExpectedMarks::new(&["selected-node-of-claim-deleted"]);
+    let mut storage = Storage::new();
+    storage.class("csi", "csi.example");
+    storage.claim("a", json!({"storageClassName": "csi"}));
+    storage.delete("nodes", "n1");
+
+    // The scheduler may have selected n1 on a view from before the deletion.
+    for (selected, kept) in [("n1", None), ("n2", Some("n2"))] {
+        storage.set(CLAIMS, "a", &["metadata", "annotations", SELECTED_NODE], selected);
+        let claim = storage.0.get(CLAIMS, "default", "a").expect("the claim exists");
+        assert_eq!(claim["metadata"]["annotations"][SELECTED_NODE].as_str(), kept);
+    }
+}

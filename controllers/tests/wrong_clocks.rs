@@ -53,6 +53,19 @@ fn the_deadline_the_backoff_and_the_ttl_of_a_job_end() {
 }
 
 #[test]
+fn a_job_that_has_started_in_the_future_completes_and_is_removed() {
+    let mut cluster = started(json!({"ttlSecondsAfterFinished": 50}));
+    cluster.set_time_back(YEAR);
+    end_all(&mut cluster, "Succeeded");
+    let job = current_job(&cluster);
+    assert_eq!(condition(&job, "Complete").0, "True");
+    assert_eq!(job["status"]["completionTime"], job["status"]["startTime"]);
+
+    cluster.advance(52);
+    assert!(cluster.list(JOBS, "default").is_empty());
+}
+
+#[test]
 fn a_ready_pod_becomes_available() {
     let mut cluster = Cluster::new(1);
     let mut set = replica_set("web", 1);

@@ -20,6 +20,7 @@ use api::kinds::scheduling::pod_group;
 use api::typed::core_v1::{PersistentVolumeClaim, Pod, PodCondition, PodSchedulingGate, PodStatus};
 use api::typed::{ConditionStatus, PodPhase};
 use excerpt::Excerpt;
+use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
 use model::object::{Object, raw};
 use model::revision::Millis;
@@ -87,7 +88,9 @@ impl PodInfo {
     pub(crate) fn read(object: &Arc<Object>, templates: &mut Templates) -> Option<Self> {
         let node = node_name(object).map(Id::of_text);
         let terminating = object.facet.deleting.is_some();
-        if is_finished(object) || node.is_none() && terminating {
+        if is_finished(object)
+            || terminating && (node.is_none() || injected(Bug::TerminatingPodsNotCounted))
+        {
             return None;
         }
         let excerpt = Excerpt::of(object);

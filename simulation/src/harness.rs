@@ -347,7 +347,15 @@ impl Harness {
     /// Runs a new `rutter record` on the client `node`.
     pub(crate) fn restart_recorder(&self, node: Node) {
         let harness = self.clone();
-        self.recording.restart(node, Arc::new(move |node| harness.api_client(node)));
+        // Its start needs several answers in a row, so a load balancer must have dropped a member
+        // that is gone for ever.
+        let client = move |node| {
+            let mut apis = harness.apis();
+            let lost = harness.lock().lost.map(|(member, _)| api(member).to_string());
+            apis.retain(|address| Some(address) != lost.as_ref());
+            ApiClient::new(&harness.addresses, node, &apis, &harness.api_calls)
+        };
+        self.recording.restart(node, Arc::new(client));
     }
 
     /// Runs the ingress program in the proxy's containers from now on.
@@ -739,8 +747,8 @@ impl Harness {
         }
     }
 
-    /// Returns the coverage counters of disk faults.
-    pub(crate) fn disk_counters(&self) -> BTreeMap<&'static str, u64> {
+    /// Returns the coverage counters of what faults have caused, such as damage on disks.
+    pub(crate) fn fault_counters(&self) -> BTreeMap<&'static str, u64> {
         let mut counters = self.lock().outcomes.clone();
         for name in ["bits flipped in history", "shared disks freed"] {
             counters.entry(name).or_insert(0);

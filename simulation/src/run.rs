@@ -94,8 +94,6 @@ pub struct Run {
     /// The number of polls and timers.
     pub steps: u64,
     pub faults: u64,
-    /// Messages delivered and lost.
-    pub messages: (u64, u64),
     /// The last log lines of each process, if they were captured.
     pub lines: Vec<(Node, Vec<String>)>,
     /// Coverage counters.
@@ -122,7 +120,6 @@ impl Run {
             time: stuck.time,
             steps: 0,
             faults: 0,
-            messages: (0, 0),
             lines: Vec::new(),
             coverage: BTreeMap::new(),
             disks: BTreeMap::new(),
@@ -157,10 +154,9 @@ pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
     }
     let harness = Harness::new(&world, scenario);
     let marks = MarkRecorder::start(&world, scenario.rare_branches.clone());
-    let ((mut evidence, steps, messages), lines) =
-        log_capture::capture(&world, capture.records, || {
-            run_world(&world, &harness, scenario, &marks)
-        });
+    let ((mut evidence, steps), lines) = log_capture::capture(&world, capture.records, || {
+        run_world(&world, &harness, scenario, &marks)
+    });
     let marks = marks.finish();
     let bug_reached = injected_bugs::times_reached();
     let disks = if capture.disks { harness.disks() } else { BTreeMap::new() };
@@ -178,7 +174,7 @@ pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
     // The tasks and the world refer to each other. Dropping the tasks breaks the reference cycle.
     world.enter(|| world.clear());
     let mut coverage = counters::count(scenario, &evidence, time);
-    coverage.extend(harness.disk_counters());
+    coverage.extend(harness.fault_counters());
     harness.forget_processes();
     violations.extend(expectations::check(&scenario.expected, &coverage));
     let faults = scenario.plan.len() as u64;
@@ -189,7 +185,6 @@ pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
         time,
         steps,
         faults,
-        messages,
         lines,
         coverage,
         disks,
@@ -205,15 +200,15 @@ fn thread_cpu_millis() -> u64 {
     (usage.user_time() + usage.system_time()).num_milliseconds().unsigned_abs()
 }
 
-/// Drives the executor until the run's phases are over. Returns the evidence, the number of steps,
-/// and the numbers of delivered and lost messages. A run that ends in a livelock or exceeds its
-/// time still returns its evidence, so that the invariants can report it.
+/// Drives the executor until the run's phases are over. Returns the evidence and the number of
+/// steps. A run that ends in a livelock or exceeds its time still returns its evidence, so that the
+/// invariants can report it.
 fn run_world(
     world: &World,
     harness: &Harness,
     scenario: &Scenario,
     marks: &MarkRecorder,
-) -> (Evidence, u64, (u64, u64)) {
+) -> (Evidence, u64) {
     let watches = ApiWatches::default();
     let counts = Counts::default();
     let over = Arc::new(AtomicBool::new(false));
@@ -315,7 +310,7 @@ fn run_world(
         unanswered: count(&counts.unanswered),
         ..Evidence::default()
     };
-    (evidence, steps, harness.network.counts())
+    (evidence, steps)
 }
 
 /// Leads the cluster through the phases of a run: forming, faults, recovery and rest. No phase

@@ -22,7 +22,7 @@ use crate::scenario::Scenario;
 use crate::scenario::file::ScenarioFile;
 use crate::sweep::in_fresh_thread;
 use crate::world::random::RandomStream;
-use corpus::Corpus;
+use corpus::{Corpus, Descendant};
 use coverage::Coverage;
 use directory::TimeUsed;
 pub use directory::{CorpusDirectory, CorpusError, SavedFailure};
@@ -156,10 +156,11 @@ struct SearchState {
 impl GuidedSearch<'_> {
     /// The loop of one thread. An error stops all threads.
     fn work(&self, thread: usize) {
-        while let Some((technique, scenario)) = self.next_run() {
-            let result = self.directory.begin_run(thread, &scenario).and_then(|()| {
-                let run = in_fresh_thread(&scenario, Capture::default());
-                self.record(technique, &scenario, &run)
+        while let Some((technique, next)) = self.next_run() {
+            let result = self.directory.begin_run(thread, &next.scenario).and_then(|()| {
+                let run = in_fresh_thread(&next.scenario, Capture::default());
+                self.record(technique, &next, &run)?;
+                self.directory.end_run(thread)
             });
             if let Err(error) = result {
                 self.state.lock().error.get_or_insert(error);
@@ -168,7 +169,7 @@ impl GuidedSearch<'_> {
     }
 
     /// Returns what to run next, or `None` if the search is over.
-    fn next_run(&self) -> Option<(Technique, Scenario)> {
+    fn next_run(&self) -> Option<(Technique, Descendant)> {
         let mut state = self.state.lock();
         if state.is_stopped || state.error.is_some() || self.options.millis == 0 {
             return None;
@@ -177,24 +178,31 @@ impl GuidedSearch<'_> {
             state.next_status = rt::now().after(STATUS_INTERVAL);
             (self.progress)(SearchProgress::Status(&self.format_status(&state)));
         }
-        let technique = *self.options.techniques.iter().min_by_key(|technique| {
-            let after_run = state.charged_millis[**technique as usize] + technique.usual_millis();
+        let mut techniques = self.options.techniques.clone();
+        techniques.sort_by_key(|technique| {
+            let after_run = state.charged_millis[*technique as usize] + technique.usual_millis();
             after_run / technique.share()
-        })?;
+        });
+        let (technique, mut next) = techniques
+            .into_iter()
+            .find_map(|technique| Some((technique, state.make_scenario(technique)?)))?;
         state.charged_millis[technique as usize] += technique.usual_millis();
-        Some((technique, Scenario { bug: self.options.bug, ..state.make_scenario(technique) }))
+        next.scenario.bug = self.options.bug;
+        Some((technique, next))
     }
 
     /// Counts a run, and saves its scenario if it has failed or has reached something new.
     fn record(
         &self,
         technique: Technique,
-        scenario: &Scenario,
+        Descendant { scenario, family }: &Descendant,
         run: &Run,
     ) -> Result<(), CorpusError> {
         let Run { cpu_millis, bug_reached, .. } = *run;
         let mut effort = Effort { runs: 1, cpu_millis, bug_reached, ..Effort::default() };
-        let coverage = Coverage::of(scenario, &run.marks.visits, cpu_millis);
+        let mut coverage = Coverage::of(scenario, &run.marks.visits, cpu_millis);
+        coverage.family = *family;
+        coverage.add_outcomes(&run.evidence);
         let mut state = self.state.lock();
 
         // A failed scenario is not varied, because that would only find the same bug again.
@@ -207,7 +215,8 @@ impl GuidedSearch<'_> {
         } else {
             let gain = state.corpus.offer(scenario.clone(), coverage.clone());
             effort.new_features = gain.new_features;
-            if gain.is_kept {
+            // What a run has reached with a bug would mislead a later search without it.
+            if gain.is_kept && scenario.bug.is_none() {
                 self.directory.keep(scenario, &coverage)?;
             }
         }
@@ -248,23 +257,32 @@ impl GuidedSearch<'_> {
 
 impl SearchState {
     /// Makes a scenario that a file can express. While the corpus is empty, the techniques that
-    /// need it draw small scenarios.
-    fn make_scenario(&mut self, technique: Technique) -> Scenario {
+    /// vary it draw small scenarios. Returns `None` if nothing is left to replay.
+    fn make_scenario(&mut self, technique: Technique) -> Option<Descendant> {
         let has_parent = matches!(technique, Technique::Branch | Technique::Vary);
         let parent = has_parent.then(|| self.corpus.choose()).flatten();
         let mut attempts = 0;
         loop {
             attempts += 1;
-            let scenario = match (technique, parent.clone().filter(|_| attempts <= ATTEMPTS_MAX)) {
+            let parent = parent.as_ref().filter(|_| attempts <= ATTEMPTS_MAX);
+            let scenario = match (technique, parent.cloned()) {
+                (Technique::Replay, _) => return self.corpus.choose_replay(),
                 (Technique::Ordinary, _) => self.generator.ordinary(),
-                (Technique::Branch, Some((parent, mark))) => self.generator.branch(parent, &mark),
-                (_, Some((parent, _))) => self.generator.vary(parent),
+                (Technique::Branch, Some((parent, mark))) => {
+                    self.generator.branch(parent.scenario, &mark)
+                }
+                (_, Some((parent, _))) => self.generator.vary(parent.scenario),
                 (_, None) => self.generator.small(),
             };
             if (technique == Technique::Ordinary || variation::is_reasonable(&scenario))
+                && parent.is_none_or(|(parent, _)| parent.scenario != scenario)
                 && let Ok(file) = ScenarioFile::read(&scenario.to_string())
             {
-                return Scenario::drawn(scenario.seed, &file);
+                let family = parent.map_or(scenario.seed, |(parent, _)| parent.family);
+                return Some(Descendant {
+                    scenario: Scenario::drawn(scenario.seed, &file),
+                    family,
+                });
             }
         }
     }

@@ -25,6 +25,7 @@ mod log;
 mod log_size;
 mod member_equivalence;
 mod random;
+mod rare_states;
 mod search;
 mod violations;
 

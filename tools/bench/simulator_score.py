@@ -131,7 +131,8 @@ def measure(options, search, bug):
             return result | {"missed": reason if reached else "its code was never reached"}
 
         # A violation counts only if the bug has caused it.
-        saved = options.corpus.with_name(f"{options.corpus.name}-found") / f"{search}-{bug}.txt"
+        found = options.corpus.with_name(f"{options.corpus.name}-found")
+        saved = found / f"{search}-{bug}-{seed}.txt"
         saved.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(scenario, saved)
         again = simulate(options, "--scenario", saved, "--runs", 1, "--seed", seed)

@@ -122,6 +122,13 @@ fn errors_in_parts(
     changed: ChangedParts<'_>,
 ) -> Vec<Cause> {
     let mut errors = FieldErrors::default();
+    // A sum of a tenant's numbers can outgrow its field. No client in Go could then read a list
+    // that has this object.
+    if has_large_number(object)
+        && let Err(error) = schema::read_fields(kind, &mut object.clone())
+    {
+        errors.add(CauseReason::FieldValueTypeInvalid, "Invalid value", "<object>", &error);
+    }
     if changed.metadata {
         // Against empty metadata, every field counts as changed.
         let strategy = kinds::strategy(kind);
@@ -141,6 +148,16 @@ fn errors_in_parts(
         errors.causes.extend(status_errors(kind, &before, object));
     }
     errors.causes
+}
+
+/// Whether some number in `value` would not fit into a field of the type int32.
+fn has_large_number(value: &Value) -> bool {
+    match value {
+        Value::Number(number) => number.as_i64().is_none_or(|wide| i32::try_from(wide).is_err()),
+        Value::Array(items) => items.iter().any(has_large_number),
+        Value::Object(fields) => fields.values().any(has_large_number),
+        _ => false,
+    }
 }
 
 /// Validates everything but metadata and status.

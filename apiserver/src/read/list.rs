@@ -314,6 +314,7 @@ impl ContinueToken {
             Some(revision) if !injected(Bug::ListRevisionIgnored) => revision,
             _ => return Ok(request.view()),
         };
+        model::mark!("list-continued-after-a-write", if revision < request.view().revision());
         let fresh = rt::wall().0.saturating_sub(self.issued) <= CONTINUE_MILLIS_MAX;
         let view = if fresh { history::exact_view(request, revision).await? } else { None };
         view.ok_or_else(|| {

@@ -231,7 +231,9 @@ pub(super) async fn update(
             writes.push(put_new(allocation.key.clone(), &allocation.object)?);
         }
         let kept = (kinds::strategy(&request.kind).allocated_keys)(&new);
-        writes.extend(release(request, view, old).filter(|write| !kept.contains(&write.key)));
+        let is_lost =
+            |write: &Write| !kept.contains(&write.key) || injected(Bug::UpdateReleasesAllocations);
+        writes.extend(release(request, view, old).filter(is_lost));
         writes
     };
     let first_charge = writes.len();

@@ -252,3 +252,30 @@ async fn reread(
 fn result_lost() -> Status {
     Status::new(504, Reason::Timeout, "Timeout: the write happened, but its result cannot be shown")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::ServerConfig;
+    use model::command::Condition;
+    use model::object::key::Key;
+
+    /// The log remembers the revisions of an applied command, but not its objects.
+    #[tokio::test]
+    async fn a_repeated_command_returns_its_object_from_the_view() {
+        let _marks = model::marks::ExpectedMarks::new(&["write-result-read-again"]);
+        let state = ServerState::new(ServerConfig::new(consensus::Member::standalone()));
+        let key = Key::new("nodes", "", "a");
+        let node =
+            serde_json::json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "a"}});
+        let change = Change::Put(api::kinds::body("nodes", &node).expect("a body"));
+        let write = Write { key: key.clone(), condition: Condition::Absent, change };
+        let command = store::testing::command(7, vec![write]);
+        state.member().submit(command.clone()).await.expect("it is in the log");
+        let stored = state.member().view().get_key(&key).cloned().expect("it is created");
+
+        let repeated = submit_command(&state, None, command).await;
+        let Ok(Ok(objects)) = repeated else { panic!("the repeated command has failed") };
+        assert_eq!(objects, [stored]);
+    }
+}

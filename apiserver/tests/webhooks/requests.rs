@@ -275,3 +275,34 @@ async fn warnings_and_annotations_reach_the_client_and_the_audit_log() {
     assert_eq!((denied.code, warnings(&denied).len()), (400, 1));
     assert_eq!(cluster.audit_annotations()["remark.example.com/a"], "b");
 }
+
+#[tokio::test]
+async fn a_service_whose_address_is_taken_during_admission_is_reviewed_with_another() {
+    const SERVICES: &str = "/api/v1/namespaces/default/services";
+    let _marks = model::marks::ExpectedMarks::new(&["random-allocation-collided"]);
+    let cluster = Cluster::new().await;
+    let api = cluster.api.clone();
+    cluster.handle("rival", move |review| {
+        let api = api.clone();
+        Box::pin(async move {
+            let service = &review["request"]["object"];
+            // Only the first of these requests succeeds, because the name is then taken.
+            if service["metadata"]["name"] == "web" {
+                let rival = json!({"metadata": {"name": "rival"}, "spec": service["spec"]});
+                ask(&api, "POST", SERVICES, &[], rival.to_string()).await;
+            }
+            answer(&review, json!({}))
+        })
+    });
+    configure(&cluster.api, VALIDATING, "rival", json!({"rules": rules("services")})).await;
+
+    let web = json!({"metadata": {"name": "web"}, "spec": {"ports": [{"port": 80}]}});
+    let web = cluster.must("POST", SERVICES, web).await;
+    let rival = cluster.must("GET", &format!("{SERVICES}/rival"), Value::Null).await;
+    assert_ne!(web["spec"]["clusterIP"], rival["spec"]["clusterIP"]);
+
+    let calls = cluster.calls();
+    let mut reviewed = calls.iter().map(|(_, request)| &request["object"]);
+    let last = reviewed.rfind(|service| service["metadata"]["name"] == "web").expect("a review");
+    assert_eq!(last["spec"]["clusterIP"], web["spec"]["clusterIP"]);
+}

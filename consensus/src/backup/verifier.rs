@@ -115,6 +115,7 @@ impl BackupVerifier {
             return Ok(true);
         };
 
+        model::mark!("backup-file-found-damaged");
         tracing::warn!(damage, "a file of the backup is damaged; repairing it");
         // Damage seldom comes alone, so the earlier results no longer count.
         if self.integrity == Integrity::Intact {

@@ -172,3 +172,32 @@ impl Leader {
         results
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::member::Member;
+    use model::command::{Change, Condition, Write};
+    use model::object::Body;
+    use model::object::facet::Facet;
+    use model::object::key::Key;
+
+    #[tokio::test]
+    async fn a_late_cancellation_returns_the_outcome_of_the_command() {
+        let _marks = model::marks::ExpectedMarks::new(&["command-overtook-cancellation"]);
+        let leader = Member::standalone().as_leader().expect("a standalone member leads");
+        let object =
+            serde_json::json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "a"}});
+        let write = Write {
+            key: Key::new("nodes", "", "a"),
+            condition: Condition::Absent,
+            change: Change::Put(Body::new(&object, Facet::default()).expect("a body")),
+        };
+        leader.submit(store::testing::command(7, vec![write])).await.expect("it is in the log");
+        let written = leader.view().revision();
+
+        let outcome = leader.cancel(CommandId(7)).await.expect("it is in the log");
+        let expected = Outcome::Done { first: written, last: written, objects: Vec::new() };
+        assert_eq!(outcome, Some(expected));
+    }
+}

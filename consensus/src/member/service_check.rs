@@ -40,6 +40,7 @@ pub(super) async fn run(
         waiting = has_more.then(|| known.unwrap_or((applied, rt::now())));
         let is_stuck =
             waiting.is_some_and(|(_, since)| rt::now().since(since) > SUBMIT_TIMEOUT / 2);
+        model::mark!("writes-are-stuck", if is_stuck);
         service.cannot_write.store(is_stuck && !injected(Bug::StuckWritesNotReported), Relaxed);
 
         let is_disk_stalled = shared.metrics.sync_running() > SUBMIT_TIMEOUT / 2;
@@ -62,6 +63,7 @@ pub(super) async fn run(
             {
                 // With a stalled disk it falls behind at some point, although it can still read. A
                 // member that has withdrawn is about to stop.
+                model::mark!("follower-reports-stalled-disk", if is_disk_stalled);
                 let keeps_up = !is_disk_stalled || injected(Bug::StalledFollowerServes);
                 let serves = can_read && keeps_up && !service.is_withdrawn.load(Relaxed);
                 let request = Request::Serving(serves);

@@ -318,10 +318,14 @@ impl StateMachine {
         self.shared.set_members(snapshot.highest_member, members);
         self.state = snapshot.state.clone();
         self.shared.sizes.reset(&self.state.view());
+        let keeps_events = self.applied.is_some()
+            && self.snapshots.tuning.injected(Bug::SnapshotHiddenFromWatches);
         self.applied = snapshot.meta.last_log_id;
         self.membership = snapshot.meta.last_membership.clone();
         self.shared.hashes.lock().clear();
-        self.shared.hub.skip_to(self.state.view().revision());
+        if !keeps_events {
+            self.shared.hub.skip_to(self.state.view().revision());
+        }
         if let Some(history) = self.shared.history() {
             history.forget();
         }
@@ -526,6 +530,9 @@ impl RaftStateMachine<Types> for StateMachine {
                 }
             }
 
+            if model::rare_branch!("apply-delayed") {
+                rt::sleep(crate::limits::RARE_DELAY).await;
+            }
             total_bytes += bytes;
             // A change of thread costs more than a small batch. A large one would delay other
             // tasks.

@@ -27,6 +27,7 @@ impl InFlightAppends {
         let before = self.0.fetch_add(bytes, Ordering::Relaxed);
         let limit = APPEND_WAIT_MAX
             + Duration::from_millis((before + bytes) * 1_000 / APPEND_BYTES_A_SECOND_MIN);
+        model::mark!("append-timeout-doubled-by-size", if limit > 2 * APPEND_WAIT_MAX);
         let limit = if injected(Bug::AppendTimeoutFixed) { APPEND_WAIT_MAX } else { limit };
         InFlightAppend { in_flight: self.clone(), bytes, limit }
     }

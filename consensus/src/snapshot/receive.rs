@@ -85,3 +85,22 @@ impl SnapshotReceiver {
         StateSnapshot::read(&mut &*whole).map(Some).map_err(|error| error.to_string())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_transfer_replaces_an_unfinished_one_of_the_same_sender() {
+        let _marks = model::marks::ExpectedMarks::new(&["snapshot-transfer-restarted"]);
+        let receiver = SnapshotReceiver::default();
+        assert!(matches!(receiver.take(1, 0, 100, &Bytes::from_static(b"abandoned")), Ok(None)));
+
+        let snapshot = StateSnapshot { highest_member: 7, ..StateSnapshot::default() };
+        let mut bytes = Vec::new();
+        snapshot.write(&mut bytes).expect("a vector takes all bytes");
+        let total = bytes.len() as u64;
+        let received = receiver.take(1, 0, total, &Bytes::from(bytes)).expect("it is intact");
+        assert_eq!(received.map(|snapshot| snapshot.highest_member), Some(7));
+    }
+}

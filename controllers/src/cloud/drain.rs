@@ -124,6 +124,7 @@ pub fn local_volume(view: &View, node: &str) -> Option<Key> {
     let volume = view.list(PersistentVolume::RESOURCE, None).find(is_local);
     let found =
         volume.or_else(|| view.list(PersistentVolumeClaim::RESOURCE, None).find(is_awaited));
+    model::mark!("node-kept-by-local-volume", if found.is_some());
     found.map(|object| object.key.clone())
 }
 

@@ -1,6 +1,6 @@
 //! Computes a Deployment's status: replica counts and the conditions `Available` and `Progressing`.
 use super::rollout::RolloutLimits;
-use crate::framework::fields::set_nonzero;
+use crate::framework::fields::{saturated, set_nonzero};
 use crate::limits::PROGRESS_SECONDS;
 use api::kinds::conditions::{StatusCondition, find, put, touch};
 use api::typed::apps_v1::{Deployment, DeploymentCondition};
@@ -63,7 +63,7 @@ pub(crate) fn put_status(
         (status.available_replicas(), counts.available),
         (status.unavailable_replicas(), counts.wanted - counts.available),
     ] {
-        set_nonzero(field, deployment, count.max(0));
+        set_nonzero(field, deployment, saturated(count.max(0)));
     }
 
     put_available(deployment, limits, counts, now);

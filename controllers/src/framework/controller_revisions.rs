@@ -3,6 +3,7 @@
 //!
 //! Both kinds are read through the view `StatefulSet`. A DaemonSet has the same template and
 //! collision count, and no revisions in its status.
+use super::fields::saturated;
 use crate::framework::fields;
 use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::{controlled, controller_reference, orphans, with_owner};
@@ -253,7 +254,7 @@ fn new_revision(
         collisions += 1;
     };
     if collisions > 0 {
-        StatefulSet::FIELD.status().collision_count().set(value, collisions);
+        StatefulSet::FIELD.status().collision_count().set(value, saturated(collisions));
     }
 
     let reference = controller_reference(StatefulSet::API_VERSION, owner_kind.kind, owner);

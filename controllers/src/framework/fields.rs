@@ -15,3 +15,9 @@ where
 {
     field.set_or_remove(message, (number != N::default()).then_some(number));
 }
+
+/// Limits a count to what a field of the type int32 can hold. A sum needs this if a client has
+/// written one of its terms.
+pub(crate) fn saturated(count: impl TryInto<i32>) -> i32 {
+    count.try_into().unwrap_or(i32::MAX)
+}

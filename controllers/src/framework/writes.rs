@@ -51,7 +51,10 @@ pub fn create(resource: &str, value: &Value) -> Result<Write, ObjectError> {
     {
         return Ok(write);
     }
-    api::writes::create(resource, value).map_err(|error| ObjectError::of_create(new, error))
+    api::writes::create(resource, value).map_err(|error| {
+        model::mark!("controller-built-invalid-object");
+        ObjectError::of_create(new, error)
+    })
 }
 
 /// Replaces `object` with `value`. Returns `None` if nothing changes.

@@ -71,8 +71,11 @@ pub(super) fn succeed(
     set_condition(sync, MET, reason, message);
     if delete_active_pods(sync, false)? {
         set_condition(sync, "Complete", reason, message);
-        let now = sync.now.rfc3339();
-        Job::FIELD.status().completion_time().set(&mut sync.next, now);
+        // The API refuses an end before the start, which lies in the future if the time was set
+        // back.
+        let start = sync.job().status().start_time().millis();
+        let end = start.map_or(sync.now, |start| start.max(sync.now)).rfc3339();
+        Job::FIELD.status().completion_time().set(&mut sync.next, end);
         sync.record_event(false, "Completed", "Job completed");
     }
     Ok(())

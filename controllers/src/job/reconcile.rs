@@ -6,7 +6,7 @@ use super::indexes::Indexes;
 use super::pods::{JobPod, TRACKING, tracked};
 use super::spec::JobSpec;
 use crate::framework::events;
-use crate::framework::fields::set_nonzero;
+use crate::framework::fields::{saturated, set_nonzero};
 use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::{controlled, without_owners};
 use crate::framework::writes::{
@@ -275,8 +275,8 @@ impl<'a> JobSync<'a> {
         let status = Job::FIELD.status();
         let job = &mut self.next;
         set_nonzero(status.active(), job, self.active.len() + self.created);
-        set_nonzero(status.succeeded(), job, self.succeeded);
-        set_nonzero(status.failed(), job, self.failed);
+        set_nonzero(status.succeeded(), job, saturated(self.succeeded));
+        set_nonzero(status.failed(), job, saturated(self.failed));
         status.ready().set(job, ready);
         status.terminating().set(job, self.terminating.len());
         status.uncounted_terminated_pods().set(job, json!({}));

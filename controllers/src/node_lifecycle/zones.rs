@@ -66,6 +66,7 @@ pub(super) fn are_all_lost(view: &View) -> bool {
 /// timer for the other zones.
 pub(super) fn decide(view: &View, now: Millis) -> Decision {
     if are_all_lost(view) && !injected(Bug::TaintsKeptInOutage) {
+        model::mark!("all-nodes-lost");
         return remove_taints(view, now);
     }
 

@@ -162,7 +162,12 @@ impl PolicyFeed {
                 let needed = object.filter(|namespace| self.needs_namespace(namespace));
                 self.sync(PEER_NAMESPACES, &key, needed);
             } else if object.is_some() || !injected(Bug::PolicyPeerKept) {
-                self.sync(PEER_PODS, &key, object.filter(|pod| self.needs_pod(view, pod)));
+                let needed = object.filter(|pod| self.needs_pod(view, pod));
+                let has_changed = self.sync(PEER_PODS, &key, needed);
+                model::mark!(
+                    "policy-peer-removed-with-address",
+                    if has_changed && object.is_none()
+                );
             }
         }
     }

@@ -206,6 +206,26 @@ bugs! {
         "a deleted pod with a finalizer gets no final phase unless its node has reported one",
     ReferenceDroppedEarly "reference-dropped-early"
         "a node loses a ConfigMap if one step deletes its last pod and adds another that needs it",
+    ReadJoinsRunningRound "read-joins-running-round"
+        "a read takes the index of a round that began before it",
+    SnapshotHiddenFromWatches "snapshot-hidden-from-watches"
+        "watches silently skip the changes that a snapshot from the leader contains",
+    PastReadEndsLate "past-read-ends-late"
+        "a read at a revision also shows the later changes of the same log entry",
+    UpdateReleasesAllocations "update-releases-allocations"
+        "an update of a Service releases the cluster IP and the node ports that it still has",
+    FinishedPodsBlockScaleDown "finished-pods-block-scale-down"
+        "an ordered StatefulSet never scales down past two finished pods",
+    DeletedNodeKeepsPods "deleted-node-keeps-pods"
+        "the pod garbage collector misses the deletion of a Node, so its pods stay",
+    TerminatingPodsNotCounted "terminating-pods-not-counted"
+        "the scheduler gives away the resources and ports of a pod that is still terminating",
+    ThrottledCallNotRepeated "throttled-call-not-repeated"
+        "a call that the cloud has throttled counts as running for ever, and is not repeated",
+    FailedServiceUpdateLost "failed-service-update-lost"
+        "an agent's retry of a failed update of the Service rules lacks that update's changes",
+    InitNotRepeated "init-not-repeated"
+        "an agent does not repeat a completed init container in a new sandbox, so the pod hangs",
 }
 
 thread_local! {

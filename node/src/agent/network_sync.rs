@@ -40,6 +40,7 @@ use api::typed::networking_v1::ServiceCIDR;
 use futures::future::BoxFuture;
 use ipnet::IpNet;
 use model::backoff::doubling;
+use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -336,6 +337,7 @@ impl NetworkSync {
         match part {
             _ if result.is_ok() => {}
             NetworkPart::Routes => {}
+            NetworkPart::Services if injected(Bug::FailedServiceUpdateLost) => {}
             NetworkPart::Services => self.proxy.reset(),
             NetworkPart::Dns => self.names.reset(),
             NetworkPart::Policies => self.policies.record_failure(),

@@ -242,7 +242,11 @@ impl ObjectCache {
     /// full resync did not include.
     pub(crate) fn advance(&mut self, revision: u64) -> Vec<ObjectKey> {
         self.revision = if self.needs_resync { 0 } else { revision };
-        std::mem::take(&mut self.unconfirmed).into_iter().filter(|key| self.remove(key)).collect()
+        let unconfirmed = std::mem::take(&mut self.unconfirmed).into_iter();
+        let removed: Vec<ObjectKey> = unconfirmed.filter(|key| self.remove(key)).collect();
+        let is_service = |key: &ObjectKey| key.resource == Service::RESOURCE;
+        model::mark!("resync-removed-service", if removed.iter().any(is_service));
+        removed
     }
 
     /// Returns an object of any resource but Services, slices and routes.

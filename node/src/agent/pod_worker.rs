@@ -149,6 +149,7 @@ pub(super) fn request_tokens(state: &mut PodState, context: &mut NodeContext) {
 
     state.tokens.renew_if_clocks_differ(rt::wall(), now);
     for key in state.tokens.due(&pod, now) {
+        model::mark!("terminating-pod-renews-token", if pod.metadata.deletion_timestamp.is_some());
         let id = context.outbox.next_request_id();
         let message = FromNode::Token {
             id,

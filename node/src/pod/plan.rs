@@ -702,7 +702,10 @@ fn sync_container(
             let at_once = policy_restarts && (has_new_sandbox || has_new_image);
             let due = if at_once { now } else { backoff::restart_due(newest, exit, times) };
             // An init container prepares the sandbox, so it runs in a new one even after a success.
-            let again = policy_restarts || (has_new_sandbox && is_init_container(pod, container));
+            let again = policy_restarts
+                || (has_new_sandbox
+                    && is_init_container(pod, container)
+                    && !injected(Bug::InitNotRepeated));
             if again && due <= now {
                 model::mark!("container-restarted-in-new-sandbox", if has_new_sandbox);
                 let level =
@@ -805,6 +808,7 @@ fn due_now(key: &ActionKey, observed: &Observed, now: Millis, plan: &mut Plan) -
     match observed.failure(key).map(|failure| backoff::retry_due(key, failure)) {
         Some(_) if *key == ActionKey::Remove && injected(Bug::RemovalBackoffSkipped) => true,
         Some(due) if now < due => {
+            model::mark!("pod-removal-waits-for-backoff", if *key == ActionKey::Remove);
             plan.wake(due);
             false
         }

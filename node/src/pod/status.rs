@@ -223,6 +223,8 @@ pub fn is_frozen(pod: &Pod, observed: &Observed) -> bool {
 pub fn frozen(pod: &Pod) -> Value {
     let mut status = pod.status.clone();
     if !pod.spec.host_network && !injected(Bug::FinishedPodKeepsAddress) {
+        let has_address = !PodStatus::new(&status).pod_ip().is_empty();
+        model::mark!("finished-pod-lost-sandbox-with-address", if has_address);
         PodStatus::FIELD.pod_ip().remove(&mut status);
         PodStatus::FIELD.pod_ips().remove(&mut status);
     }

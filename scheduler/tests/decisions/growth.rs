@@ -119,3 +119,22 @@ fn many_unschedulable_classes_look_only_at_changed_nodes() {
     grow(&mut world, 501);
     assert_eq!(schedule(&mut world, &Value::Null, 0), CLASSES);
 }
+
+#[test]
+fn a_full_decision_leaves_the_other_pods_to_the_next_one() {
+    let _marks = model::marks::ExpectedMarks::new(&["scheduling-pass-cut-short"]);
+    let mut world = TestCluster::new();
+    grow(&mut world, BINDS_MAX);
+    let names: Vec<String> = (0..=BINDS_MAX).map(|number| format!("p{number}")).collect();
+    for name in &names {
+        world.put("pods", pod(name, "100m"));
+    }
+
+    let decision = world.decide();
+    assert_eq!(decision.wake_at.map(|time| time.0), Some(world.now));
+    world.apply(decision);
+    assert_eq!(names.iter().filter(|name| world.node_of(name).is_empty()).count(), 1);
+
+    world.settle();
+    assert!(names.iter().all(|name| !world.node_of(name).is_empty()));
+}

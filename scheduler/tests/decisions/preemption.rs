@@ -236,6 +236,7 @@ fn the_anti_affinity_of_a_nominated_pod_keeps_out_the_replacement_of_its_victim(
 
 #[test]
 fn preemptions_that_keep_failing_do_not_block_the_queue() {
+    let _marks = model::marks::ExpectedMarks::new(&["second-preemption-postponed"]);
     let mut world = cluster(&["a", "b"], [running("x", "3", 0, "a"), running("y", "3", 1, "b")]);
     for pod in [ranked("h1", "4", 9), ranked("h2", "3", 9), pod("small", "1")] {
         world.put("pods", pod);

@@ -80,6 +80,7 @@ fn a_pod_waits_for_its_claims() {
 
 #[test]
 fn one_command_binds_volume_claim_and_pod_exclusively() {
+    let _marks = model::marks::ExpectedMarks::new(&["pod-waits-for-earlier-volume-binding"]);
     let mut world = cluster(NO_PROVISIONER);
     world.put(VOLUMES, volume("v", "ReadWriteOnce"));
     world.add(CLAIMS, ["x", "y"].map(|name| claim(name, "ReadWriteOnce")));

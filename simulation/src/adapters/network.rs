@@ -35,8 +35,6 @@ struct NetworkState {
     /// Messages lost, in thousandths.
     loss: u64,
     mean: Nanos,
-    lost: u64,
-    delivered: u64,
 }
 
 enum Delivery {
@@ -58,8 +56,6 @@ impl Network {
             streams: BTreeMap::new(),
             loss: 0,
             mean,
-            lost: 0,
-            delivered: 0,
         })))
     }
 
@@ -104,13 +100,6 @@ impl Network {
         self.lock().mean = mean;
     }
 
-    /// Messages (delivered, lost) so far.
-    #[must_use]
-    pub fn counts(&self) -> (u64, u64) {
-        let state = self.lock();
-        (state.delivered, state.lost)
-    }
-
     fn lock(&self) -> MutexGuard<'_, NetworkState> {
         self.0.lock()
     }
@@ -151,9 +140,6 @@ impl Network {
             (true, false) | (false, true) => Delivery::Lost,
             (false, false) => Delivery::Arrives(delay),
         };
-        if !matches!(delivery, Delivery::Arrives(_)) {
-            state.lost += 1;
-        }
         drop(state);
         world.note_at(from, "message", u64::from(to.0), fingerprint);
         delivery
@@ -163,12 +149,10 @@ impl Network {
     /// waits while the message is held.
     pub(crate) async fn arrive(&self, from: Node, to: Node) -> bool {
         let held = {
-            let mut state = self.lock();
+            let state = self.lock();
             if state.cuts.get(&(from, to)).is_some_and(|cuts| *cuts > 0) {
-                state.lost += 1;
                 return false;
             }
-            state.delivered += 1;
             state.holds.get(&(from, to)).and_then(|end| end.checked_sub(state.world.time()))
         };
         if let Some(nanos) = held {

@@ -30,16 +30,13 @@ fn at(reference: &Reference, revision: Revision) -> View {
     reference.at(low)
 }
 
-/// Returns the commands of the longest log that changed something, in order.
+/// Returns the commands of the final log that changed something, in order.
 #[must_use]
 pub fn read(evidence: &LogEvidence) -> Vec<AppliedCommand> {
-    let Some(log) = evidence.logs.iter().max_by_key(|log| log.records.len()) else {
-        return Vec::new();
-    };
     let reference = &evidence.reference;
     let mut commands = Vec::new();
     let mut through = 0;
-    for record in &log.records {
+    for record in evidence.final_log().iter() {
         let Some(entry) = &record.entry else { continue };
         for command in &entry.commands {
             let mut outcomes = reference.commands.get(&command.id).into_iter().flatten();

@@ -8,6 +8,7 @@ use model::command::{CommandId, Entry, Outcome};
 use model::object::Object;
 use model::revision::Revision;
 use model::watch_event::{EventType, WatchEvent};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::apply::apply;
@@ -134,10 +135,28 @@ impl Reference {
 }
 
 impl LogEvidence {
-    /// Computes `reference` from the longest log.
-    pub fn fold(&mut self) {
-        if let Some(longest) = self.logs.iter().max_by_key(|log| log.records.len()) {
-            self.reference = Reference::fold(&self.begun, &longest.records);
+    /// Returns the log that the cluster has in the end. That is the longest one, which is mostly
+    /// that of all observed records. But if the members have lost an entry and committed another in
+    /// its place, their own records count.
+    #[must_use]
+    pub fn final_log(&self) -> Cow<'_, [Record]> {
+        let length = |log: &&MemberLog| log.records.len();
+        let longest = self.logs.iter().max_by_key(length).map_or(&[][..], |log| &log.records);
+        let members = self.logs.iter().filter(|log| log.member != Node::default());
+        let kept = members.max_by_key(length).map_or(&[][..], |log| &log.records);
+
+        let first_kept = kept.first().map_or(0, |record| record.index);
+        let (deleted, rest) =
+            longest.split_at(longest.partition_point(|record| record.index < first_kept));
+        // Two records with the same index and term are equal, or `log_matching` reports them.
+        if rest.iter().zip(kept).all(|(observed, kept)| observed.term == kept.term) {
+            return Cow::Borrowed(longest);
         }
+        Cow::Owned([deleted, kept].concat())
+    }
+
+    /// Computes `reference` from the final log.
+    pub fn fold(&mut self) {
+        self.reference = Reference::fold(&self.begun, &self.final_log());
     }
 }

@@ -163,6 +163,8 @@ impl FaultTarget for Harness {
 
     fn migrate(&self, agent: Node) {
         self.quic.sockets.migrate(agent);
+        let migrations = self.quic.sockets.migrations();
+        self.lock().outcomes.insert("socket migrations", migrations);
     }
 
     fn change_address(&self, node: Node) {

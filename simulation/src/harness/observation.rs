@@ -53,7 +53,7 @@ impl Harness {
     }
 
     /// Returns the periods of the write requests, or `None` if they do not bound the
-    /// times of entries. A forwarded command has no deadline, so that needs a single member.
+    /// times of entries. The network can delay a forwarded command, so that needs a single member.
     pub(crate) fn write_periods(&self) -> Option<Vec<RangeInclusive<Millis>>> {
         let mut clock_faults = faults::MOVE_CLOCKS.into_iter().chain([&faults::SUSPEND]);
         // A recovery can set the log's time ahead of the member's clock.

@@ -45,7 +45,13 @@ pub(crate) async fn observe(harness: &Harness) -> ServiceEvidence {
     let mut rates = scenario.failure_rates.without_failures();
     rates.pull_millis = rates.pull_millis.min(PULL_MILLIS_MAX);
     harness.set_failure_rates(rates);
-    rt::sleep(SERVICE_DELAY).await;
+    let service_begins = rt::now().after(SERVICE_DELAY);
+    // Only a write can show that a disk has stalled. This one may fail, and later ones must not.
+    if let Some(member) = probe.members().find(|member| probe.faults.has_stalled_disk(*member)) {
+        let through = probe.members().find(|other| probe.faults.is_healthy(*other));
+        rt::timeout(SERVICE_DELAY, probe.write_and_read(through.unwrap_or(member))).await;
+    }
+    rt::sleep_until(service_begins).await;
 
     if !probe.faults.leave_majority(scenario.size.members) {
         let error = probe.check_health_reports().await.err().map(Timed::now);

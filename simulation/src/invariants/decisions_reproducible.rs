@@ -15,12 +15,9 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
 }
 
 fn check_with(evidence: &Evidence, reconcilers: &mut [Reconciler]) -> Result<(), Counterexample> {
-    let Some(log) = evidence.members.logs.iter().max_by_key(|log| log.records.len()) else {
-        return Ok(());
-    };
     let views = &evidence.members.reference.views;
     let mut known: BTreeMap<(u64, u64, String), Vec<Vec<Write>>> = BTreeMap::new();
-    for record in &log.records {
+    for record in evidence.members.final_log().iter() {
         let Some(entry) = &record.entry else { continue };
         for command in &entry.commands {
             let Some((reconciler, key)) = origin(&command.agent, reconcilers) else { continue };

@@ -4,6 +4,7 @@
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
 use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
+use crate::workloads::FORGED_NAMESPACE;
 use model::object::Object;
 use model::revision::Revision;
 use model::watch_event::{EventType, WatchEvent};
@@ -33,10 +34,12 @@ struct JobState {
 pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let mut all: BTreeMap<u128, JobState> = BTreeMap::new();
     for command in &evidence.commands {
+        let changes = command.changes.iter();
+        let changes = changes.filter(|event| &*event.object.key.namespace != FORGED_NAMESPACE);
         let touched: BTreeSet<u128> =
-            command.changes.iter().filter_map(|event| fold(&mut all, event)).collect();
+            changes.clone().filter_map(|event| fold(&mut all, event)).collect();
         // A command is atomic, so only its final state is checked.
-        for event in &command.changes {
+        for event in changes {
             check_created_pod(&all, command, event).at_revision(event.revision)?;
             check_result_is_final(event).at_revision(event.revision)?;
         }

@@ -3,6 +3,12 @@
 //! A *feature* is a mark, a kind of fault, a workload, or a pair of marks or faults of which the
 //! second came shortly after the first. Bugs hide where two rare things overlap, which two marks in
 //! one run would not show, since they may be a minute apart.
+//!
+//! An *outcome* is a feature too: a kind of answer, of write or of Event. Outcomes tell runs apart
+//! also in code that nobody has marked.
+use crate::evidence::Evidence;
+use crate::evidence::api_calls::{PathTarget, parse_path};
+use crate::faults::PlannedFault;
 use crate::scenario::Scenario;
 use crate::world::marks::Visit;
 use serde::{Deserialize, Serialize};
@@ -10,6 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Two marks are a pair if the second follows within so many virtual milliseconds.
 const PAIR_MILLIS: u64 = 200;
+/// A fault that lasts this long outlasts the timeouts of requests and sessions.
+pub(super) const LONG_FAULT_MILLIS: u64 = 15_000;
+/// A fault that lasts this long outlasts the default tolerations of pods.
+const OUTAGE_MILLIS: u64 = 300_000;
 
 /// The features of one run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,7 +27,13 @@ const PAIR_MILLIS: u64 = 200;
 pub(super) struct Coverage {
     /// The CPU time of the run.
     pub(super) cpu_millis: u64,
+    /// The seed of the scenario from which this one descends through variations, or its own.
+    #[serde(default)]
+    pub(super) family: u64,
     pub(super) reached: Vec<Reached>,
+    /// How often the run has had each outcome.
+    #[serde(default)]
+    pub(super) outcomes: BTreeMap<String, u64>,
 }
 
 /// A mark, a kind of fault or a workload of a run.
@@ -38,8 +54,7 @@ impl Coverage {
     /// Collects the features of a run of `scenario`.
     pub(super) fn of(scenario: &Scenario, visits: &[Visit], cpu_millis: u64) -> Self {
         let marks = visits.iter().map(|one| (one.millis, one.name.to_owned(), one.process.0));
-        let faults =
-            scenario.plan.iter().map(|step| (step.at, format!("fault {}", step.fault.name), 0));
+        let faults = scenario.plan.iter().map(|step| (step.at, feature_of(step), 0));
         let mut timeline: Vec<(u64, String, u16)> = marks.chain(faults).collect();
         timeline.sort_by_key(|(millis, ..)| *millis);
 
@@ -63,7 +78,32 @@ impl Coverage {
             let name = format!("workload {}", group.workload);
             reached.push(Reached { name, times: 1, ..Reached::default() });
         }
-        Self { cpu_millis, reached }
+        Self { cpu_millis, family: scenario.seed, reached, outcomes: BTreeMap::new() }
+    }
+
+    /// Counts the kinds of answers that the clients have got, of writes, and of Events.
+    pub(super) fn add_outcomes(&mut self, evidence: &Evidence) {
+        let mut count = |outcome: String| *self.outcomes.entry(outcome).or_default() += 1;
+        // Any request can fail during a fault, so those answers say nothing.
+        for call in evidence.api_calls.iter().filter(|call| call.code < 500) {
+            let target = match parse_path(&call.path) {
+                PathTarget::One(key) => key.resource.to_string(),
+                PathTarget::All { resource, .. } => resource,
+                PathTarget::Other if call.method == "GET" => continue,
+                // The path of such a write ends with its subresource.
+                PathTarget::Other => {
+                    let path = call.path.split('?').next().unwrap_or_default();
+                    path.rsplit('/').next().unwrap_or_default().to_owned()
+                }
+            };
+            count(format!("{} {target} {}", call.method, call.code));
+        }
+        for event in &evidence.members.reference.events {
+            count(match event.object.facet.field("reason") {
+                Some(reason) => format!("Event {reason}"),
+                None => format!("{:?} {}", event.event_type, event.object.key.resource),
+            });
+        }
     }
 
     /// Whether each pair names a position that exists. A damaged file may not.
@@ -71,6 +111,17 @@ impl Coverage {
         let mut followers = self.reached.iter().flat_map(|one| &one.followers);
         followers.all(|position| *position < self.reached.len())
     }
+}
+
+/// Names the kind of a fault. One that interrupts a process has other effects the longer it lasts.
+fn feature_of(step: &PlannedFault) -> String {
+    let duration = match step.lasts {
+        _ if step.is_permanent => "permanent ",
+        OUTAGE_MILLIS.. => "very long ",
+        LONG_FAULT_MILLIS.. if crate::faults::permanent::allows(step) => "long ",
+        _ => "",
+    };
+    format!("{duration}fault {}", step.fault.name)
 }
 
 #[cfg(test)]

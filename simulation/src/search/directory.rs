@@ -5,7 +5,7 @@
 //! | `scenarios/ID.txt` | a kept scenario file, with what it has reached in a comment |
 //! | `failures/ID.txt` | a scenario file that has violated an invariant |
 //! | `searches/ID.json` | the totals of one search |
-//! | `running/N.txt` | the last scenario of each thread, in case that it kills the process |
+//! | `running/N.txt` | the current scenario of each thread, in case that it kills the process |
 //! | `unfinished.json` | the time that an interrupted search has used |
 //!
 //! Each file appears whole or not at all, so kill -9 damages nothing. No two machines give one name
@@ -119,7 +119,8 @@ impl CorpusDirectory {
     pub(super) fn read_corpus(&self, warn: &dyn Fn(&str)) -> Result<Corpus, CorpusError> {
         let mut corpus = Corpus::default();
         for path in list(&self.root.join(SCENARIOS))? {
-            match parse_kept(&read(&path)?) {
+            let bytes = std::fs::read(&path).map_err(|error| io_error(&path, error))?;
+            match parse_kept(&String::from_utf8_lossy(&bytes)) {
                 Ok((scenario, coverage)) => corpus.restore(scenario, coverage),
                 Err(error) => warn(&format!("{} is left out: {error}", path.display())),
             }
@@ -184,8 +185,17 @@ impl CorpusDirectory {
 
     /// Saves the scenario that a thread is about to run.
     pub(super) fn begin_run(&self, thread: usize, scenario: &Scenario) -> Result<(), CorpusError> {
-        let path = self.root.join(RUNNING).join(format!("{thread}.txt"));
-        write(&path, &scenario.to_file("the last run of a thread"))
+        write(&self.running_path(thread), &scenario.to_file("this run has not ended"))
+    }
+
+    /// Removes what [`Self::begin_run`] has saved.
+    pub(super) fn end_run(&self, thread: usize) -> Result<(), CorpusError> {
+        let path = self.running_path(thread);
+        durable::remove(&path).map_err(|error| io_error(&path, error))
+    }
+
+    fn running_path(&self, thread: usize) -> PathBuf {
+        self.root.join(RUNNING).join(format!("{thread}.txt"))
     }
 
     /// Saves how far the search with this id has come.

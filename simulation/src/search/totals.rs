@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 /// A way to make the next scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Technique {
+    /// Runs a scenario of an earlier search again, because the code may have changed since.
+    Replay,
     /// Replays a kept run to a rare mark, and goes on with other random numbers.
     Branch,
     /// Draws a small scenario.
@@ -18,12 +20,14 @@ pub enum Technique {
 
 impl Technique {
     /// All techniques.
-    pub const ALL: [Self; 4] = [Self::Branch, Self::Small, Self::Vary, Self::Ordinary];
+    pub const ALL: [Self; 5] =
+        [Self::Replay, Self::Branch, Self::Small, Self::Vary, Self::Ordinary];
 
     /// The name in flags and reports.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
+            Self::Replay => "replay",
             Self::Branch => "branch",
             Self::Small => "small",
             Self::Vary => "vary",
@@ -31,12 +35,14 @@ impl Technique {
         }
     }
 
-    /// Its share of the CPU time, in percent.
+    /// Its share of the CPU time, in percent. The others divide that of `Replay` when it is done.
     pub(super) fn share(self) -> u64 {
         match self {
-            Self::Branch => 25,
-            Self::Small | Self::Vary => 35,
-            Self::Ordinary => 5,
+            Self::Replay => 50,
+            Self::Small => 27,
+            Self::Vary => 13,
+            Self::Branch => 8,
+            Self::Ordinary => 2,
         }
     }
 
@@ -51,7 +57,7 @@ impl Technique {
 pub struct Effort {
     pub runs: u64,
     pub cpu_millis: u64,
-    /// The marks, faults, workloads and pairs that these runs were the first to reach.
+    /// The features that these runs were the first to reach.
     pub new_features: u64,
     pub failures: u64,
     /// How often the code of an injected bug was reached.

@@ -4,7 +4,7 @@
 //! scenarios here have few workloads and few kinds of faults, which then meet more often (Groce and
 //! others, "Swarm testing"). Their fault phase is mostly short. That is cheap, and leaves a mistake
 //! less time to be covered up by a client's next change.
-use super::coverage::Reached;
+use super::coverage::{LONG_FAULT_MILLIS, Reached};
 use crate::faults::{self, AGENTS, Fault, PlannedFault, Process, draw_fault};
 use crate::scenario::draw::{SERVICE_WORKLOADS, draw_rare_branches};
 use crate::scenario::size::Size;
@@ -18,6 +18,8 @@ const FAULTS_MAX: usize = 16;
 const RESEEDS_MAX: usize = 6;
 /// The limit on the actions of one client, if all its requests were answered at once.
 const ACTIONS_MAX: u64 = 200;
+/// The most clients of one workload that compete with each other.
+const CROWD_MAX: u64 = 8;
 /// Faults that end later than this make a run long.
 const LONG_MILLIS: u64 = 180_000;
 
@@ -41,11 +43,13 @@ pub(super) struct Generator {
     /// The workloads that have not had their turn in this round. Independent draws would take four
     /// times as long to use each once.
     waiting_workloads: Vec<&'static Workload>,
+    /// The same for the kinds of faults.
+    waiting_faults: Vec<&'static Fault>,
 }
 
 impl Generator {
     pub(super) fn new(random: RandomStream) -> Self {
-        Self { random, waiting_workloads: Vec::new() }
+        Self { random, waiting_workloads: Vec::new(), waiting_faults: Vec::new() }
     }
 
     /// Returns the scenario of an ordinary seed.
@@ -53,41 +57,150 @@ impl Generator {
         Scenario::draw(self.seed(), Size::default())
     }
 
-    /// Returns a small scenario that owes nothing to earlier runs.
+    /// Returns a small scenario that owes nothing to earlier runs. Each has one purpose, because
+    /// settings that are drawn independently seldom suit each other.
     pub(super) fn small(&mut self) -> Scenario {
-        let nodes = *self.random.pick(&[0, 0, 1, 2, 2, 2, 2, 3]);
-        // A single member costs half as much as three, and is enough for controllers and agents.
-        let members = *self.random.pick(if nodes == 0 { &[3, 3, 3, 5] } else { &[1, 1, 3, 3] });
-        let fault_phase_millis = 1_000 * *self.random.pick(&[1, 2, 4, 4, 8, 8, 15, 30]);
-        let size = Size { members, nodes, fault_phase_millis };
-        let mut scenario = self.with_new_settings(size);
-
-        if has_permanent_faults(&scenario) && self.random.chance(500) {
-            return scenario;
+        match self.random.below(21) {
+            0..=4 => self.for_the_log(),
+            5..=8 => self.for_long_work(),
+            9..=11 => self.for_races(),
+            12..=16 => self.for_one_kind_of_fault(),
+            17..=18 => self.for_a_lost_leader(),
+            19 => self.for_a_long_outage(),
+            _ => self.for_permanent_faults(),
         }
-        scenario.plan.clear();
-        if nodes > 0 {
-            scenario.client_groups.clear();
-            for _ in 0..self.random.between(1, 3) {
-                self.add_workload(&mut scenario);
-            }
+    }
+
+    /// Members without nodes, under several kinds of faults.
+    fn for_the_log(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[3, 3, 3, 5], &[0], &[2, 4, 8, 15]);
+        // Reads and writes share rounds and entries only if many are on their way at once.
+        if scenario.size.fault_phase_millis <= 2_000 {
+            scenario.pause = 10;
+            scenario.client_groups[0].count = CROWD_MAX as u16;
+        }
+        // Only the last member deletes old entries, so others need its snapshots only if it leads.
+        if scenario.keep_bytes.is_some() {
+            scenario.election_millis = vec![300; scenario.size.members.into()];
+            scenario.election_millis[usize::from(scenario.size.members) - 1] = 100;
+            self.interrupt_first_leader(&mut scenario);
         }
         for _ in 0..self.random.between(1, 4) {
             let kind = self.kind_of_fault(&scenario);
-            for _ in 0..*self.random.pick(&[1, 1, 2, 3]) {
-                scenario.plan.extend(draw_fault(&mut self.random, size, kind));
-            }
-        }
-        if self.random.chance(50) {
-            scenario.plan.extend(faults::draw_long_outage(&mut self.random, size));
+            self.add_faults_of(kind, &mut scenario);
         }
         scenario
     }
 
-    /// Returns `scenario` with another seed and a few changes.
+    /// Two workloads with few faults, and with enough time to reach their later states. A single
+    /// member is enough for controllers and agents, and its idle time costs little.
+    fn for_long_work(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[1], &[2, 2, 3], &[8, 15, 30]);
+        scenario.pause = scenario.size.fault_phase_millis / 60;
+        self.add_workloads(&mut scenario, 2);
+        for _ in 0..self.random.below(4) {
+            self.add_fault(&mut scenario);
+        }
+        scenario
+    }
+
+    /// An outage of all nodes, with pods that last. It would hide the mistakes of other workloads.
+    fn for_a_long_outage(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[1], &[2, 3], &[4]);
+        scenario.client_groups.push(ClientGroup { workload: workloads::ALWAYS.into(), count: 1 });
+        scenario.plan = faults::draw_long_outage(&mut self.random, scenario.size);
+        scenario
+    }
+
+    /// Many clients whose pauses are hardly longer than a write.
+    fn for_races(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[1, 1, 1, 3], &[1, 2], &[1, 2]);
+        scenario.pause = *self.random.pick(&[20, 50]);
+        scenario.disk_micros = 5_000;
+        self.add_workloads(&mut scenario, 2);
+        for group in &mut scenario.client_groups {
+            let usual_max = workloads::find(&group.workload).expect("it exists").clients_max;
+            // A workload that allows fewer clients may rely on that.
+            let most = if usual_max >= 3 { CROWD_MAX } else { usual_max.into() };
+            group.count = self.random.between(usual_max.into(), most) as u16;
+        }
+        scenario
+    }
+
+    /// The next kind of fault, and sometimes a second one.
+    fn for_one_kind_of_fault(&mut self) -> Scenario {
+        if self.waiting_faults.is_empty() {
+            self.waiting_faults = faults::ALL.to_vec();
+        }
+        let position = self.position(self.waiting_faults.len());
+        let kind = self.waiting_faults.swap_remove(position);
+        let needs_peers = kind.target_count(Size { members: 1, ..Size::default() }).is_none();
+        let members: &[u16] = if needs_peers { &[3] } else { &[1, 1, 1, 3] };
+        let mut scenario = self.without_faults(members, &[1, 2, 2], &[2, 4, 8, 30]);
+        if let Some(workload) = kind.workload() {
+            // A cloud answers in seconds, and so does a faulty webhook.
+            scenario.size.fault_phase_millis = Size::default().fault_phase_millis;
+            scenario.pause = 300;
+            scenario.client_groups.push(ClientGroup { workload: workload.into(), count: 1 });
+        } else {
+            self.add_workloads(&mut scenario, 2);
+        }
+        self.add_faults_of(kind, &mut scenario);
+        if self.random.chance(500) {
+            self.add_fault(&mut scenario);
+        } else if scenario.size.members == 1 {
+            // The same faults hit again when the cluster has dealt with them.
+            let again =
+                |step: PlannedFault| PlannedFault { at: step.at + 2 * LONG_FAULT_MILLIS, ..step };
+            let repeated: Vec<PlannedFault> = scenario.plan.iter().cloned().map(again).collect();
+            scenario.plan.extend(repeated);
+        }
+        scenario
+    }
+
+    /// Several workloads at once, because an election concerns them all.
+    fn for_a_lost_leader(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[3], &[1, 2], &[4, 8]);
+        scenario.pause = scenario.size.fault_phase_millis / 20;
+        self.add_workloads(&mut scenario, 4);
+        self.interrupt_first_leader(&mut scenario);
+        for _ in 0..self.random.below(3) {
+            self.add_fault(&mut scenario);
+        }
+        scenario
+    }
+
+    /// A cluster that must serve while some of its processes stay broken.
+    fn for_permanent_faults(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[3], &[1, 2], &[2, 4]);
+        scenario.rare_branches.clear();
+        scenario.disk_micros = 1_000;
+        scenario.plan = faults::permanent::draw(&mut self.random, scenario.size);
+        let workload = (*self.random.pick(&SERVICE_WORKLOADS)).to_owned();
+        scenario.client_groups.push(ClientGroup { workload, count: 1 });
+        scenario
+    }
+
+    /// Draws a size from these choices, and settings for it. Only the bare log gets clients.
+    fn without_faults(&mut self, members: &[u16], nodes: &[u16], seconds: &[u64]) -> Scenario {
+        let size = Size {
+            members: *self.random.pick(members),
+            nodes: *self.random.pick(nodes),
+            fault_phase_millis: 1_000 * *self.random.pick(seconds),
+        };
+        let mut scenario = self.with_new_settings(size);
+        scenario.plan.clear();
+        scenario.client_groups.retain(|group| group.workload == LOG_WORKLOAD);
+        scenario
+    }
+
+    /// Returns `scenario` with a few changes.
     pub(super) fn vary(&mut self, mut scenario: Scenario) -> Scenario {
-        scenario.seed = self.seed();
-        scenario.reseeds.clear();
+        // With the same seed, the clients mostly repeat the actions that have led to a rare state.
+        if self.random.chance(500) {
+            scenario.seed = self.seed();
+            scenario.reseeds.clear();
+        }
         for _ in 0..self.random.between(1, 3) {
             match self.random.below(10) {
                 0..=1 => self.add_fault(&mut scenario),
@@ -115,17 +228,45 @@ impl Generator {
             Some(number) => Process::Agent(number),
             None => Process::Member(mark.process),
         };
+        self.interrupt(&mut scenario, process, moment);
+        scenario
+    }
+
+    /// Interrupts the first member, which leads at the start, while the clients still work.
+    fn interrupt_first_leader(&mut self, scenario: &mut Scenario) {
+        let moment = self.random.below(scenario.size.fault_phase_millis * 3 / 4);
+        self.interrupt(scenario, Process::Member(1), moment);
+    }
+
+    /// Adds a fault that hits `process` at `moment`.
+    fn interrupt(&mut self, scenario: &mut Scenario, process: Process, moment: u64) {
         // Only a kind knows which processes it can hit, so this draws until one fits.
         for _ in 0..30 {
             let name = *self.random.pick(&INTERRUPTIONS);
             let kind = faults::find(name).expect("the kind exists");
-            let step = draw_fault(&mut self.random, scenario.size, kind);
+            let step = self.draw_fault(scenario.size, kind);
             if let Some(step) = step.filter(|step| step.targets.iter().all(|one| *one == process)) {
                 scenario.plan.push(PlannedFault { at: moment, ..step });
-                break;
+                return;
             }
         }
-        scenario
+    }
+
+    /// Draws a fault. It outlasts the timeouts more often than that of an ordinary seed.
+    fn draw_fault(&mut self, size: Size, kind: &'static Fault) -> Option<PlannedFault> {
+        let mut step = draw_fault(&mut self.random, size, kind)?;
+        if self.random.chance(150) {
+            let (shortest, longest) = kind.lasts;
+            step.lasts = self.random.between(LONG_FAULT_MILLIS.clamp(shortest, longest), longest);
+        }
+        Some(step)
+    }
+
+    /// Adds up to four faults of one kind.
+    fn add_faults_of(&mut self, kind: &'static Fault, scenario: &mut Scenario) {
+        for _ in 0..*self.random.pick(&[1, 1, 2, 4]) {
+            scenario.plan.extend(self.draw_fault(scenario.size, kind));
+        }
     }
 
     /// Returns a seed that is short enough to type.
@@ -147,10 +288,16 @@ impl Generator {
         scenario.ring_events = *random.pick(&[16, 64, store::limits::RING_EVENTS_MAX]);
         scenario.keep_bytes = *random.pick(&[None, None, Some(1 << 10), Some(64 << 10)]);
         // A slow disk widens the time between a decision and its effect, in which races happen.
-        if !has_permanent_faults(&scenario) {
-            scenario.disk_micros = *random.pick(&[100, 1_000, 5_000, 20_000]);
+        scenario.disk_micros = *random.pick(&[100, 1_000, 5_000, 20_000]);
+        // Without elections, the nodes may also be far away.
+        if size.members == 1 && random.chance(200) {
+            scenario.network_micros = 50_000;
         }
         scenario
+    }
+
+    fn add_workloads(&mut self, scenario: &mut Scenario, count: u32) {
+        (0..count).for_each(|_| self.add_workload(scenario));
     }
 
     /// Adds clients of the next workload.
@@ -189,7 +336,7 @@ impl Generator {
     /// Adds a fault. Half of them begin just when another one has begun or ended.
     fn add_fault(&mut self, scenario: &mut Scenario) {
         let kind = self.kind_of_fault(scenario);
-        let Some(mut step) = draw_fault(&mut self.random, scenario.size, kind) else { return };
+        let Some(mut step) = self.draw_fault(scenario.size, kind) else { return };
         if !scenario.plan.is_empty() && self.random.chance(500) {
             let other = self.random.pick(&scenario.plan);
             step.at = *self.random.pick(&[other.at, other.at + other.lasts]);
@@ -202,7 +349,7 @@ impl Generator {
     fn change_fault(&mut self, scenario: &mut Scenario) {
         let position = self.position(scenario.plan.len());
         let Some(step) = scenario.plan.get_mut(position) else { return };
-        let Some(other) = draw_fault(&mut self.random, scenario.size, step.fault) else { return };
+        let Some(other) = self.draw_fault(scenario.size, step.fault) else { return };
         match self.random.below(4) {
             0 => step.at = other.at,
             1 if !step.is_permanent => step.lasts = other.lasts,

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 pub(super) const WORKLOAD: Workload = Workload {
     name: "stuck-rollouts",
     description: "pause, scale and roll back a Deployment whose new pods may never become ready; \
-        relabel its pods",
+        relabel its pods; scale a StatefulSet whose pods fail",
     clients_max: 1,
     act: |worker| Box::pin(act(worker)),
 };
@@ -20,6 +20,9 @@ const NAME: &str = "stuck";
 const BROKEN: u64 = 0;
 
 async fn act(worker: &mut WorkloadClient) {
+    if worker.random.chance(200) {
+        return fail_and_scale_stateful_set(worker).await;
+    }
     let random = &mut worker.random;
     let change = match random.below(10) {
         0..=1 => json!({"template": template(random.below(3))}),
@@ -42,6 +45,26 @@ async fn act(worker: &mut WorkloadClient) {
         "strategy": strategy, "progressDeadlineSeconds": 4, "revisionHistoryLimit": random.below(2),
     }});
     worker.change_or_create(NAMESPACE, DEPLOYMENTS, change, deployment).await;
+}
+
+/// Grows an ordered StatefulSet. When it has all its pods, makes them fail, and scales it down.
+async fn fail_and_scale_stateful_set(worker: &mut WorkloadClient) {
+    const OWN_NAMESPACE: &str = "failing-replicas";
+    const REPLICAS: u64 = 4;
+    let mut replicas = REPLICAS;
+    if worker.harness.newest_view().count("pods", Some(OWN_NAMESPACE)) as u64 == REPLICAS {
+        for ordinal in 0..REPLICAS {
+            let pod = format!("/api/v1/namespaces/{OWN_NAMESPACE}/pods/{NAME}-{ordinal}");
+            worker.ask("PATCH", &pod, json!({"spec": {"activeDeadlineSeconds": 1}})).await;
+        }
+        replicas = worker.random.below(2);
+    }
+
+    let sets = format!("/apis/apps/v1/namespaces/{OWN_NAMESPACE}/statefulsets");
+    let set = json!({"metadata": {"name": NAME}, "spec": {
+        "replicas": replicas, "selector": {"matchLabels": {"app": NAME}}, "template": template(1),
+    }});
+    worker.change_or_create(OWN_NAMESPACE, &sets, json!({"replicas": replicas}), set).await;
 }
 
 fn template(version: u64) -> Value {

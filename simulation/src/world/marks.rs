@@ -27,6 +27,12 @@ pub(crate) fn branch_names() -> Vec<&'static str> {
     all().into_iter().filter(|mark| mark.is_branch).map(|mark| mark.name).collect()
 }
 
+/// Returns the file of a test that must reach this mark, if `tested-marks.txt` names one.
+fn test_of(name: &str) -> Option<&'static str> {
+    let mut lines = include_str!("../../tested-marks.txt").lines();
+    lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
+}
+
 /// How often some runs have reached a mark.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MarkCount {
@@ -68,7 +74,8 @@ impl MarkCounts {
         format!("{reached} of {} marks reached", self.0.len())
     }
 
-    /// Lists the reached marks from the most frequent to the rarest, and then the others.
+    /// Lists the reached marks from the most frequent to the rarest, and then the others, each
+    /// with the test that reaches it instead, if there is one.
     #[must_use]
     pub fn table(&self) -> String {
         let (mut reached, never): (Vec<&Mark>, Vec<&Mark>) =
@@ -81,7 +88,9 @@ impl MarkCounts {
             lines.push(format!("{runs:>7} {times:>9}  {name} ({file})"));
         }
         for Mark { name, file, .. } in never {
-            lines.push(format!("{:>17}  {name} ({file})", "never reached"));
+            let tested = test_of(name).map(|test| format!(", but tested in {test}"));
+            let tested = tested.unwrap_or_default();
+            lines.push(format!("{:>17}  {name} ({file}){tested}", "never reached"));
         }
         lines.join("\n")
     }
@@ -184,6 +193,14 @@ impl Observer for MarkRecorder {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_table_names_the_test_of_a_mark_that_was_never_reached() {
+        let table = MarkCounts::default().table();
+        let row = table.lines().find(|row| row.contains(" entry-batch-full ")).expect("a row");
+        assert!(row.ends_with(", but tested in consensus/tests/quorum.rs"), "{row}");
+        assert_eq!(test_of("entry-batch"), None);
+    }
 
     #[test]
     fn no_two_marks_have_one_name() {

@@ -87,3 +87,14 @@ fn the_invariants_report_lost_writes_if_the_member_is_not_replaced() {
     }
     assert!(seen.iter().any(lost), "{seen:?}");
 }
+
+#[test]
+fn a_recovery_that_has_lost_the_first_entries_takes_the_ranges_from_the_flags() {
+    let text = "members 1\nnodes 1\nfor 1s\nsessions simulated\nsegment 262144\ncheckpoint 20000\n\
+        ranges custom\nclients none\nat 500ms for 100ms damaged-survivor m1 5";
+    let settings = ScenarioFile::read(text).expect("the input is valid");
+    // This seed flips a bit at the very beginning of the segment.
+    let run = in_fresh_thread(&Scenario::drawn(314_133_604, &settings), Capture::default());
+    assert_eq!(run.evidence.members.begun.view().count("namespaces", None), 0);
+    assert!(run.violations.is_empty(), "{:?}", run.violations);
+}

@@ -1,12 +1,16 @@
-//! Each fault kind has an effect: the same seed ends differently with the fault than without it.
+//! A cluster survives each kind of fault alone.
+//!
+//! `fault_metrics.rs` shows that a fault has its intended effect, by the metric that it moves. Four
+//! kinds move none: `address-change` is tested here, `ignored-fsync` in `disks.rs`, and
+//! `TESTED_SEPARATELY` has the other two.
 use simulation::faults;
-use simulation::{Scenario, ScenarioFile, in_fresh_thread};
+use simulation::{Run, Scenario, ScenarioFile, in_fresh_thread};
 
 const SETTINGS: &str = "members 3\nnodes 2\nfor 5s\norder fifo\nnetwork 1ms\ndisk 100us\n\
     client-pause 100ms\nsegment 16384\nkeep all\nruntime pull 50ms call 5ms failing 0 crashing 0\n\
     clocks exact\nclients 3 rollouts\nclients 1 counters\n";
 
-/// The number of tests that share the kinds. Each also needs the runs without a fault.
+/// The number of tests that share the kinds.
 const SHARES: usize = 4;
 
 /// A short run may not notice these kinds. `src/adapters/host_faults/tests/network.rs` tests the
@@ -60,65 +64,46 @@ fn arguments(kind: &str) -> &'static str {
     }
 }
 
-/// Summarizes the observable result of a run: messages, process events, containers, watches and the
-/// final state.
-fn outcome(kind: Option<&str>) -> String {
-    let sessions =
-        if kind.is_some_and(|kind| kind != "address-change") { "simulated" } else { "quic" };
-    let fault = kind.map(|kind| format!("at 0s for 4s {kind} {}", arguments(kind)));
-    run(sessions, fault.as_deref().unwrap_or("faults none"))
-}
-
-fn run(sessions: &str, faults: &str) -> String {
-    summary(&format!("{SETTINGS}sessions {sessions}\n{faults}\n"))
-}
-
-fn summary(text: &str) -> String {
+/// Runs the first seed of a scenario, and asserts that it violates no invariant.
+fn run(text: &str) -> Run {
     let settings = ScenarioFile::read(text).unwrap_or_else(|error| panic!("{text}: {error}"));
     let run = in_fresh_thread(&Scenario::drawn(1, &settings), simulation::Capture::default());
     assert!(run.violations.is_empty(), "{text}: {:?}", run.violations);
-    let evidence = &run.evidence;
-    let connections: Vec<u32> = evidence.watches.iter().map(|watch| watch.connections).collect();
-    let state = evidence.members.reference.at(u64::MAX).hash();
-    format!(
-        "{:?} {} {} {connections:?} {state:?}",
-        run.messages,
-        evidence.process_events.len(),
-        evidence.lives.len()
-    )
+    run
 }
 
-cases!(each_kind_changes_the_outcome: share_0 = 0, share_1 = 1, share_2 = 2, share_3 = 3);
+cases!(no_kind_violates_an_invariant: share_0 = 0, share_1 = 1, share_2 = 2, share_3 = 3);
 
 /// Tests one of the `SHARES` shares of the kinds.
-fn each_kind_changes_the_outcome(share: usize) {
-    let simulated = run("simulated", "faults none");
-    assert_eq!(simulated, run("simulated", "faults none"), "a run repeats itself");
-    let has_effect = |kind: &str| {
-        let with_fault = outcome(Some(kind));
-        if kind == "address-change" { with_fault != outcome(None) } else { with_fault != simulated }
-    };
+fn no_kind_violates_an_invariant(share: usize) {
     let kinds = faults::ALL.iter().filter(|fault| fault.workload().is_none());
     let kinds = kinds.map(|fault| fault.name).skip(share).step_by(SHARES);
-    let without_effect: Vec<&str> =
-        kinds.filter(|kind| !TESTED_SEPARATELY.contains(kind) && !has_effect(kind)).collect();
-    assert!(without_effect.is_empty(), "these faults have no effect: {without_effect:?}");
+    for kind in kinds.filter(|kind| !TESTED_SEPARATELY.contains(kind)) {
+        let sessions = if kind == "address-change" { "quic" } else { "simulated" };
+        run(&format!("{SETTINGS}sessions {sessions}\nat 0s for 4s {kind} {}\n", arguments(kind)));
+    }
 }
 
-cases! { each_kind_of_a_workload_changes_the_outcome:
+cases! { no_kind_of_a_workload_violates_an_invariant:
     cloud = ("cloud", "for 14s\nclient-pause 10ms", "at 6s for 16s"),
     webhooks = ("webhooks", "for 3s\nclient-pause 100ms", "at 1s for 2s"),
 }
 
-fn each_kind_of_a_workload_changes_the_outcome((workload, phase, time): (&str, &str, &str)) {
-    let run = |faults: &str| {
-        let settings = "members 1\nnodes 2\nsessions simulated\n\
-            runtime pull 50ms call 5ms failing 0 crashing 0";
-        summary(&format!("{settings}\n{phase}\nclients 2 {workload}\n{faults}\n"))
-    };
-    let without = run("faults none");
+fn no_kind_of_a_workload_violates_an_invariant((workload, phase, time): (&str, &str, &str)) {
+    let settings = "members 1\nnodes 2\nsessions simulated\n\
+        runtime pull 50ms call 5ms failing 0 crashing 0";
     let kinds = faults::ALL.iter().filter(|fault| fault.workload() == Some(workload));
     for kind in kinds.map(|fault| fault.name) {
-        assert_ne!(run(&format!("{time} {kind} {}", arguments(kind))), without, "{kind}");
+        let fault = format!("{time} {kind} {}", arguments(kind));
+        run(&format!("{settings}\n{phase}\nclients 2 {workload}\n{fault}\n"));
     }
+}
+
+#[test]
+fn an_address_change_moves_the_socket_of_a_node_twice_and_keeps_its_session() {
+    let text = "members 1\nnodes 1\nfor 15s\nsessions quic\nnetwork 1ms\nclients none\n\
+        at 2s for 10s address-change n1";
+    let run = run(text);
+    assert_eq!(run.coverage.get("socket migrations"), Some(&2));
+    assert_eq!(run.evidence.sessions.starts.len(), 1, "{:?}", run.evidence.sessions.starts);
 }

@@ -37,6 +37,11 @@ fn a_lost_write_has_the_moment_of_its_acknowledgement() {
         LogOperation::Read(_) => false,
     });
     let acknowledged = call.and_then(|call| call.end).expect("the named command was answered");
+    let Some(LogOperation::Write(lost)) = call.map(|call| &call.operation) else { panic!() };
+    let entries = members.logs[0].records.iter().filter_map(|record| record.entry.as_ref());
+    let mut kept = entries.flat_map(|entry| &entry.commands);
+    assert!(kept.all(|command| command.id != lost.id), "the named command was not lost");
+
     let states = members.history.observed_states.iter().filter(|state| state.time <= acknowledged);
     let index = states.map(|state| state.index).max().expect("an entry was applied");
     assert_eq!(moment.nanos, Some(acknowledged));

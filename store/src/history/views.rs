@@ -9,6 +9,7 @@ use crate::log_replay::HistoryError;
 use crate::state::State;
 use crate::time_jumps::{TimeJumps, range_of};
 use crate::view::View;
+use model::injected_bugs::{Bug, injected};
 use model::record;
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
@@ -112,6 +113,9 @@ impl History {
         }
         let mut state = State { view, ..State::default() };
         for event in events.iter().rev().take_while(|event| event.revision > revision) {
+            if injected(Bug::PastReadEndsLate) {
+                break;
+            }
             match &event.before {
                 Some(before) => {
                     let current = state.view.get_key(&before.key).cloned();

@@ -1,5 +1,6 @@
 //! Mechanisms that are easy to write again have one place.
 use crate::repository::{assert_none, code_lines, crate_folders};
+use crate::{read, root};
 
 /// The place of each mechanism, and texts that only an implementation of it contains.
 const MECHANISMS: [(&str, &[&str]); 7] = [
@@ -46,4 +47,21 @@ fn production_code_does_not_use_the_feature_testing_of_the_model() {
     let mut found = code_lines(&folders, |line| line.contains("ExpectedMarks"));
     found.retain(|location| !location.starts_with("lib/model/src/marks.rs"));
     assert_none(&found, "only tests may expect marks");
+}
+
+/// The simulator's report must not name a test that has moved or no longer expects its mark.
+#[test]
+fn each_tested_mark_is_named_by_its_test() {
+    let list = read(&root().join("simulation/tested-marks.txt"));
+    for line in list.lines().filter(|line| !line.starts_with('#')) {
+        let (mark, file) = line.split_once(' ').expect("a line has a mark and a file");
+        let text = read(&root().join(file));
+        // A file of production code has the mark itself before its tests.
+        let tests =
+            if file.contains("tests") { Some(&*text) } else { text.split("mod tests {").nth(1) };
+        assert!(
+            tests.is_some_and(|tests| tests.contains(&format!("\"{mark}\""))),
+            "no test in {file} expects {mark}: correct simulation/tested-marks.txt"
+        );
+    }
 }

@@ -39,7 +39,7 @@ pub(super) struct SearchFlags {
     /// First add another corpus, such as that of another machine. Can be repeated.
     #[arg(long, value_name = "DIR", requires = "corpus", conflicts_with_all = SWEEP_FLAGS)]
     merge: Vec<PathBuf>,
-    /// Search only with these techniques, to compare them: branch, small, vary or ordinary.
+    /// Search only with these techniques, to compare them: replay, branch, small, vary, ordinary.
     #[arg(long, value_name = "NAMES", requires = "search_millis", value_delimiter = ',')]
     #[arg(value_parser = parse_technique, conflicts_with_all = SWEEP_FLAGS)]
     techniques: Vec<Technique>,
@@ -133,7 +133,7 @@ fn format_failure(SavedFailure { path, seed, violation, bug }: &SavedFailure) ->
 }
 
 fn format_report(report: &SearchReport, lists_marks: bool) -> String {
-    let heading = ["TECHNIQUE", "RUNS", "CPU SECONDS", "NEW MARKS AND PAIRS", "FAILED"];
+    let heading = ["TECHNIQUE", "RUNS", "CPU SECONDS", "NEW FEATURES", "FAILED"];
     let mut rows = vec![heading.map(str::to_owned).to_vec()];
     rows.extend(report.totals.techniques.iter().map(|(name, effort)| format_row(name, effort)));
     rows.push(format_row("all", &report.totals.sum()));

@@ -95,6 +95,11 @@ impl Sockets {
         }
     }
 
+    /// Returns how often `migrate` has given a socket a new address.
+    pub(crate) fn migrations(&self) -> u64 {
+        self.lock().moves.into()
+    }
+
     fn lock(&self) -> MutexGuard<'_, SocketTable> {
         self.table.lock()
     }

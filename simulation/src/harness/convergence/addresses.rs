@@ -40,7 +40,25 @@ pub(super) fn check(harness: &Harness, view: &View) -> Result<(), String> {
     }
     check_internal_ips(view, &real)?;
     // A backup may have ranges that its users have chosen.
-    if harness.scenario.from.is_none() { check_ranges(view, &network) } else { Ok(()) }
+    if harness.scenario.from.is_some() {
+        return Ok(());
+    }
+    check_ranges(view, &network)?;
+    check_reservations(view)
+}
+
+/// Checks that each cluster IP has the IPAddress that keeps other Services from getting it.
+fn check_reservations(view: &View) -> Result<(), String> {
+    // The Service `kubernetes` has the first address, which no other can get.
+    for service in view.list("services", None).filter(|one| &*one.key.name != "kubernetes") {
+        let ip = service.value_at(&["spec", "clusterIP"]);
+        if let Some(ip) = ip.as_str().filter(|ip| !matches!(*ip, "" | "None"))
+            && view.get("ipaddresses.networking.k8s.io", "", ip).is_none()
+        {
+            return Err(format!("the cluster IP {ip} of {} is not reserved", service.key));
+        }
+    }
+    Ok(())
 }
 
 /// Checks each Node's InternalIP against `real`, which has the address of each node's machine.

@@ -1,5 +1,5 @@
 //! Tests PersistentVolumes from the API to the machine, while the disk is full, hangs or fails.
-use super::{TestCluster, simulate, sleep};
+use super::{TestCluster, simulate, simulate_reaching, sleep};
 use crate::adapters::volumes::VolumeFault;
 use crate::faults::{AGENTS, FaultTarget as _};
 use crate::harness::convergence;
@@ -132,7 +132,7 @@ fn a_full_disk_and_a_hanging_mount_get_events_and_the_pods_start_afterwards() {
 
 #[test]
 fn a_failed_deletion_is_retried_unless_the_user_cancels_it_during_a_partition() {
-    simulate(|mut cluster| async move {
+    simulate_reaching(&["volume-reclaim-failed"], |mut cluster| async move {
         for name in ["kept", "deleted"] {
             cluster.create_claim(name, "ReadWriteOnce").await;
             cluster.use_claim(name, name, "n1").await;
