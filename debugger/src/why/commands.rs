@@ -185,10 +185,18 @@ fn take_back_with_helm(inquiry: Inquiry<'_>, release: &HelmRelease, endangered: 
     let HelmRelease { namespace, name, from, to } = release;
     let names = enumerate(endangered.iter().map(|key| inquiry.name(key)));
     let mut commands = Vec::new();
-    let claims = Key::new(PersistentVolumeClaim::RESOURCE, namespace, "");
+    let hidden = unit::hidden_holders(inquiry, namespace);
+    // A tenant reads no objects of the whole cluster, and its Helm can hardly delete any. So it
+    // gets its command, with a warning for anybody who would run that with more rights.
+    let warning = if hidden.is_empty() {
+        String::new()
+    } else {
+        let resources = hidden.join(", ");
+        format!(" Check first that this deletes none of these, which were not read: {resources}.")
+    };
     let remark = match from {
         // The list of endangered objects may be incomplete, so no command may delete anything.
-        _ if inquiry.is_exhausted() || !inquiry.could_read(&claims) => {
+        _ if inquiry.is_exhausted() || hidden.contains(&PersistentVolumeClaim::RESOURCE) => {
             commands.push(helm(inquiry, "helm history").namespace(namespace).word(name).into());
             format!(
                 "Version {to} of the Helm release {name} has made this change. Its claims could \
@@ -210,13 +218,13 @@ fn take_back_with_helm(inquiry: Inquiry<'_>, release: &HelmRelease, endangered: 
             let kept = format!(" It keeps the new {names}, which may hold data.");
             format!(
                 "The repair takes back version {to} of the Helm release {name}, and returns to \
-                 version {from}.{}",
+                 version {from}.{}{warning}",
                 if endangered.is_empty() { "" } else { &kept }
             )
         }
         None if endangered.is_empty() => {
             commands.push(helm(inquiry, "helm uninstall").namespace(namespace).word(name).into());
-            format!("The repair removes the whole Helm release {name}.")
+            format!("The repair removes the whole Helm release {name}.{warning}")
         }
         // An uninstall obeys the annotation only in the chart.
         None => {

@@ -101,6 +101,16 @@ pub(super) fn endangered(inquiry: Inquiry<'_>, edit: &Edit, unit: &Unit) -> Vec<
     new.map(|object| object.key.clone()).collect()
 }
 
+/// The resources that can hold data, but in which [`endangered`] cannot look for this caller.
+pub(super) fn hidden_holders(inquiry: Inquiry<'_>, namespace: &str) -> Vec<&'static str> {
+    let is_hidden = |resource: &&str| {
+        let is_namespaced =
+            matches!(*resource, PersistentVolumeClaim::RESOURCE | StatefulSet::RESOURCE);
+        !inquiry.could_read(&Key::new(resource, if is_namespaced { namespace } else { "" }, ""))
+    };
+    HOLDERS.into_iter().filter(is_hidden).collect()
+}
+
 fn holds_data(object: &Object) -> bool {
     match &*object.key.resource {
         StatefulSet::RESOURCE => {
@@ -173,7 +183,14 @@ fn of_apply(inquiry: Inquiry<'_>, edit: &Edit) -> Option<Unit> {
     if program(&edit.change.command) != "kubectl" || !is_applied(inquiry, &edit.change) {
         return None;
     }
-    let mut operation = inquiry.available(operation_around(inquiry.past, &edit.change))?;
+    let operation = operation_around(inquiry.past, &edit.change);
+    if operation.as_ref().is_err_and(|error| error.code == 413) {
+        inquiry.omit(
+            "A change belongs to an apply that is too large to read. A repair takes back only one \
+             object of it.",
+        );
+    }
+    let mut operation = inquiry.available(operation)?;
     pay_for(inquiry, &operation);
     operation.retain(|change| can_be_undone(inquiry.past, change));
     // The other writes of a request, such as the account of a new namespace, go back with it.

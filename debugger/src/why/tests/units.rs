@@ -88,11 +88,12 @@ fn a_rollback_keeps_a_claim_that_this_or_a_later_upgrade_has_created() {
     }
 }
 
-struct WithoutClaims;
+/// A caller who may read all but this resource.
+struct Without(&'static str);
 
-impl ReadAccess for WithoutClaims {
+impl ReadAccess for Without {
     fn may_read(&self, object: &Object) -> bool {
-        &*object.key.resource != "persistentvolumeclaims"
+        &*object.key.resource != self.0
     }
 
     fn open(&self, object: &Arc<Object>) -> Option<Arc<Object>> {
@@ -101,15 +102,20 @@ impl ReadAccess for WithoutClaims {
 }
 
 #[test]
-fn no_rollback_is_offered_if_the_claims_cannot_be_read() {
+fn hidden_claims_forbid_a_rollback_and_hidden_volumes_add_a_warning() {
     let mut shop = Shop::new();
     let objects = vec![broken_service(&shop)];
     upgrade(&mut shop, 2, objects);
     upgrade(&mut shop, 3, vec![claim()]);
     let question = Question { object: Some("svc/web".into()), ..Question::default() };
-    let answer = crate::why::explain(shop.cluster.past_for(&WithoutClaims), "shop", &question);
-    let repair = answer.expect("an answer").repair.expect("advice");
-    assert_eq!(repair.commands, ["helm history -n shop store"]);
+    let repair_without = |resource| {
+        let access = Without(resource);
+        let answer = crate::why::explain(shop.cluster.past_for(&access), "shop", &question);
+        answer.expect("an answer").repair.expect("advice")
+    };
+    assert_eq!(repair_without("persistentvolumeclaims").commands, ["helm history -n shop store"]);
+    let repair = json!(repair_without("persistentvolumes")).to_string();
+    assert!(repair.contains("which were not read: persistentvolumes."), "{repair}");
 }
 
 #[test]
