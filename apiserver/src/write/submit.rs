@@ -237,15 +237,22 @@ async fn reread(
     last: Revision,
     keys: &[(model::object::key::Key, bool)],
 ) -> Result<Vec<Arc<Object>>, Status> {
-    // The view need not have exactly this revision: the client may be shown a newer object.
-    let view = rt::timeout(REVISION_WAIT_MAX, state.member().reached(last))
+    // A later version is somebody else's. The client may have no right to read it, and with its
+    // resourceVersion it would overwrite a change that it takes for its own.
+    let own_versions = |view: &store::view::View| -> Option<Vec<Arc<Object>>> {
+        let written = keys.iter().filter(|(_, deleted)| !deleted);
+        let own = |key| view.get_key(key).filter(|object| object.revision <= last).cloned();
+        written.map(|(key, _)| own(key)).collect()
+    };
+    let present = rt::timeout(REVISION_WAIT_MAX, state.member().reached(last))
         .await
         .ok_or_else(result_lost)?;
-    let found = keys
-        .iter()
-        .filter(|(_, deleted)| !deleted)
-        .map(|(key, _)| view.get_key(key).cloned().ok_or_else(result_lost));
-    found.collect()
+    if let Some(objects) = own_versions(&present) {
+        return Ok(objects);
+    }
+    // The client must learn that its write has happened, which an error of this read would hide.
+    let Ok(Some(past)) = state.member().view_at(last).await else { return Err(result_lost()) };
+    own_versions(&past).ok_or_else(result_lost)
 }
 
 /// Returns the error for a write that has succeeded, but whose objects cannot be read.
@@ -262,7 +269,7 @@ mod tests {
 
     /// The log remembers the revisions of an applied command, but not its objects.
     #[tokio::test]
-    async fn a_repeated_command_returns_its_object_from_the_view() {
+    async fn a_repeated_command_returns_its_own_version_of_the_object() {
         let _marks = model::marks::ExpectedMarks::new(&["write-result-read-again"]);
         let state = ServerState::new(ServerConfig::new(consensus::Member::standalone()));
         let key = Key::new("nodes", "", "a");
@@ -270,12 +277,22 @@ mod tests {
             serde_json::json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "a"}});
         let change = Change::Put(api::kinds::body("nodes", &node).expect("a body"));
         let write = Write { key: key.clone(), condition: Condition::Absent, change };
-        let command = store::testing::command(7, vec![write]);
+        let command = store::testing::command(7, vec![write.clone()]);
         state.member().submit(command.clone()).await.expect("it is in the log");
         let stored = state.member().view().get_key(&key).cloned().expect("it is created");
 
-        let repeated = submit_command(&state, None, command).await;
-        let Ok(Ok(objects)) = repeated else { panic!("the repeated command has failed") };
-        assert_eq!(objects, [stored]);
+        let repeat = async || {
+            let repeated = submit_command(&state, None, command.clone()).await;
+            let Ok(Ok(objects)) = repeated else { panic!("the repeated command has failed") };
+            assert_eq!(objects, std::slice::from_ref(&stored));
+        };
+        repeat().await;
+
+        let deletion = Write { key, condition: Condition::Exists, change: Change::Delete };
+        for (id, write) in [(8, deletion), (9, write)] {
+            let other = store::testing::command(id, vec![write]);
+            state.member().submit(other).await.expect("it is in the log");
+        }
+        repeat().await;
     }
 }
