@@ -366,7 +366,9 @@ fn resizing(pod: &Pod, observed: &Observed, before: PodStatus<'_>, now: Millis) 
         let differs =
             attempt.limits.is_some_and(|current| current != container_limits(pod, container));
         let key = ActionKey::Resize(attempt.id.clone());
-        let failure = observed.failure(&key).map(|failure| ("Error", failure.message.clone()));
+        // A resize that the user has taken back is not tried again, so nothing clears its failure.
+        let failure = observed.failure(&key).filter(|_| differs);
+        let failure = failure.map(|failure| ("Error", failure.message.clone()));
         failure.or_else(|| (differs || observed.is_busy(&key)).then(|| ("", String::new())))
     });
     let states =

@@ -469,3 +469,20 @@ fn a_pod_is_neither_pending_nor_ended_while_the_run_with_a_new_image_is_created(
     assert_eq!(status["phase"], "Running");
     assert!(status["containerStatuses"][0]["state"]["waiting"].is_object(), "{status}");
 }
+
+#[test]
+fn a_failed_resize_is_no_longer_reported_when_it_is_taken_back() {
+    let with_memory = |memory: &str| {
+        pod(json!({"containers": [{"name": "a", "resources": {"limits": {"memory": memory}}}]}))
+    };
+    let original = with_memory("64Mi");
+    let limits = Some(container_limits(&original, &original.spec.containers[0]));
+    let running = attempt(0, 0, ContainerState::Running { since: Millis(0) });
+    let mut observed = up();
+    observed.containers.insert("a".into(), vec![ContainerRun { limits, ..running }]);
+    observed.fail(ActionKey::Resize("id0".into()), "ResizeError", "in use".into(), Millis(0));
+
+    let conditions = |pod: &Pod| resizing(pod, &observed, PodStatus::new(&Value::Null), Millis(1));
+    assert_eq!(conditions(&with_memory("1Mi"))[0]["reason"], "Error");
+    assert!(conditions(&original).is_empty());
+}
