@@ -87,8 +87,8 @@ simulate:      ## simulate SEEDS=10 clusters from FROM=1; options: SCENARIO=name
 
 simulate-score: ## time the search for each injected bug (hours); options: BUGS="…" SEARCHES=guided
 	@tools/scripts/install build
-	@$(if $(RUTTER),,cargo build --locked --release -p rutter-cli --features model/injected-bugs)
-	@python3 -B tools/bench/simulator_score.py $(or $(RUTTER),$(TARGET)/release/rutter) \
+	@$(if $(RUTTER),,cargo build --locked --profile score -p rutter-cli -F model/injected-bugs)
+	@python3 -B tools/bench/simulator_score.py $(or $(RUTTER),$(TARGET)/score/rutter) \
 	  --corpus $(or $(CORPUS),$(TARGET)/corpus) --bugs $(BUGS) --searches $(SEARCHES) $(SCORE)
 
 scheduler-equality: ## compare the fast scheduler with the plain one on CASES=100000 random clusters

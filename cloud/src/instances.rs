@@ -115,8 +115,9 @@ impl KnownNode {
         let mut pods = drain::occupants(view, &self.object.key.name);
         self.is_drained
             && self.is_draining
-            && pods.all(|pod| pod.facet.deleting.is_some())
-            && drain::check_removal(view, &self.object.value()).is_ok()
+            && ((pods.all(|pod| pod.facet.deleting.is_some())
+                && drain::check_removal(view, &self.object.value()).is_ok())
+                || injected(Bug::DrainNotRechecked))
     }
 
     /// Whether an agent has registered the Node, and nothing is known about its machine yet.

@@ -622,6 +622,9 @@ impl Batcher {
                 Ok(Response::Removed) => {
                     ProposalResult::NotAccepted("this member was removed".into())
                 }
+                Ok(Response::Unknown(error)) if injected(Bug::LostForwardCalledRefused) => {
+                    ProposalResult::NotAccepted(error)
+                }
                 Ok(Response::Unknown(error) | Response::Refused(error)) => {
                     ProposalResult::Unknown(error)
                 }

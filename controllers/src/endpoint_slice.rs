@@ -63,6 +63,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 
             // A pod with new labels must also leave the Services that selected its old labels.
             let relabeled = states().find(|pod| pod.facet.labels != object.facet.labels);
+            let relabeled = relabeled.filter(|_| !injected(Bug::RelabeledPodKeepsEndpoint));
             services_of([object].into_iter().chain(relabeled), view)
         }
         // Each endpoint has the zone of its node.

@@ -10,6 +10,7 @@ use api::kinds::core::pod::references::volume_claims;
 use api::typed::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use api::typed::{AnyObject, VolumePhase};
 use model::decision::Decision;
+use model::injected_bugs::{Bug, injected};
 use model::object::Object;
 use model::object::key::Key;
 use model::watch_event::{EventType, WatchEvent};
@@ -86,7 +87,11 @@ fn used(view: &View, claim: &Object) -> bool {
     // An unbound pod is never scheduled with a claim that is being deleted.
     let mut bound =
         pods.filter(|pod| pod.facet.field("spec.nodeName").is_some_and(|node| !node.is_empty()));
-    bound.any(|pod| may_use(pod, claim) && pod_uses_claim(pod, claim))
+    bound.any(|pod| {
+        may_use(pod, claim)
+            && pod_uses_claim(pod, claim)
+            && (pod.facet.deleting.is_none() || !injected(Bug::ClaimReleasedEarly))
+    })
 }
 
 /// Whether the pod names the claim, or the claim may be an ephemeral one that is named after the

@@ -214,6 +214,10 @@ pub struct Evidence {
     pub clocks_were_wrong: bool,
     /// A fault has moved a clock, or has replaced the key that signs tokens.
     pub tokens_may_expire: bool,
+    /// A fault shuts the machine of a node down in order.
+    pub has_shutdowns: bool,
+    /// A fault or a rare branch may delay a call to the cloud, or the view from which it is made.
+    pub cloud_calls_may_be_late: bool,
     pub stale_services: Vec<StaleService>,
     /// The answered API calls, ordered by the time of the response.
     pub api_calls: Vec<ApiCall>,

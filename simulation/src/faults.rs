@@ -34,6 +34,7 @@ pub(crate) use fault::draw_fault;
 pub(crate) use fault::{AGENTS, Disaster, FaultTarget, MEMBERS_MIN, REPLACEMENT_OFFSET};
 pub use fault::{Fault, Plan, PlannedFault, Process};
 pub(crate) use migration::{MIGRATE_ALL, MIGRATE_ONE};
+pub(crate) use node::SHUTDOWN;
 pub(crate) use node_network::TAKEN_PORT;
 pub(crate) use process::SUSPEND;
 use serde::{Deserialize, Serialize};

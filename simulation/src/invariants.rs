@@ -28,6 +28,8 @@ mod command_applied_once;
 mod confirmed_cause;
 mod container_lifecycle;
 mod container_runs_once;
+mod container_stops;
+mod controller_writes;
 mod convergence;
 mod cron_schedule;
 mod daemon_pods;
@@ -67,6 +69,7 @@ mod pod_group;
 mod pod_looked_after;
 mod pod_placement;
 mod pod_stays_ended;
+mod pod_summaries;
 mod predecessor_stopped;
 mod preemption;
 mod record_version;
@@ -89,6 +92,7 @@ mod volume_binding;
 mod volume_data;
 mod volume_one_writer;
 mod webhook_admission;
+mod write_effects;
 
 #[cfg(test)]
 pub(crate) mod api_example;
@@ -392,6 +396,19 @@ pub const ALL: &[Invariant] = &[
         "containers start in order and restart by their policy, and a pod's phase and readiness \
          follow from them"
     ),
+    invariant!(
+        write_effects,
+        "a write does what its answer says, and no more than its client or its node may do"
+    ),
+    invariant!(
+        container_stops,
+        "an agent stops a container only for a reason, and with its grace period"
+    ),
+    invariant!(
+        controller_writes,
+        "a controller overwrites no unread change, and deletes nothing that is still needed"
+    ),
+    invariant!(pod_summaries, "endpoints, budgets and ReplicaSets count only ready pods as ready"),
 ];
 
 /// Runs every check, and returns one violation for each invariant that does not hold.

@@ -266,6 +266,7 @@ fn run_world(
         recovery,
         livelock,
         diverged: harness.diverged(),
+        oldest_retained: world.enter(|| harness.oldest_retained()),
         begun: harness.initial_state(),
         ..LogEvidence::default()
     };
@@ -284,6 +285,9 @@ fn run_world(
             || harness.damages_history(),
         clocks_were_wrong,
         tokens_may_expire: clocks_were_wrong || scenario.has_fault(&faults::ROTATE_AUTHORITY),
+        has_shutdowns: scenario.has_fault(&faults::SHUTDOWN),
+        cloud_calls_may_be_late: !scenario.rare_branches.is_empty()
+            || scenario.plan.iter().any(|step| step.fault.name != "cloud-throttled"),
         stale_services: harness.stale_services(),
         storage: world.enter(|| harness.storage_evidence()),
         api_calls: harness.api_calls.take(),

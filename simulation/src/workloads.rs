@@ -5,6 +5,7 @@
 //! must be able to converge. So a workload that can leave an obstacle behind, such as a quota that
 //! blocks pods, has a `clean_up`, which `prepare_convergence` calls.
 mod attachments;
+mod audited_writes;
 mod autoscaling;
 mod bindings;
 mod cloud;
@@ -27,6 +28,7 @@ pub(crate) mod ingress;
 mod jobs;
 mod labels;
 mod large_objects;
+pub(crate) mod late_pods;
 mod leases;
 mod lists;
 mod load_balancers;
@@ -35,11 +37,13 @@ pub(crate) mod log_watch;
 pub(crate) mod metrics;
 mod namespaces;
 pub(crate) mod network_policies;
+mod node_deletions;
 pub(crate) mod placements;
 mod priorities;
 mod quotas;
 mod races;
 mod recording;
+pub(crate) mod resizes;
 mod rollouts;
 mod second_opinions;
 pub(crate) mod secrets;
@@ -56,6 +60,7 @@ pub(crate) mod volumes;
 pub(crate) mod webhooks;
 mod worker;
 
+pub(crate) use audited_writes::AUDIT_PARAMETER;
 pub(crate) use hostile::HOSTILE;
 pub(crate) use hostile_templates::FORGED_NAMESPACE;
 pub(crate) use second_opinions::ACCOUNT_PARAMETER;
@@ -66,7 +71,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 47] = [
+pub const ALL: [&Workload; 51] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -114,13 +119,17 @@ pub const ALL: [&Workload; 47] = [
     &containers::WORKLOAD,
     &stuck_rollouts::WORKLOAD,
     &contests::WORKLOAD,
+    &resizes::WORKLOAD,
+    &audited_writes::WORKLOAD,
+    &late_pods::WORKLOAD,
+    &node_deletions::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.
 pub const ALWAYS: &str = "rollouts";
 
 /// The workloads that no ordinary seed adds to a cluster with nodes.
-pub(crate) const NEVER_DRAWN: [&str; 18] = [
+pub(crate) const NEVER_DRAWN: [&str; 22] = [
     log::WORKLOAD.name,
     forecasts::WORKLOAD.name,
     bindings::WORKLOAD.name,
@@ -139,15 +148,21 @@ pub(crate) const NEVER_DRAWN: [&str; 18] = [
     containers::WORKLOAD.name,
     stuck_rollouts::WORKLOAD.name,
     contests::WORKLOAD.name,
+    resizes::WORKLOAD.name,
+    audited_writes::WORKLOAD.name,
+    late_pods::WORKLOAD.name,
+    node_deletions::WORKLOAD.name,
 ];
 
 /// The workloads that a search does not add to a cluster with nodes. `log` has its own kind of
-/// cluster, `hostile` is too costly, and the other two need a cluster that nothing else disturbs.
-pub(crate) const NEVER_SEARCHED: [&str; 4] = [
+/// cluster, `hostile` is too costly, and the others need a cluster that nothing else disturbs.
+pub(crate) const NEVER_SEARCHED: [&str; 6] = [
     log::WORKLOAD.name,
     hostile::WORKLOAD.name,
     forecasts::WORKLOAD.name,
     incidents::WORKLOAD.name,
+    late_pods::WORKLOAD.name,
+    node_deletions::WORKLOAD.name,
 ];
 
 /// Looks up a workload by its name.

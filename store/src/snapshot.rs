@@ -13,6 +13,7 @@ use crate::state::State;
 use crate::view::{StateHash, View};
 use items::StateSummary;
 use model::command::CommandId;
+use model::injected_bugs::{Bug, injected};
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
@@ -115,8 +116,10 @@ pub fn read(input: &mut dyn Read) -> Result<(State, ChainHash), SnapshotError> {
     let version = read_lead(input)?;
     let summary = decode_summary(&read_block(input)?, version)?;
     let mut state = State::default();
+    let mut newest = Revision(0);
     read_items(input, summary.objects, &mut |parts| {
         let object = read_object(parts)?;
+        newest = newest.max(object.revision);
         let key = state.shared(&object.key);
         state.insert(Arc::new(Object { key, ..object }), None);
         Ok(())
@@ -136,6 +139,9 @@ pub fn read(input: &mut dyn Read) -> Result<(State, ChainHash), SnapshotError> {
     })?;
 
     let (wanted, chain) = summary.restore(&mut state);
+    if newest < state.view.revision && injected(Bug::SnapshotRevisionFromObjects) {
+        state.view.revision = newest;
+    }
     let found = state.view.hash;
     if found != wanted {
         return Err(SnapshotError::Hash { wanted, found });

@@ -60,9 +60,9 @@ def simulate(options, *arguments):
 
 
 def efforts(corpus):
-    """The accounts of all techniques of all searches in a corpus."""
+    """The accounts of all techniques of all searches in a corpus, each with its `name`."""
     totals = [json.loads(path.read_text()) for path in corpus.glob("searches/*.json")]
-    return [effort for one in totals for effort in one["techniques"].values()]
+    return [effort | {"name": name} for one in totals for name, effort in one["techniques"].items()]
 
 
 def fill_corpus(options):
@@ -139,6 +139,7 @@ def measure(options, search, bug):
         if subprocess.run(again, capture_output=True).returncode != 0:
             print(f"this fails without a bug: {' '.join(again[3:])}", file=sys.stderr)
             return result | {"missed": "a run failed that also fails without the bug"}
+        result |= {"technique": effort["name"] for effort in efforts(folder) if effort["failures"]}
         return result | {"invariant": re.search(r"\w+", match[1])[0]}
 
 
@@ -152,7 +153,12 @@ def describe(result):
         return "not measured"
     if "missed" in result:
         return f"**missed** in {result['seconds']:.0f} s: {result['missed']}"
-    return f"{result['seconds']:.1f} s, {result['invariant']}"
+    technique = f", by {result['technique']}" if "technique" in result else ""
+    return f"{result['seconds']:.1f} s, {result['invariant']}{technique}"
+
+
+def program_of(result):
+    return result["setup"].partition(",")[0]
 
 
 def summarize(score):
@@ -162,11 +168,13 @@ def summarize(score):
         found, measured = len(found_times(score[search])), len(score[search])
         lines.append(f"{title.capitalize()}: {found} of {measured} measured bugs were found.")
     seeds, guided = (found_times(score[search]) for search in SEARCHES)
-    if both := seeds.keys() & guided.keys():
+    both = seeds.keys() & guided.keys()
+    # The times of two programs cannot be compared, because their builds may differ in speed.
+    if both := [bug for bug in both if len({program_of(score[one][bug]) for one in SEARCHES}) == 1]:
         before, after = (sum(times[bug] for bug in both) for times in (seeds, guided))
         lines.append(
-            f"The {len(both)} bugs that both have found took {before:.0f} s and {after:.0f} s, "
-            f"which is {after / before:.0%}."
+            f"The {len(both)} bugs that both have found with one program took {before:.0f} s and "
+            f"{after:.0f} s, which is {after / before:.0%}."
         )
     return lines
 

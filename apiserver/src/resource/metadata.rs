@@ -5,6 +5,7 @@ use api::kind::Kind;
 use api::kinds;
 use api::status::{Cause, CauseReason, Status};
 use api::validation::invalid::invalid;
+use model::injected_bugs::{Bug, injected};
 use model::object::{Identity, Object, Uid};
 use model::revision::Millis;
 use serde_json::{Map, Value, json};
@@ -271,9 +272,10 @@ pub fn can_be_removed(kind: &Kind, value: &Value) -> bool {
     let Some(meta) = value.get("metadata") else { return false };
     let empty = |list: Option<&Value>| list.and_then(Value::as_array).is_none_or(Vec::is_empty);
     meta.get("deletionTimestamp").is_some_and(Value::is_string)
-        && meta.get("deletionGracePeriodSeconds").and_then(Value::as_i64).unwrap_or(0) == 0
         && empty(meta.get("finalizers"))
         && !(kinds::strategy(kind).delete.is_blocked)(value)
+        && (meta.get("deletionGracePeriodSeconds").and_then(Value::as_i64).unwrap_or(0) == 0
+            || injected(Bug::UpdateEndsGracePeriod))
 }
 
 /// Compares the finalizers of an update with the old ones.

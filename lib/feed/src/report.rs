@@ -302,7 +302,7 @@ fn owned_object<'a>(
     if pod && old.facet.field("spec.nodeName") != Some(node) {
         return Err(Rejection::ForeignPod { node: node.into(), key: key.clone() });
     }
-    if Uid::parse(uid) != Some(old.uid) {
+    if Uid::parse(uid) != Some(old.uid) && !injected(Bug::ReportUidIgnored) {
         model::mark!("report-about-recreated-object");
         return Err(Rejection::Recreated { key: key.clone(), uid: old.uid });
     }

@@ -196,6 +196,10 @@ impl Feed {
             let count = self.counts.entry(named.clone()).or_default();
             // Only the first and the last reference change what the session must watch.
             self.references_changed |= *count == 0;
+            model::mark!(
+                "last-reference-replaced-in-one-step",
+                if *count == 0 && self.sent.contains_key(named)
+            );
             *count += 1;
         }
         for named in before.difference(&now) {

@@ -226,6 +226,26 @@ bugs! {
         "an agent's retry of a failed update of the Service rules lacks that update's changes",
     InitNotRepeated "init-not-repeated"
         "an agent does not repeat a completed init container in a new sandbox, so the pod hangs",
+    LostForwardCalledRefused "lost-forward-called-refused"
+        "a forwarded write whose leader was lost is reported as not accepted, but may be applied",
+    SnapshotRevisionFromObjects "snapshot-revision-from-objects"
+        "a state read from a snapshot takes its newest object's revision, and so forgets deletions",
+    BudgetConflictIgnored "budget-conflict-ignored"
+        "two concurrent evictions use the same allowance of a PodDisruptionBudget",
+    UpdateEndsGracePeriod "update-ends-grace-period"
+        "an update of a terminating pod without finalizers removes it before it has stopped",
+    RelabeledPodKeepsEndpoint "relabeled-pod-keeps-endpoint"
+        "a pod whose labels stop matching a Service stays in its EndpointSlices",
+    ClaimReleasedEarly "claim-released-early"
+        "a deleted claim is removed while a terminating pod still uses it",
+    NodeLabelChangeMissed "node-label-change-missed"
+        "the scheduler misses a change of a Node that concerns only its labels",
+    DrainNotRechecked "drain-not-rechecked"
+        "a drained node's machine is deleted although a pod or a local volume has arrived since",
+    ForeignSandboxKept "foreign-sandbox-kept"
+        "a pod keeps an address from the old podCIDR after its Node has registered again",
+    ReportUidIgnored "report-uid-ignored"
+        "a node's report about a deleted pod is written to the new pod of the same name",
 }
 
 thread_local! {

@@ -79,6 +79,7 @@ fn discard_foreign_sandbox(state: &mut PodState, context: &NodeContext) {
         && let Some(sandbox) = &mut state.observed.sandbox
         && let Some(range) = context.pod_range()
         && sandbox.ips.iter().any(|ip| ip.parse().is_ok_and(|ip| !range.holds(ip)))
+        && !injected(Bug::ForeignSandboxKept)
     {
         model::mark!("sandbox-outside-pod-range");
         sandbox.ready = false;

@@ -5,6 +5,7 @@ use crate::pod::resources::Resources;
 use api::scheduling::{Taint, taints};
 use api::typed::core_v1::{self};
 use api::typed::{Field, List};
+use model::injected_bugs::{Bug, injected};
 use model::object::{Object, raw};
 use serde::Deserialize;
 use serde_json::json;
@@ -94,8 +95,9 @@ pub(crate) fn images(node: &Object) -> &[u8] {
 pub(crate) fn filters_equally(old: &Object, new: &Object) -> bool {
     let a = &old.facet;
     let b = &new.facet;
-    (&a.labels, &a.amounts, &a.fields) == (&b.labels, &b.amounts, &b.fields)
+    (&a.amounts, &a.fields) == (&b.amounts, &b.fields)
         && raw::get(&old.bytes, &TAINTS) == raw::get(&new.bytes, &TAINTS)
+        && (a.labels == b.labels || injected(Bug::NodeLabelChangeMissed))
 }
 
 /// How a pod occupies a node.

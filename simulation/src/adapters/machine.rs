@@ -65,6 +65,14 @@ pub struct ContainerRun {
     pub lacked_isolation: bool,
     /// It uses the disk or the memory up.
     pub is_hog: bool,
+    pub stops: Vec<StopRequest>,
+}
+
+/// An agent's request to stop a running container or its sandbox.
+#[derive(Clone, Debug)]
+pub struct StopRequest {
+    pub time: Nanos,
+    pub grace: Duration,
 }
 
 /// A container that has started and is not yet removed, with the inputs of its program.
@@ -329,6 +337,7 @@ impl Machine {
     /// Stops the sandbox and its containers. Returns false if it does not exist.
     pub(crate) fn stop_sandbox(&self, id: &str) -> bool {
         let mut state = self.lock();
+        state.record_stop(id, Duration::ZERO);
         state.halt(id, 137, "Error");
         let Some(sandbox) = state.sandboxes.get_mut(id) else { return false };
         sandbox.ips.clear();
@@ -385,6 +394,7 @@ impl Machine {
             exit_code: None,
             sandbox: sandbox_of(id).to_owned(),
             is_hog: container.hog.is_some(),
+            stops: Vec::new(),
             lacked_isolation: sandbox.spec.namespace == ISOLATED_NAMESPACE
                 && !sandbox.ips.iter().all(|address| state.isolated.contains(address)),
         });
@@ -433,6 +443,7 @@ impl Machine {
 
     /// Simulates SIGTERM, and SIGKILL after `grace` milliseconds. This continues if the agent dies.
     pub(crate) fn terminate(&self, id: &str, grace: Duration) {
+        self.lock().record_stop(id, grace);
         let grace = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
         let here = self.clone();
         let mut state = self.lock();
@@ -522,6 +533,18 @@ fn sandbox_of(id: &str) -> &str {
 }
 
 impl MachineState {
+    /// Records a request to stop the container or the sandbox `id`.
+    fn record_stop(&mut self, id: &str, grace: Duration) {
+        let time = self.world.time();
+        let Some(sandbox) = self.sandboxes.get(sandbox_of(id)) else { return };
+        for (own_id, container) in &sandbox.containers {
+            let is_meant = own_id == id || sandbox_of(id) == id;
+            if is_meant && container.started.is_some() && container.end.is_none() {
+                self.lives[container.life].stops.push(StopRequest { time, grace });
+            }
+        }
+    }
+
     fn notify(&self, uid: &str) {
         if let Some(changed) = &self.changed {
             // The agent may have exited. The next one lists all containers.

@@ -1,6 +1,7 @@
 //! Records API requests and responses with their times: the history that is checked for
 //! linearizability. Simulated and real clients both use it.
 use crate::world::clock::Nanos;
+use model::object::Object;
 use model::object::key::Key;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -38,6 +39,12 @@ impl Preconditions {
             uid: fields["uid"].as_str().map(str::to_owned),
             revision: fields["resourceVersion"].as_str().and_then(|text| text.parse().ok()),
         }
+    }
+
+    /// Whether `object` has the uid and the revision, as far as they are given.
+    pub(crate) fn hold_for(&self, object: &Object) -> bool {
+        self.revision.is_none_or(|revision| revision == object.revision.0)
+            && self.uid.as_ref().is_none_or(|uid| *uid == object.uid.to_string())
     }
 }
 

@@ -66,6 +66,8 @@ pub struct LogEvidence {
     pub diverged: Vec<Timed<String>>,
     /// The revisions in the responses of real processes, whose states cannot be observed.
     pub returned_revisions: Vec<Timed<Revision>>,
+    /// A watch cannot resume before this revision on any member, because of retention.
+    pub oldest_retained: Revision,
     /// The state before the first record: empty, or that of a backup.
     pub begun: State,
     pub reference: Reference,

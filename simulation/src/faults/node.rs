@@ -19,7 +19,7 @@ pub(super) const REBOOT: Fault = Fault {
     undo: |cluster, step| step.nodes().for_each(|node| cluster.up(node)),
 };
 
-pub(super) const SHUTDOWN: Fault = Fault {
+pub(crate) const SHUTDOWN: Fault = Fault {
     name: "shutdown",
     description: "a node's agent stops its pods in order; at the end its machine reboots",
     rate: 150,

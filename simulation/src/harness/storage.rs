@@ -7,6 +7,7 @@ use crate::world::clock::Timed;
 use crate::world::polling::until_timed;
 use crate::world::trace::Node;
 use consensus::{Health, Member, Tuning};
+use model::revision::Revision;
 use std::time::Duration;
 
 /// How often members verify their old files in a run that damages them.
@@ -79,6 +80,14 @@ impl Harness {
                 self.lock().full_disk_stops.push(stop);
             }
         }
+    }
+
+    /// Returns the oldest revision of any member, or 0 if no member may delete old entries. One
+    /// that keeps all entries begins later too, if it got a snapshot and nobody has the older ones.
+    pub(crate) fn oldest_retained(&self) -> Revision {
+        let members = self.members().into_iter().filter_map(|node| self.member(node));
+        let oldest = members.map(|member| member.oldest()).min();
+        oldest.filter(|_| self.scenario.keep_bytes.is_some()).unwrap_or_default()
     }
 
     /// Checks that no member lacks history that another one has.

@@ -61,7 +61,7 @@ fn check_calls(
     let returned =
         RevisionTimeline::new(api_calls.iter().map(|one| (one.end, revision(&one.answer))));
     let there = RevisionTimeline::new(shown);
-    let past = ObjectVersions::new(reference);
+    let past = ObjectVersions::new(reference, api_calls);
     let pages: BTreeMap<&str, u64> = api_calls.iter().filter_map(next_page).collect();
     let mut made = BTreeSet::new();
     for one in api_calls {
@@ -338,6 +338,9 @@ mod tests {
             ],
             "the previous page has 1",
         );
+        broken(&[call(1, "GET", &limited, 200, list("1", json!([])))], "0 of 1");
+        let other = format!("{ALL}?fieldSelector=metadata.name%3Dother");
+        broken(&[call(1, "GET", &other, 200, list("1", json!([version(1)])))], "1 of 0");
         let then = format!("/asof/1{ALL}");
         broken(&[call(1, "GET", &then, 200, list("2", json!([version(2)])))], "expected 1 to 1");
         broken(&[call(1, "GET", &then, 200, list("1", json!([])))], "0 of 1");

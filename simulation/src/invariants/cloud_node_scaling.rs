@@ -1,17 +1,23 @@
 //! A group never has more nodes than its limit. Only a machine that Rutter has added is deleted,
-//! and if it has had pods, only after a drain that left no pod and no local volume.
+//! and if it has had pods, only after a drain that left no pod and no local volume. A pod that
+//! arrives after the drain keeps the machine too.
 use crate::adapters::cloud::GROUP_NODES_MAX;
 use crate::evidence::Evidence;
-use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
-use crate::world::clock::Timed;
+use crate::evidence::counterexample::{Counterexample, Onset, Timeline, WithOnset as _, earliest};
+use crate::evidence::pods::is_active;
+use crate::workloads::late_pods;
+use crate::world::clock::{Nanos, Timed};
 use api::cloud::{DRAINED_ANNOTATION, GROUP_LABEL, InstanceRecord};
 use api::kinds::conditions::is_true;
 use api::volume_binding::local_path;
 use model::object::Object;
-use model::watch_event::EventType;
+use model::watch_event::{EventType, WatchEvent};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::view::View;
+
+/// A pod that is older than this must be known to the leader that deletes a machine.
+const NOTICE_NANOS: Nanos = 500_000_000;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     let Some(cloud) = &evidence.cloud else { return Ok(()) };
@@ -56,8 +62,30 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
             results
                 .push(Err(format!("the machine {id} is deleted without a drain")).at_time(*time));
         }
+        let mut machines = cloud.machines.iter().map(|machine| &machine.instance);
+        if let Some(machine) = machines.find(|machine| machine.id == *id)
+            && !evidence.cloud_calls_may_be_late
+            && has_late_pod(evidence, &machine.node_name, *time)
+        {
+            results.push(Err(format!("the machine {id} is deleted under a pod")).at_time(*time));
+        }
     }
     earliest(&evidence.members, results)
+}
+
+/// Whether the node's pod of the workload `late-pods` is active at `time`, and is not new.
+fn has_late_pod(evidence: &Evidence, node: &str, time: Nanos) -> bool {
+    let timeline = Timeline::of(&evidence.members);
+    let is_active_at = |time: Nanos| {
+        let is_earlier_version = |event: &&Arc<WatchEvent>| {
+            let key = &event.object.key;
+            (&*key.resource, &*key.namespace, &*key.name) == ("pods", late_pods::NAMESPACE, node)
+                && timeline.resolve(Onset::Revision(event.revision)).nanos <= Some(time)
+        };
+        let last = evidence.members.reference.events.iter().rfind(is_earlier_version);
+        last.is_some_and(|event| event.event_type != EventType::Deleted && is_active(&event.object))
+    };
+    is_active_at(time) && is_active_at(time.saturating_sub(NOTICE_NANOS))
 }
 
 /// A node that is not ready cannot remove its terminating pods.

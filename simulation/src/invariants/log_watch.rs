@@ -2,7 +2,7 @@
 //! across reconnects to any member.
 //!
 //! These are etcd's watch guarantees, on which KEP-365 and KEP-956 depend. The recovery phase is
-//! long enough to deliver the last event.
+//! long enough to deliver the last event, unless retention has overtaken the watcher.
 use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
 use crate::evidence::log::LogEvidence;
 use crate::evidence::log_calls::LogWatch;
@@ -45,7 +45,12 @@ fn check_watch(evidence: &LogEvidence, watched: &LogWatch) -> Result<(), Counter
             .at_time(time);
         }
     }
+    // The watcher may resume from the last event of its last batch.
+    let cursor = watched.batches.last().map_or(watched.from, |batch| {
+        batch.value.events.last().map_or(batch.value.through, |event| event.revision)
+    });
     match wanted.next() {
+        Some(missed) if through < missed.revision && cursor < evidence.oldest_retained => Ok(()),
         Some(missed) => {
             Err(format!("{subject} reached {through} but did not receive {:?}", missed.object))
                 .at_revision(missed.revision)

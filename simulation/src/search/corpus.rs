@@ -18,7 +18,7 @@ const VISITS_MAX: u64 = 16;
 /// This is added to the cost of each run, so that the noise of tiny costs decides nothing.
 const OVERHEAD_MILLIS: u64 = 400;
 /// The replays end when they have tried each single feature so often, or as often as they can.
-const REPLAYS_MAX: f64 = 8.0;
+const REPLAYS_MAX: f64 = 24.0;
 
 /// What the search knows about one feature.
 #[derive(Clone, Default)]
@@ -279,7 +279,7 @@ mod tests {
 
         let seeds: Vec<u64> = std::iter::from_fn(|| Some(corpus.choose_replay()?.family)).collect();
         assert!(seeds[..2].contains(&7) && !seeds.contains(&99), "{seeds:?}");
-        assert_eq!(seeds.len(), 9, "{seeds:?}");
+        assert_eq!(seeds.len(), 25, "{seeds:?}");
     }
 
     #[test]

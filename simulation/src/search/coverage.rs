@@ -4,6 +4,9 @@
 //! second came shortly after the first. Bugs hide where two rare things overlap, which two marks in
 //! one run would not show, since they may be a minute apart.
 //!
+//! A mark *at the end* is another feature. No fault begins after it, and the clients have almost
+//! finished. So nothing covers up what a mistake there has left, before convergence is checked.
+//!
 //! An *outcome* is a feature too: a kind of answer, of write or of Event. Outcomes tell runs apart
 //! also in code that nobody has marked.
 use crate::evidence::Evidence;
@@ -73,6 +76,18 @@ impl Coverage {
             }
             recent.insert(position, millis);
         }
+
+        let last_actions = scenario.size.fault_phase_millis.saturating_sub(scenario.pause);
+        let end = scenario.plan.iter().map(|step| step.at).fold(last_actions, u64::max);
+        let late = visits.iter().filter(|visit| visit.millis >= end);
+        let last_visits: BTreeMap<&str, &Visit> = late.map(|visit| (visit.name, visit)).collect();
+        reached.extend(last_visits.into_values().map(|visit| Reached {
+            name: format!("{} at the end", visit.name),
+            times: 1,
+            millis: visit.millis,
+            process: visit.process.0,
+            followers: BTreeSet::new(),
+        }));
 
         for group in &scenario.client_groups {
             let name = format!("workload {}", group.workload);
@@ -151,5 +166,18 @@ mod tests {
             ("workload jobs", 1, vec![]),
         ];
         assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn a_mark_is_at_the_end_only_after_the_last_fault_has_begun() {
+        let file = ScenarioFile::read("for 1s\nat 2s for 1s stop m1").expect("it is valid");
+        let visits = [("a", 1_500), ("b", 2_500)].map(|(name, millis)| Visit {
+            name,
+            millis,
+            process: Node(1),
+        });
+        let reached = Coverage::of(&Scenario::drawn(1, &file), &visits, 1).reached;
+        let at_the_end = reached.iter().filter_map(|one| one.name.strip_suffix(" at the end"));
+        assert_eq!(at_the_end.collect::<Vec<_>>(), ["b"]);
     }
 }

@@ -38,11 +38,11 @@ impl Technique {
     /// Its share of the CPU time, in percent. The others divide that of `Replay` when it is done.
     pub(super) fn share(self) -> u64 {
         match self {
-            Self::Replay => 50,
-            Self::Small => 27,
-            Self::Vary => 13,
-            Self::Branch => 8,
-            Self::Ordinary => 2,
+            Self::Replay => 70,
+            Self::Small => 15,
+            Self::Vary => 7,
+            Self::Branch => 7,
+            Self::Ordinary => 1,
         }
     }
 

@@ -24,14 +24,16 @@ const CROWD_MAX: u64 = 8;
 const LONG_MILLIS: u64 = 180_000;
 
 /// The kinds of faults that interrupt a process at a mark.
-const INTERRUPTIONS: [&str; 10] = [
+const INTERRUPTIONS: [&str; 12] = [
     "stop",
     "crash",
     "power-loss",
     "reboot",
+    "reboot-isolated",
     "reinstall",
     "pause",
     "isolate",
+    "partition",
     "no-send",
     "no-receive",
     "disk-stall",
@@ -60,13 +62,14 @@ impl Generator {
     /// Returns a small scenario that owes nothing to earlier runs. Each has one purpose, because
     /// settings that are drawn independently seldom suit each other.
     pub(super) fn small(&mut self) -> Scenario {
-        match self.random.below(21) {
+        match self.random.below(26) {
             0..=4 => self.for_the_log(),
             5..=8 => self.for_long_work(),
             9..=11 => self.for_races(),
             12..=16 => self.for_one_kind_of_fault(),
             17..=18 => self.for_a_lost_leader(),
             19 => self.for_a_long_outage(),
+            20..=23 => self.for_a_late_interruption(),
             _ => self.for_permanent_faults(),
         }
     }
@@ -78,6 +81,7 @@ impl Generator {
         if scenario.size.fault_phase_millis <= 2_000 {
             scenario.pause = 10;
             scenario.client_groups[0].count = CROWD_MAX as u16;
+            self.add_rare_branches(&mut scenario);
         }
         // Only the last member deletes old entries, so others need its snapshots only if it leads.
         if scenario.keep_bytes.is_some() {
@@ -104,6 +108,22 @@ impl Generator {
         scenario
     }
 
+    /// Several workloads, and a process that is interrupted during their last actions. It must then
+    /// restore its state alone, because no later change makes it look again.
+    fn for_a_late_interruption(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[1], &[1, 1, 2], &[2, 4, 8]);
+        let end = scenario.size.fault_phase_millis;
+        scenario.pause = end / 20;
+        self.add_workloads(&mut scenario, 4);
+        let process = if self.random.chance(600) { Process::Agent(1) } else { Process::Member(1) };
+        let moment = self.random.between(end * 3 / 4, end);
+        self.interrupt(&mut scenario, process, moment);
+        if self.random.chance(300) {
+            self.add_fault(&mut scenario);
+        }
+        scenario
+    }
+
     /// An outage of all nodes, with pods that last. It would hide the mistakes of other workloads.
     fn for_a_long_outage(&mut self) -> Scenario {
         let mut scenario = self.without_faults(&[1], &[2, 3], &[4]);
@@ -117,6 +137,7 @@ impl Generator {
         let mut scenario = self.without_faults(&[1, 1, 1, 3], &[1, 2], &[1, 2]);
         scenario.pause = *self.random.pick(&[20, 50]);
         scenario.disk_micros = 5_000;
+        self.add_rare_branches(&mut scenario);
         self.add_workloads(&mut scenario, 2);
         for group in &mut scenario.client_groups {
             let usual_max = workloads::find(&group.workload).expect("it exists").clients_max;
@@ -216,11 +237,19 @@ impl Generator {
 
     /// Returns a scenario whose run equals that of `scenario` until it has reached `mark`, and goes
     /// on with other random numbers. Often a fault then hits the process that has reached the mark.
+    /// In half of the cases, the clients and all later faults end there.
     pub(super) fn branch(&mut self, mut scenario: Scenario, mark: &Reached) -> Scenario {
         let moment = mark.millis + *self.random.pick(&[0, 0, 1, 5, 30]);
         scenario.reseeds.retain(|millis, _| *millis < moment);
         scenario.reseeds.insert(moment, self.seed());
-        if moment > scenario.faults_end_millis() || self.random.chance(300) {
+        let ends_here = self.random.chance(500);
+        if ends_here {
+            let phase = &mut scenario.size.fault_phase_millis;
+            *phase = moment.max(1_000).min(*phase);
+            scenario.plan.retain(|step| step.at <= moment);
+        }
+        let without_fault = if ends_here { 600 } else { 200 };
+        if moment > scenario.faults_end_millis() || self.random.chance(without_fault) {
             return scenario;
         }
 
@@ -255,7 +284,7 @@ impl Generator {
     /// Draws a fault. It outlasts the timeouts more often than that of an ordinary seed.
     fn draw_fault(&mut self, size: Size, kind: &'static Fault) -> Option<PlannedFault> {
         let mut step = draw_fault(&mut self.random, size, kind)?;
-        if self.random.chance(150) {
+        if self.random.chance(250) {
             let (shortest, longest) = kind.lasts;
             step.lasts = self.random.between(LONG_FAULT_MILLIS.clamp(shortest, longest), longest);
         }
@@ -266,6 +295,13 @@ impl Generator {
     fn add_faults_of(&mut self, kind: &'static Fault, scenario: &mut Scenario) {
         for _ in 0..*self.random.pick(&[1, 1, 2, 4]) {
             scenario.plan.extend(self.draw_fault(scenario.size, kind));
+        }
+    }
+
+    /// Selects more rare branches than a seed does, because a race often needs two delays.
+    fn add_rare_branches(&mut self, scenario: &mut Scenario) {
+        for _ in 0..self.random.below(8) {
+            scenario.rare_branches.extend(draw_rare_branches(&mut self.random));
         }
     }
 

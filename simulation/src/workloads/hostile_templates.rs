@@ -76,7 +76,13 @@ async fn act(worker: &mut WorkloadClient) {
 /// gone.
 pub(super) async fn clean_up(worker: &mut WorkloadClient) -> bool {
     let namespace = format!("/api/v1/namespaces/{FORGED_NAMESPACE}");
-    matches!(worker.ask("DELETE", &namespace, Value::Null).await, Some((404, _)))
+    let is_gone = matches!(worker.ask("DELETE", &namespace, Value::Null).await, Some((404, _)));
+    if !is_gone {
+        // The tenant may have chosen a grace period of many years.
+        let options = json!({"kind": "DeleteOptions", "gracePeriodSeconds": 30});
+        worker.ask("DELETE", &path("/api/v1", "pods"), options).await;
+    }
+    is_gone
 }
 
 /// Creates, as an administrator, the namespace, the tenant's role, and a Service for all pods.

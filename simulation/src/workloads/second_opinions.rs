@@ -55,7 +55,9 @@ async fn replace_object(worker: &mut WorkloadClient, name: &str) -> Option<()> {
     let page = change(worker, "GET", &format!("{MAPS}?limit=1"), Value::Null).await?;
     let token = page["metadata"]["continue"].as_str().unwrap_or_default();
     let revision = page["metadata"]["resourceVersion"].as_str()?;
-    let time = worker.harness.newest_view().time().rfc3339_micro();
+    // The view is empty if all members have lost their power just now.
+    let newest = Some(worker.harness.newest_view()).filter(|view| view.revision().0 > 0)?;
+    let time = newest.time().rfc3339_micro();
     let dry_run = format!("{path}?dryRun=All");
     let same_uid = json!({"preconditions": {"uid": object["metadata"]["uid"]}});
     let questions = [

@@ -1,11 +1,11 @@
-//! Checks what the workloads `daemon-sets`, `cron-jobs`, `stuck-rollouts` and `containers` must
-//! have achieved in the end. The checks know only the fields that these workloads use, so each
-//! looks at one namespace.
+//! Checks what the workloads `daemon-sets`, `cron-jobs`, `stuck-rollouts`, `resizes` and
+//! `containers` must have achieved in the end. The checks know only the fields that these workloads
+//! use, so each looks at one namespace.
 use super::workloads::ready;
 use crate::evidence::placement::{has_labels, selects_node};
 use crate::evidence::pods::{dependents, has_ended, job_result};
 use crate::evidence::scheduling::node_of;
-use crate::workloads::{containers, cron_jobs, daemon_sets, stuck_rollouts};
+use crate::workloads::{containers, cron_jobs, daemon_sets, resizes, stuck_rollouts};
 use api::kinds::conditions::is_true;
 use api::unstructured::{items, text};
 use model::object::Object;
@@ -19,6 +19,7 @@ pub(super) fn check_outcomes(view: &View) -> Result<(), String> {
     all("cronjobs.batch", cron_jobs::NAMESPACE).try_for_each(|owner| check_jobs(view, owner))?;
     all("deployments.apps", stuck_rollouts::NAMESPACE)
         .try_for_each(|deployment| check_rollout(view, deployment))?;
+    all("pods", resizes::NAMESPACE).try_for_each(|pod| check_resize(pod))?;
     all("pods", containers::NAMESPACE).try_for_each(|pod| check_containers(pod))
 }
 
@@ -88,6 +89,18 @@ fn check_rollout(view: &View, deployment: &Object) -> Result<(), String> {
         return Err(format!("{key} still reports a problem: {}", value["status"]));
     }
     Ok(())
+}
+
+/// Checks that a pod which has not ended has the resources of its present spec.
+fn check_resize(pod: &Object) -> Result<(), String> {
+    let value = pod.value();
+    let status = &value["status"];
+    let limit = "/resources/limits/memory";
+    let is_done = status["observedGeneration"] == value["metadata"]["generation"]
+        && !pod.mentions(&["status", "conditions"], "PodResize")
+        && text(&status["containerStatuses"][0], limit)
+            == text(&value["spec"]["containers"][0], limit);
+    if is_done || has_ended(pod) { Ok(()) } else { Err(format!("{} is not resized", pod.key)) }
 }
 
 /// Checks that a pod which has not ended runs its sidecars, and the images of its present spec.

@@ -53,6 +53,7 @@ impl Verdict<'_> {
             (_, 201) if dry(&call.path) => self.require_absent(&key),
             (_, 200 | 202) if dry(&call.path) => self.require_present(&key),
             ("DELETE", 200 | 202) => self.check_deletion(&key),
+            ("PUT" | "PATCH", 200) => self.check_update(&key),
             _ => Ok(()),
         }
     }
@@ -95,10 +96,19 @@ impl Verdict<'_> {
         &self,
         key: &Key,
         description: &str,
-        has_property: fn(&Object) -> bool,
+        has_property: impl Fn(&Object) -> bool,
     ) -> Result<(), String> {
         let holds = |event: &WatchEvent| !deleted(event) && has_property(&event.object);
         self.versions.check_state(key, self.window, |state| state.is_some_and(holds), description)
+    }
+
+    /// An update with preconditions, also of a subresource, has found a version that meets them.
+    fn check_update(&self, key: &Key) -> Result<(), String> {
+        let expected = &self.call.preconditions;
+        if expected.uid.is_none() && expected.revision.is_none() {
+            return Ok(());
+        }
+        self.require(key, "as the preconditions say", |object| expected.hold_for(object))
     }
 
     /// A conflict is right if the object differed from the preconditions, or changed meanwhile.
@@ -122,10 +132,7 @@ impl Verdict<'_> {
     /// deletion has found must meet the preconditions.
     fn check_deletion(&self, key: &Key) -> Result<(), String> {
         let expected = &self.call.preconditions;
-        let is_expected = |object: &Object| {
-            expected.revision.is_none_or(|revision| revision == object.revision.0)
-                && expected.uid.as_ref().is_none_or(|uid| *uid == object.uid.to_string())
-        };
+        let is_expected = |object: &Object| expected.hold_for(object);
         let is_deleted = |event: &WatchEvent| {
             let was_expected = event.before.as_deref().is_none_or(is_expected);
             if deleted(event) {

@@ -1,24 +1,33 @@
 //! Compares the objects and lists that a call has returned with the versions in the log.
 use crate::evidence::api_calls::{ApiCall, PathTarget, parse_path};
 use crate::evidence::log::Reference;
+use api::unstructured::text;
+use model::object::Object;
 use model::object::key::Key;
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 /// All versions of each object, as revision and event.
 pub(super) struct ObjectVersions<'a> {
     all: BTreeMap<&'a Key, Vec<(u64, &'a Arc<WatchEvent>)>>,
+    /// The last item of the page that has returned each continue token.
+    page_ends: BTreeMap<&'a str, &'a Value>,
 }
 
 impl<'a> ObjectVersions<'a> {
-    pub(super) fn new(reference: &'a Reference) -> Self {
+    pub(super) fn new(reference: &'a Reference, calls: &'a [ApiCall]) -> Self {
         let mut all: BTreeMap<&Key, Vec<_>> = BTreeMap::new();
         for event in &reference.events {
             all.entry(&event.object.key).or_default().push((event.revision.0, event));
         }
-        Self { all }
+        let page_ends = calls.iter().filter_map(|call| {
+            let token = call.answer["metadata"]["continue"].as_str()?;
+            Some((token, call.answer["items"].as_array()?.last()?))
+        });
+        Self { all, page_ends: page_ends.collect() }
     }
 
     pub(super) fn check_call(&self, one: &ApiCall, within: (u64, u64)) -> Result<(), String> {
@@ -101,13 +110,14 @@ impl<'a> ObjectVersions<'a> {
         ))
     }
 
-    /// Whether this write removed the last finalizer of a terminating object. As in Kubernetes
-    /// (`deleteWithoutFinalizers`), the response then has the new content under the previous
-    /// revision.
+    /// Whether this write removed the last finalizer of a terminating object that has no grace
+    /// period left. As in Kubernetes (`deleteWithoutFinalizers`), the response then has the new
+    /// content under the previous revision.
     fn removed_last_finalizer(&self, key: &Key, answer: &Value, ceiling: u64) -> bool {
         let meta = &answer["metadata"];
         let last = meta["finalizers"].as_array().is_none_or(Vec::is_empty)
-            && !meta["deletionTimestamp"].is_null();
+            && !meta["deletionTimestamp"].is_null()
+            && meta["deletionGracePeriodSeconds"].as_u64().unwrap_or(0) == 0;
         let next = self.of(key).iter().find(|(from, _)| *from > revision(answer));
         last && next.is_some_and(|(from, event)| deleted(event) && *from <= ceiling)
     }
@@ -153,8 +163,7 @@ impl<'a> ObjectVersions<'a> {
         }
         let items: Vec<&Value> = one.answer["items"].as_array().into_iter().flatten().collect();
         for item in &items {
-            let word = |name: &str| item["metadata"][name].as_str().unwrap_or_default();
-            let key = Key::new(resource, word("namespace"), word("name"));
+            let key = key_of(resource, item);
             match self.at(&key, at) {
                 Some(event) if revision(item) == event.revision.0 => check_object(item, event)?,
                 found => {
@@ -166,27 +175,51 @@ impl<'a> ObjectVersions<'a> {
                 }
             }
         }
-        let label = required_label(one);
-        let has_other_selector =
-            one.path.matches("Selector=").count() > usize::from(label.is_some());
-        if page || has_other_selector || one.path.contains("limit=") {
-            return Ok(());
+
+        let Some(mut wanted) = self.selected(one, resource, namespace) else { return Ok(()) };
+        let count = wanted.len();
+        if !text(&one.answer, "/metadata/continue").is_empty() {
+            wanted.truncate(items.len());
         }
-        let here = |key: &&&Key| {
-            &*key.resource == resource
-                && namespace.is_none_or(|namespace| &*key.namespace == namespace)
+        let found: Vec<Key> = items.iter().map(|item| key_of(resource, item)).collect();
+        if found != wanted {
+            return Err(format!(
+                "the list has {} of {count} objects of revision {at}: {found:?}, not {wanted:?}",
+                found.len()
+            ));
+        }
+        let rest = (count - found.len()) as u64;
+        match one.answer["metadata"]["remainingItemCount"].as_u64() {
+            Some(stated) if stated != rest => Err(format!("{rest} objects remain, not {stated}")),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the keys that a list must have in this page and the later ones, in order. Returns
+    /// `None` if its previous page was not recorded, or if a selector is not a plain one.
+    fn selected(
+        &self,
+        call: &ApiCall,
+        resource: &str,
+        namespace: Option<&str>,
+    ) -> Option<Vec<Key>> {
+        let after = match call.parameter("continue") {
+            None | Some("") => Key::new(resource, namespace.unwrap_or_default(), ""),
+            Some(token) => key_of(resource, self.page_ends.get(token)?),
         };
-        let present = self.all.keys().filter(here).filter_map(|key| self.at(key, at));
-        let wanted = present
-            .filter(|event| {
-                label.is_none_or(|(name, value)| event.object.facet.label(name) == Some(value))
-            })
-            .count();
-        if wanted == items.len() {
-            Ok(())
-        } else {
-            Err(format!("the list has {} of {wanted} objects of revision {at}", items.len()))
+        let at = revision(&call.answer);
+        let mut keys = Vec::new();
+        for (key, _) in self.all.range::<Key, _>((Bound::Excluded(after), Bound::Unbounded)) {
+            if &*key.resource != resource || namespace.is_some_and(|name| &*key.namespace != name) {
+                break;
+            }
+            if let Some(event) = self.at(key, at)
+                && selects(call, &event.object)?
+            {
+                keys.push(event.object.key.clone());
+            }
         }
+        Some(keys)
     }
 
     /// Returns the event of the object's version at `revision`, or `None` if it did not exist.
@@ -197,10 +230,36 @@ impl<'a> ObjectVersions<'a> {
     }
 }
 
-/// Returns the name and the value of the call's label selector, if that is one plain equation.
-fn required_label(call: &ApiCall) -> Option<(&str, &str)> {
-    let (name, value) = call.parameter("labelSelector")?.split_once("%3D")?;
-    name.chars().chain(value.chars()).all(char::is_alphanumeric).then_some((name, value))
+fn key_of(resource: &str, item: &Value) -> Key {
+    Key::new(resource, text(item, "/metadata/namespace"), text(item, "/metadata/name"))
+}
+
+/// Whether the call's selectors match the object. Returns `None` unless each is one plain term.
+fn selects(call: &ApiCall, object: &Object) -> Option<bool> {
+    let has_label = match call.parameter("labelSelector").map(plain_term) {
+        None => true,
+        Some(Some((name, None))) => object.facet.label(name).is_some(),
+        Some(Some((name, value))) => object.facet.label(name) == value,
+        Some(None) => return None,
+    };
+    let has_field = match call.parameter("fieldSelector").map(plain_term) {
+        None => true,
+        Some(Some(("metadata.name", value))) => Some(&*object.key.name) == value,
+        Some(Some((path @ "spec.nodeName", value))) => object.facet.field(path) == value,
+        Some(_) => return None,
+    };
+    Some(has_label && has_field)
+}
+
+/// Splits a selector of the form `name` or `name%3Dvalue`. Returns `None` for any other form.
+fn plain_term(selector: &str) -> Option<(&str, Option<&str>)> {
+    let is_plain = |word: &str| {
+        !word.is_empty() && word.chars().all(|sign| sign.is_alphanumeric() || "-.".contains(sign))
+    };
+    match selector.split_once("%3D") {
+        Some((name, value)) => (is_plain(name) && is_plain(value)).then_some((name, Some(value))),
+        None => is_plain(selector).then_some((selector, None)),
+    }
 }
 
 pub(super) fn deleted(event: &WatchEvent) -> bool {
@@ -214,7 +273,8 @@ fn check_object(answer: &Value, event: &WatchEvent) -> Result<(), String> {
     if !truth["sealedWith"].is_null() {
         truth["data"] = answer["data"].clone();
     }
-    let differs = ["spec", "data", "status"].into_iter().find(|part| answer[part] != truth[part]);
+    let mut parts = ["/spec", "/data", "/status", "/metadata/labels"].into_iter();
+    let differs = parts.find(|part| at(answer, part) != at(&truth, part));
     let uid = answer["metadata"]["uid"] == event.object.uid.to_string().as_str();
     match differs {
         None if uid => Ok(()),
@@ -224,9 +284,17 @@ fn check_object(answer: &Value, event: &WatchEvent) -> Result<(), String> {
         )),
         Some(part) => Err(format!(
             "{} of {} at {} is {}, in the log {}",
-            part, event.object.key, event.revision.0, answer[part], truth[part]
+            &part[1..],
+            event.object.key,
+            event.revision.0,
+            at(answer, part),
+            at(&truth, part)
         )),
     }
+}
+
+fn at<'a>(object: &'a Value, pointer: &str) -> &'a Value {
+    object.pointer(pointer).unwrap_or(&Value::Null)
 }
 
 /// Splits an `/asof/` path into the revision and the remaining path.

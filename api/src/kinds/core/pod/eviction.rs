@@ -7,6 +7,7 @@ use crate::status::{Cause, CauseReason, Reason, Status};
 use crate::typed::core_v1::Pod;
 use crate::typed::policy_v1::PodDisruptionBudget;
 use model::command::{Change, Condition, Write};
+use model::injected_bugs::{Bug, injected};
 use model::object::Object;
 use model::object::reader::ObjectReader;
 use model::revision::Millis;
@@ -79,7 +80,11 @@ pub fn consume_budget(
     record_eviction(&mut value, allowed - 1, &pod.key.name, now);
     let body = crate::kinds::body_of_any_size(BUDGETS, &value)
         .map_err(|reason| Status::internal(reason.to_string()))?;
-    let condition = Condition::Revision(budget.revision);
+    let condition = if injected(Bug::BudgetConflictIgnored) {
+        Condition::Exists
+    } else {
+        Condition::Revision(budget.revision)
+    };
     Ok(Some(Write { key: budget.key.clone(), condition, change: Change::Put(body) }))
 }
 
