@@ -6,6 +6,7 @@ mod file_names;
 mod ingress;
 mod pod_network;
 mod policies;
+mod recorder;
 mod routes;
 mod runtime;
 mod services;

@@ -37,7 +37,7 @@ SUITES = {
     "traces": [PYTHON, str(HERE / "kube-apiserver/traces.py")],
     "aggregated": [PYTHON, str(HERE / "kube-apiserver/aggregated.py")],
     "record": [PYTHON, str(HERE / "kube-apiserver/recording.py")],
-    "test-command": [sys.executable, str(HERE / "test-command/run.py")],
+    "test-command": [PYTHON, str(HERE / "test-command/run.py")],
     "cel": [PYTHON, str(HERE / "cel/run.py")],
     "kubelet": [str(HERE.parent / "scripts/isolated"), PYTHON, str(HERE / "kubelet/run.py")],
     "certificates": [

@@ -3,7 +3,8 @@ use crate::request::handler::{Handler, Verb};
 use crate::request::options::write_options;
 use crate::resource::ResourceRequest;
 use api::status::{Reason, Status};
-use api::typed::core_v1::{Node, Pod};
+use api::typed::coordination_v1::Lease;
+use api::typed::core_v1::{Node, Pod, Secret};
 
 /// Returns warnings about what the answer may lack.
 ///
@@ -39,8 +40,21 @@ pub(super) fn check(request: &ResourceRequest, handler: Handler) -> Result<Vec<S
             refusal("a recording has no containers; ask the recorded cluster")
         }
         _ if matches!(handler.verb(), Verb::Get | Verb::List | Verb::Watch) => {
-            Ok(recording.warnings(Some(&kind.resource)))
+            let mut warnings = recording.warnings(Some(&kind.resource));
+            warnings.extend(left_out(&kind.resource).map(str::to_owned));
+            Ok(warnings)
         }
         _ => refusal("a recording cannot be changed; try the change in a fork"),
+    }
+}
+
+/// Says what every recording lacks of a resource, if a client could mistake that for the truth.
+fn left_out(resource: &str) -> Option<&'static str> {
+    match resource {
+        Secret::RESOURCE => {
+            Some("A recording has hashes in place of the values of Secrets, and no annotations.")
+        }
+        Lease::RESOURCE => Some("A recording lacks the renewals of Leases, so they look expired."),
+        _ => None,
     }
 }

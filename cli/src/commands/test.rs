@@ -5,6 +5,7 @@ pub(crate) mod envtest;
 mod fault;
 mod findings;
 mod flags;
+mod ignore;
 mod limits;
 mod proxy;
 mod search;

@@ -30,6 +30,7 @@ use link::error::LinkError;
 use link::peer::Peer;
 use link::session::Session;
 use link::sessions::{IncomingSession, Sessions};
+use model::object::Object;
 use pki::authority::{Authority, CertificateSubject};
 use reconciler::Reconciler;
 use rt::durable::{self, Readers};
@@ -97,6 +98,7 @@ pub struct TestCluster {
     nodes: Nodes,
     disk: Arc<MemoryDisk>,
     secret_key: Arc<EncryptionKey>,
+    secret_keys: Keys,
 }
 
 /// The controllers that can be chosen, and the scheduler.
@@ -136,7 +138,7 @@ impl TestCluster {
                 nodes: Some(Arc::new(nodes.clone())),
                 authentication: authentication::of(&keys, Vec::new()),
                 disabled_plugins: config.disabled_plugins.clone(),
-                keys: secret_keys,
+                keys: secret_keys.clone(),
                 // A new namespace starts with its service account only if that controller runs.
                 fills_namespaces: config.controllers.iter().any(|name| name == "service_account"),
                 ..ServerConfig::new(member.clone())
@@ -164,7 +166,7 @@ impl TestCluster {
             };
             let server = HttpServer::start(config.address, &identity, api.clone()).await;
             let server = server.map_err(|error| ControlError::Api(error.into()))?;
-            let cluster = Self { member, server, authority, nodes, disk, secret_key };
+            let cluster = Self { member, server, authority, nodes, disk, secret_key, secret_keys };
             cluster.begin(&config, api);
             Ok(cluster)
         })
@@ -233,6 +235,12 @@ impl TestCluster {
             user,
             &identity,
         ))
+    }
+
+    /// Returns a stored object of this cluster as clients get it, which differs for a Secret.
+    #[must_use]
+    pub fn open(&self, object: &Arc<Object>) -> Arc<Object> {
+        self.secret_keys.open(object).expect("a test cluster has only one key")
     }
 
     /// Connects the agent of `node`, in this process.

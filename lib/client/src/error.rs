@@ -1,5 +1,5 @@
 //! Why a kubeconfig is unusable, or a request has failed.
-use https::body::{Evicted, ReadError, TooLarge};
+use https::body::TooLarge;
 use std::io;
 use std::path::PathBuf;
 
@@ -76,14 +76,4 @@ pub enum ApiError {
     Malformed(#[from] serde_json::Error),
     #[error("the API server's response cannot be read: {0}")]
     TooLarge(#[from] TooLarge),
-}
-
-impl From<ReadError<Self>> for ApiError {
-    fn from(error: ReadError<Self>) -> Self {
-        match error {
-            ReadError::TooLarge(error) => error.into(),
-            ReadError::Evicted(Evicted) => io::Error::other(Evicted).into(),
-            ReadError::Connection(error) => error,
-        }
-    }
 }

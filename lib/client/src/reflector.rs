@@ -1,13 +1,14 @@
 //! Lists and watches one collection of the API (client-go: `Reflector`).
 use crate::error::ApiError;
 use crate::limits::{
-    API_TIMEOUT, EVENT_BYTES_MAX, PAGE_ITEMS_MAX, RESPONSE_BYTES_MAX, RETRY_FIRST, RETRY_MAX,
+    API_TIMEOUT, EVENT_BYTES_MAX, PAGE_ITEMS_MAX, PAGE_SHRINK_FACTOR, RESPONSE_BYTES_MAX,
+    RETRY_FIRST, RETRY_MAX,
 };
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use https::body::{Buffer, pieces, read_alone};
+use https::body::{Buffer, pieces};
 use model::backoff::doubling;
 use model::json::memory;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -36,7 +37,7 @@ pub trait ClusterApi: Send + Sync {
 /// Returns the status code and the whole body of a response.
 ///
 /// # Errors
-/// If the response is late, incomplete or too large.
+/// If the server is silent for ten seconds, or the response is incomplete or too large.
 pub async fn fetch(
     api: &dyn ClusterApi,
     path: &str,
@@ -48,20 +49,37 @@ pub async fn fetch(
 /// As [`fetch`], for a response whose size other users of the cluster control.
 ///
 /// # Errors
-/// If the response is late, incomplete or larger than `bytes_max`.
+/// If the server is silent for ten seconds, or the response is incomplete or exceeds `bytes_max`.
 pub async fn fetch_at_most(
     api: &dyn ClusterApi,
     path: &str,
     body: Option<Value>,
     bytes_max: usize,
 ) -> Result<(u16, Vec<u8>), ApiError> {
-    let exchange = async {
-        let (code, chunks) = api.request(path, body).await?;
-        Ok((code, read_alone(chunks, bytes_max).await?))
-    };
-    rt::timeout(API_TIMEOUT, exchange)
-        .await
-        .ok_or_else(|| ApiError::Timeout { path: path.to_owned() })?
+    let (code, chunks) = unless_silent(path, api.request(path, body)).await?;
+    Ok((code, read_body(path, chunks, bytes_max).await?))
+}
+
+/// Fails a step of the request for `path` if the server stays silent for too long.
+async fn unless_silent<T>(
+    path: &str,
+    step: impl Future<Output = Result<T, ApiError>>,
+) -> Result<T, ApiError> {
+    let result = rt::timeout(API_TIMEOUT, step).await;
+    result.ok_or_else(|| ApiError::Timeout { path: path.to_owned() })?
+}
+
+/// The deadline holds for each piece, because a large body may take any time on a slow link.
+async fn read_body(
+    path: &str,
+    mut chunks: BoxStream<'static, Result<Bytes, ApiError>>,
+    bytes_max: usize,
+) -> Result<Vec<u8>, ApiError> {
+    let mut body = Buffer::new(bytes_max);
+    while let Some(chunk) = unless_silent(path, chunks.try_next()).await? {
+        body.push(&chunk)?;
+    }
+    Ok(body.take())
 }
 
 /// Converts the response of a real connection.
@@ -160,9 +178,7 @@ pub async fn resume(
         None => revision.insert(list(api, path, handle).await?),
     };
     let path = format!("{path}watch=1&allowWatchBookmarks=true&resourceVersion={from}");
-    let (code, mut chunks) = rt::timeout(API_TIMEOUT, api.request(&path, None))
-        .await
-        .ok_or_else(|| ApiError::Timeout { path: path.clone() })??;
+    let (code, mut chunks) = unless_silent(&path, api.request(&path, None)).await?;
     if code != 200 {
         if !matches!(code, 401 | 403 | 429 | 503) {
             *revision = None;
@@ -196,15 +212,29 @@ pub async fn resume(
 
 /// Returns the revision of the list. Only a complete list is reported: a part would look as if the
 /// other objects were deleted.
-async fn list(
+///
+/// # Errors
+/// If a request fails, or a page breaks off although it has only one object.
+pub async fn list(
     api: &dyn ClusterApi,
     path: &str,
     handle: ChangeHandler<'_>,
 ) -> Result<String, ApiError> {
     let mut items = Vec::new();
     let mut from = String::new();
+    let mut limit = PAGE_ITEMS_MAX;
     let revision = loop {
-        let (code, body) = fetch(api, &format!("{path}limit={PAGE_ITEMS_MAX}{from}"), None).await?;
+        let path = format!("{path}limit={limit}{from}");
+        let (code, chunks) = unless_silent(&path, api.request(&path, None)).await?;
+        let body = match read_body(&path, chunks, RESPONSE_BYTES_MAX).await {
+            // kube-apiserver ends a response after a minute, so a slow link needs small pages.
+            Err(error) if limit > 1 => {
+                tracing::debug!(path, %error, "a page broke off, will ask for a smaller one");
+                limit = limit.div_ceil(PAGE_SHRINK_FACTOR);
+                continue;
+            }
+            body => body?,
+        };
         if code != 200 {
             let body = String::from_utf8_lossy(&body).into();
             return Err(ApiError::ListRefused { code, body });

@@ -1,8 +1,11 @@
 //! Copies the changes of any Kubernetes cluster into a member's log, so that the debugger can read
-//! them. Each start lists all objects, and records the time since the last one as a gap.
+//! them. Each start lists all objects, and records the time since the last one as a gap. Later, the
+//! recorder compares its objects with the source's from time to time (`check.rs`).
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod author;
 mod backlog;
+mod check;
+mod delivered;
 mod error;
 mod limits;
 mod objects;
@@ -18,12 +21,13 @@ use consensus::Member;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use limits::{
-    DISCOVERY_DELAY, DISCOVERY_EVERY, HOLD, LAST_CHANGES_WAIT, LAST_DISCOVERY_MAX, WRITE_PAUSE,
+    DISCOVERY_DELAY, DISCOVERY_EVERY, HOLD, LAST_CHANGES_WAIT, LAST_DISCOVERY_MAX, REQUESTS_MAX,
+    WRITE_PAUSE,
 };
 use model::recording::{Interruption, Recording};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 use watcher::Inbox;
 use watchers::Watchers;
 use writer::LogWriter;
@@ -69,6 +73,7 @@ impl Recorder {
             identity,
             backlog: Default::default(),
             rediscover: Default::default(),
+            checks: Semaphore::new(REQUESTS_MAX),
         });
         let watchers = Mutex::new(Watchers::new(member.clone(), inbox.clone()));
         let recorder =

@@ -29,3 +29,10 @@ pub(crate) const LAST_DISCOVERY_MAX: Duration = Duration::from_secs(3);
 pub(crate) const RELIST_MAX: Duration = Duration::from_secs(2);
 /// A field manager's time has whole seconds, so its next write within this time may not change it.
 pub(crate) const SAME_SECOND: Duration = Duration::from_secs(2);
+/// The pause between two checks of a resource against the source, if its watch does not break.
+pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(600);
+/// A pause also lasts this many times as long as the last check, so that large lists take at most
+/// a hundredth of a slow link's time.
+pub(crate) const CHECK_REST_FACTOR: u32 = 100;
+/// How long a watch may take to deliver a change that a list has shown.
+pub(crate) const CATCH_UP_MAX: Duration = Duration::from_secs(10);

@@ -1,5 +1,6 @@
 //! Runs the reflector of one resource, and reports when it is interrupted.
 use crate::backlog::{Backlog, Observation};
+use crate::delivered::Delivered;
 use crate::limits::{
     BACKLOG_MAX, FORBIDDEN_RETRY_MAX, RETRY_FIRST, RETRY_MAX, SILENCE_MAX, WATCH_SECONDS,
     WRITE_PAUSE,
@@ -18,7 +19,7 @@ use model::revision::Millis;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::sync::Arc;
-use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 pub(crate) const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
 
@@ -29,6 +30,8 @@ pub(crate) struct Inbox {
     pub(crate) backlog: Mutex<Backlog>,
     /// Signals that the source's kinds may have changed, or the source itself.
     pub(crate) rediscover: Notify,
+    /// Limits the checks that run at once.
+    pub(crate) checks: Semaphore,
 }
 
 impl Inbox {
@@ -43,6 +46,8 @@ pub(crate) struct Watcher {
     pub(crate) kind: SourceKind,
     /// The same version of the kind, if Rutter has it.
     pub(crate) builtin: Option<Arc<Kind>>,
+    /// Signals that the recording should be compared with the source.
+    pub(crate) check_wanted: Notify,
     pub(crate) state: Mutex<WatcherState>,
 }
 
@@ -54,6 +59,15 @@ pub(crate) struct WatcherState {
     pub(crate) heard: Option<Millis>,
     /// The failures since a watch has last begun.
     pub(crate) failures: u32,
+    /// Counts all failures and lists. A check during which it grows proves nothing.
+    pub(crate) restarts: u64,
+    /// The version from which the present watch has resumed, or 0 if that is no number.
+    pub(crate) watched_from: u64,
+    /// Whether a watch has broken since the last list or check.
+    pub(crate) is_unchecked: bool,
+    /// Whether a gap is open.
+    pub(crate) is_interrupted: bool,
+    pub(crate) delivered: Delivered,
 }
 
 impl Watcher {
@@ -61,9 +75,16 @@ impl Watcher {
     pub(crate) async fn run(self) {
         let path =
             format!("{}?timeoutSeconds={WATCH_SECONDS}&", self.inbox.source.path(&self.kind));
+        loop {
+            rt::race(self.follow(&path), self.check_until_difference(&path)).await;
+        }
+    }
+
+    /// Lists, and then watches for ever.
+    async fn follow(&self, path: &str) {
         let mut revision = None;
         loop {
-            let pause = match self.attempt(&path, &mut revision).await {
+            let pause = match self.attempt(path, &mut revision).await {
                 Ok(()) => RETRY_FIRST / 4,
                 Err(error) => self.fail(&error),
             };
@@ -78,6 +99,8 @@ impl Watcher {
             self.inbox.rediscover.notify_one();
             return Ok(());
         }
+        self.state.lock().watched_from =
+            revision.as_ref().and_then(|version| version.parse().ok()).unwrap_or(0);
         reflector::resume(self, path, revision, &|change| self.handle(change)).await?;
         self.state.lock().heard = Some(rt::wall());
         Ok(())
@@ -104,11 +127,11 @@ impl Watcher {
         // One broken connection loses nothing.
         if state.failures > 0 || code == Some(403) || matches!(error, ApiError::Timeout { .. }) {
             model::mark!("recorder-watch-interrupted");
-            let since = state.heard.unwrap_or_else(rt::wall).0;
-            self.inbox
-                .push(&self.resource, Observation::Interrupted(Interruption { since, reason }));
-            state.turn = None;
+            let since = state.heard.unwrap_or_else(rt::wall);
+            self.interrupt(&mut state, since, reason);
         }
+        state.restarts += 1;
+        state.is_unchecked = true;
         state.failures = state.failures.saturating_add(1);
         match code {
             Some(403) if state.heard.is_none() => {
@@ -118,24 +141,42 @@ impl Watcher {
         }
     }
 
+    /// Opens a gap, or gives the open one a new reason.
+    pub(crate) fn interrupt(&self, state: &mut WatcherState, since: Millis, reason: String) {
+        let interruption = Interruption { since: since.0, reason };
+        self.inbox.push(&self.resource, Observation::Interrupted(interruption));
+        state.is_interrupted = true;
+        state.turn = None;
+    }
+
     fn handle(&self, change: CollectionChange<'_>) {
         let heard = self.state.lock().heard.replace(rt::wall());
-        // The items of a built-in kind's list have no type.
-        let item = |mut value: Value| {
-            AnyObject::FIELD.api_version().set(&mut value, self.kind.api_version());
-            AnyObject::FIELD.kind().set(&mut value, self.kind.kind.as_str());
-            self.object(&value)
-        };
         let observation = match change {
-            CollectionChange::Listed(all) => Observation::Listed(all.map(item).collect(), heard),
+            CollectionChange::Listed(all) => {
+                Observation::Listed(all.map(|item| self.listed_object(item)).collect(), heard)
+            }
             CollectionChange::Written(value) => Observation::Written(self.object(value)),
             CollectionChange::Deleted(value) => Observation::Deleted(self.object(value)),
         };
+        let mut state = self.state.lock();
+        state.delivered.observe(&observation);
+        if matches!(observation, Observation::Listed(..)) {
+            state.restarts += 1;
+            state.is_unchecked = false;
+            state.is_interrupted = false;
+        }
         self.inbox.push(&self.resource, observation);
-        self.state.lock().turn = None;
+        state.turn = None;
         if self.resource == DEFINITIONS && heard.is_some() {
             self.inbox.rediscover.notify_one();
         }
+    }
+
+    /// The items of a built-in kind's list have no type, so this adds it.
+    pub(crate) fn listed_object(&self, mut item: Value) -> SourceObject {
+        AnyObject::FIELD.api_version().set(&mut item, self.kind.api_version());
+        AnyObject::FIELD.kind().set(&mut item, self.kind.kind.as_str());
+        self.object(&item)
     }
 
     fn object(&self, value: &Value) -> SourceObject {
@@ -157,12 +198,12 @@ impl ClusterApi for Watcher {
     ) -> BoxFuture<'a, Result<ApiReply, ApiError>> {
         Box::pin(async move {
             let (code, chunks) = self.inbox.source.api.request(path, None).await?;
-            if code == 200
-                && path.contains("&watch=")
-                && std::mem::take(&mut self.state.lock().failures) > 0
-            {
-                model::mark!("recorder-watch-resumed");
-                self.inbox.push(&self.resource, Observation::Resumed);
+            if code == 200 && path.contains("&watch=") {
+                let mut state = self.state.lock();
+                state.failures = 0;
+                if state.is_unchecked {
+                    self.check_wanted.notify_one();
+                }
             }
             let reading = (chunks, self.inbox.clone(), path.to_owned());
             let chunks = futures::stream::unfold(reading, |(mut chunks, inbox, path)| async move {

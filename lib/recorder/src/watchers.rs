@@ -17,7 +17,7 @@ use rt::IgnoreError as _;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 
 /// The other resources depend on these, so they are recorded first.
 const FIRST: [&str; 3] = [Namespace::RESOURCE, DEFINITIONS, APIService::RESOURCE];
@@ -149,6 +149,7 @@ impl Watchers {
             resource: resource.into(),
             kind: kind.clone(),
             builtin: self.builtin.get(&kind.group, &kind.version, &kind.name).cloned(),
+            check_wanted: Notify::new(),
             state: WatcherState { turn, ..WatcherState::default() }.into(),
         };
         let (task, handle) = watcher.run().remote_handle();

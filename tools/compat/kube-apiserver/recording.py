@@ -186,6 +186,9 @@ def readers():
         has(shell("rutter diff -n value 1h --dir all.log"), "configmap/settings")
         has(shell("rutter asof now --dir all.log -- kubectl get pods -A"), "Running")
         shell("rutter why -n healthy deployment/web --dir all.log")
+    with step("a client is warned about concealed values and missing renewals"):
+        has(shell("rutter asof now --dir all.log -- kubectl get secrets -A"), "has hashes in place")
+        has(shell("rutter asof now --dir all.log -- kubectl get leases -A"), "lacks the renewals")
     with step("a recording refuses writes, and the source's users"):
         has(shell("kubectl --kubeconfig all.log/kubeconfig create ns a", 1), "cannot be changed")
         has(shell("rutter undo -n value cm/settings --yes --dir all.log", 1), "--print")

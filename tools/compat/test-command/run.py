@@ -1,5 +1,5 @@
 """run.py [dask | deployment | injected]...: tests `rutter test`. An argument selects a whole search
-for faults instead, which takes minutes. Standard library only."""
+for faults instead, which takes minutes."""
 
 import contextlib
 import json
@@ -10,6 +10,8 @@ import sys
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+
+import yaml
 
 HERE = Path(__file__).resolve().parent
 sys.path.append(str(HERE.parent))
@@ -40,8 +42,7 @@ def run(*line, code=0):
     return ran.stdout + ran.stderr
 
 
-def search(controller, scenario, *flags):
-    """The findings by fault."""
+def report_of(controller, scenario, *flags):
     line = [RUTTER, "test", "run", "-o", "json", "--controller", controller, *flags]
     progress = None if sys.argv[1:] else subprocess.PIPE
     ran = subprocess.run(
@@ -52,7 +53,68 @@ def search(controller, scenario, *flags):
     equal(ran.returncode, 5 if report["findings"] else 0)
     if sys.argv[1:]:
         print(json.dumps(report, indent=1))
-    return {it["fault"]: str(it["symptoms"]) for it in report["findings"]}
+    return report
+
+
+def search(controller, scenario, *flags):
+    """The findings by fault."""
+    findings = report_of(controller, scenario, *flags)["findings"]
+    return {finding["fault"]: str(finding["symptoms"]) for finding in findings}
+
+
+def object_of_each_kind(result):
+    """Returns objects that differ only by `result`, in a label and in the data that they have."""
+    text = (HERE.parent / "kube-apiserver/objects.yaml").read_text()
+    text = text.replace("NAMESPACE", "default").replace("NAME", "each")
+    kinds = {one["kind"]: one for one in yaml.safe_load(text)["objects"]}
+    for one in kinds.values():
+        one["metadata"] = {"name": "each"} | one.get("metadata", {})
+        one["metadata"]["labels"] = {"result": result}
+    address = {"good": "192.0.2.7", "bad": "192.0.2.8"}[result]
+    kinds["ConfigMap"]["data"] = {"generation": result, "ca.crt": result, "server": address}
+    kinds["Secret"]["stringData"] = {"password": result}
+    return list(kinds.values())
+
+
+def every_kind():
+    for result in ("good", "bad"):
+        objects = {"apiVersion": "v1", "kind": "List", "items": object_of_each_kind(result)}
+        Path(result).write_text(json.dumps(objects))
+    controller = """kubectl label namespace default seen=yes
+        if kubectl create configmap first; then result=good; else result=bad; fi
+        kubectl create --validate=false -f $result && kubectl get configmaps --watch"""
+    flags = ["--fault=refused:create:configmaps:1", "--nodes=0", "--settle=1s", "--quiet=2s"]
+    flags += ["--ignore=roles", "--ignore=rolebindings:metadata.labels"]
+    report = report_of(controller, "true", *flags)
+
+    with step("no field of a constant object is called random, whatever its kind"):
+        equal(report["notCompared"], [])
+    with step("a changed field of each kind is found, or the report says that it is not compared"):
+        left_out = ["controllerrevisions", "events", "ipaddresses", "leases"]
+        equal(report["uncomparedWrites"], [*left_out, "namespaces/default"])
+        texts = [symptom["text"] for symptom in report["findings"][0]["symptoms"]]
+        found = [text for text in texts if text.endswith("labels.result: bad instead of good")]
+        written = [text for text in found if not text.startswith(("other", "endpointslices of"))]
+        equal(len(written), len(objects["items"]) - len(left_out) - len(report["ignored"]))
+        assert not [text for text in texts if text.startswith("role")], texts
+    with step("the values of Secrets and ConfigMaps are compared, whatever their keys are called"):
+        for text in (
+            "secrets/each  data.password: bad instead of good",
+            "configmaps/each  data.generation: bad instead of good",
+            "configmaps/each  data.ca.crt: bad instead of good",
+            "configmaps/each  data.server: 192.0.2.8 instead of 192.0.2.7",
+        ):
+            assert text in texts, (text, texts)
+
+
+def skipped_version():
+    with step("an operator that skips a version of a Deployment has no finding"):
+        controller = """kubectl create configmap first && kubectl create deployment web --image a:1
+            kubectl create deployment web --image a:2; kubectl set image deployment/web a=a:2
+            kubectl create configmap first; kubectl get configmaps --watch"""
+        flags = ["--fault=refused:create:configmaps:1", "--settle=60s", "--quiet=3s"]
+        report = report_of(controller, "kubectl rollout status deployment/web", *flags)
+        equal((report["findings"], report["unconfirmed"]), ([], []))
 
 
 def injected(is_whole=True):
@@ -210,5 +272,7 @@ with tempfile.TemporaryDirectory() as work:
     if not sys.argv[1:]:
         clusters()
         assets()
+        every_kind()
+        skipped_version()
         injected(is_whole=False)
 done()

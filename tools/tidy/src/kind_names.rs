@@ -95,9 +95,13 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("apiserver/src/streams/proxy.rs", "Pod Service", "finds the address to connect to"),
     ("cli/src/commands/simulate/search.rs", "Node", "the name of a flag"),
     ("cli/src/commands/log.rs", "IPAddress Namespace", "their changes deserve no hint"),
-    ("apiserver/src/handlers/recording.rs", "Node Pod", "a forecast needs these kinds"),
-    ("cli/src/commands/test/end_state.rs", "ConfigMap ControllerRevision EndpointSlice Endpoints \
-        Event IPAddress Lease Pod ServiceAccount", "leaves out what differs between correct runs"),
+    ("apiserver/src/handlers/recording.rs", "Lease Node Pod Secret",
+        "a forecast needs nodes and pods, and a recording has only a part of the others"),
+    ("cli/src/commands/test/end_state.rs", "Pod Secret Service",
+        "masks the addresses that the cluster chooses, and decodes secret values"),
+    ("cli/src/commands/test/ignore.rs", "ConfigMap ControllerRevision EndpointSlice Endpoints \
+        Event IPAddress Lease Pod ReplicaSet Secret Service",
+        "leaves out what differs between correct runs"),
     ("cli/src/commands/test/envtest.rs", "Node", "an authorization mode, not the kind"),
     ("cli/src/commands/test/proxy.rs", "Event Lease Namespace", "selects the URLs that get faults"),
     ("cli/src/commands/test/search.rs", "PersistentVolumeClaim", "its deletion loses data"),

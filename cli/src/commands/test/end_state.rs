@@ -1,38 +1,18 @@
-//! Compares the objects at the end of two runs, apart from generated names, uids, times and
-//! addresses. Pure.
+//! Compares the objects at the end of two runs, apart from generated names, uids, times and the
+//! addresses that the cluster has chosen. `ignore.rs` says what else is left out.
+use super::cluster::RunningCluster;
+use super::ignore::{IgnoreRule, is_result, is_result_field, plural};
+use api::format::base64;
 use api::typed::AnyObject;
-use api::typed::core_v1::Pod;
+use api::typed::core_v1::{Namespace, Pod, Secret, Service};
 use model::object::key::Key;
 use model::object::{Object, Uid};
 use model::revision::{Millis, Revision};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
-use store::view::View;
 
-/// These follow from other objects, or change all the time.
-const IGNORED_RESOURCES: [&str; 8] = [
-    api::admission::bind_review::RESOURCE,
-    api::controller_memory::RESOURCE,
-    "events",
-    "leases.coordination.k8s.io",
-    "endpoints",
-    "endpointslices.discovery.k8s.io",
-    "ipaddresses.networking.k8s.io",
-    "controllerrevisions.apps",
-];
-/// These tell how a state was reached, or are chosen at random.
-const IGNORED_FIELDS: [&str; 9] = [
-    "managedFields",
-    "resourceVersion",
-    "generation",
-    "observedGeneration",
-    "nodePort",
-    "nodeName",
-    "containerStatuses",
-    "initContainerStatuses",
-    "ca.crt",
-];
 /// The volume that admission adds to each pod has a random name.
 const TOKEN_VOLUME: &str = "kube-api-access-";
 /// The path of the number of objects in a group.
@@ -49,6 +29,7 @@ pub(super) struct EndState(Vec<Arc<Object>>);
 /// What the runs without faults have in common.
 #[derive(Default)]
 pub(super) struct Expectation {
+    rules: Vec<IgnoreRule>,
     /// The keys that most runs have. All other names count as generated.
     fixed: BTreeSet<Key>,
     /// The values of most runs.
@@ -65,31 +46,55 @@ pub(super) struct Difference {
     pub(super) expected: Vec<String>,
 }
 
-pub(super) fn is_compared(key: &Key) -> bool {
-    !IGNORED_RESOURCES.contains(&&*key.resource)
+impl EndState {
+    /// Returns the results that were made after the cluster's own objects, as clients see them.
+    pub(super) fn of(running: &RunningCluster) -> Self {
+        let view = running.cluster.member.view();
+        let results = view.all().filter(|object| is_compared(running, object));
+        Self(results.map(|object| running.cluster.open(object)).collect())
+    }
+
+    /// Differs after each write to these objects, unless a rule covers the whole object.
+    pub(super) fn version(&self, rules: &[IgnoreRule]) -> (usize, Option<Revision>) {
+        let is_ignored = |key| rules.iter().any(|rule| rule.covers_object(key));
+        let objects = self.0.iter().filter(|object| !is_ignored(&object.key));
+        (objects.clone().count(), objects.map(|object| object.revision).max())
+    }
+
+    /// Whether the rule leaves out any field of these objects.
+    pub(super) fn is_covered_by(&self, rule: &IgnoreRule) -> bool {
+        let has_field = |object: &Object| {
+            flatten(object).keys().any(|path| rule.covers_field(&object.key, path))
+        };
+        self.0.iter().any(|object| has_field(object))
+    }
+
+    /// Returns the addresses that the cluster has chosen for pods and Services.
+    fn addresses(&self) -> BTreeSet<String> {
+        let mut addresses = BTreeSet::new();
+        for object in &self.0 {
+            let chosen = match &*object.key.resource {
+                Pod::RESOURCE => vec![
+                    Pod::FIELD.status().pod_ip().decode(object),
+                    Pod::FIELD.status().host_ip().decode(object),
+                ],
+                Service::RESOURCE => vec![Service::FIELD.spec().cluster_ip().decode(object)],
+                _ => continue,
+            };
+            let texts = chosen.iter().filter_map(Value::as_str);
+            addresses.extend(texts.filter(|text| text.parse::<IpAddr>().is_ok()).map(Into::into));
+        }
+        addresses
+    }
 }
 
-impl EndState {
-    /// The objects that were made after the cluster's own, which `initial` has.
-    pub(super) fn of(view: &View, initial: &View) -> Self {
-        let is_new = |object: &&Arc<Object>| {
-            let is_default = matches!(
-                (&*object.key.resource, &*object.key.name),
-                ("serviceaccounts", "default") | ("configmaps", "kube-root-ca.crt")
-            );
-            is_compared(&object.key) && !is_default && initial.get_key(&object.key).is_none()
-        };
-        Self(view.all().filter(is_new).cloned().collect())
-    }
-
-    /// Differs after each write to these objects.
-    pub(super) fn version(&self) -> (usize, Option<Revision>) {
-        (self.0.len(), self.0.iter().map(|object| object.revision).max())
-    }
+/// Whether the object is a result, and the cluster has not started with it.
+pub(super) fn is_compared(running: &RunningCluster, object: &Object) -> bool {
+    running.initial.get_key(&object.key).is_none() && is_result(object)
 }
 
 impl Expectation {
-    pub(super) fn of(runs: &[EndState]) -> Self {
+    pub(super) fn of(runs: &[EndState], rules: &[IgnoreRule]) -> Self {
         let is_majority = |count: usize| 2 * count > runs.len();
         let mut keys: BTreeMap<&Key, usize> = BTreeMap::new();
         for object in runs.iter().flat_map(|run| &run.0) {
@@ -97,8 +102,8 @@ impl Expectation {
             *keys.entry(&object.key).or_default() += usize::from(is_named);
         }
         keys.retain(|_, count| is_majority(*count));
-        let mut expectation =
-            Self { fixed: keys.into_keys().cloned().collect(), ..Self::default() };
+        let fixed = keys.into_keys().cloned().collect();
+        let mut expectation = Self { rules: rules.to_vec(), fixed, ..Self::default() };
 
         let all: Vec<Fields> = runs.iter().map(|run| expectation.fields_of(run)).collect();
         for place in all.iter().flat_map(Fields::keys) {
@@ -140,27 +145,39 @@ impl Expectation {
     /// An object with a generated name is known by its owner.
     pub(super) fn group(&self, object: &Object) -> String {
         let key = &object.key;
-        let plural = key.resource.split('.').next().unwrap_or_default();
+        let plural = plural(key);
+        // The name of a generated namespace would differ in each run.
+        let has_fixed_namespace = self.fixed.contains(key)
+            || self.fixed.contains(&Key::new(Namespace::RESOURCE, "", &key.namespace))
+            || key.namespace.starts_with("kube-");
+        let place = match &*key.namespace {
+            "" | "default" => String::new(),
+            namespace if has_fixed_namespace => format!(" in {namespace}"),
+            _ => " in generated namespaces".into(),
+        };
         match object.facet.owners.first() {
-            _ if self.fixed.contains(key) && matches!(&*key.namespace, "" | "default") => {
-                format!("{plural}/{}", key.name)
-            }
-            _ if self.fixed.contains(key) => format!("{plural}/{} in {}", key.name, key.namespace),
+            _ if self.fixed.contains(key) => format!("{plural}/{}{place}", key.name),
             Some(owner) if self.fixed.iter().any(|fixed| *fixed.name == *owner.name) => {
-                format!("{plural} of {}", owner.name)
+                format!("{plural} of {}{place}", owner.name)
             }
-            _ => format!("other {plural}"),
+            _ => format!("other {plural}{place}"),
         }
     }
 
     fn fields_of(&self, state: &EndState) -> Fields {
         let is_fixed = |name: &&str| self.fixed.iter().any(|fixed| *fixed.name == **name);
         let names = state.0.iter().map(|object| &*object.key.name);
-        let generated: BTreeSet<&str> = names.filter(|name| !is_fixed(name)).collect();
+        let addresses = state.addresses();
+        let mut generated: BTreeSet<&str> = names.filter(|name| !is_fixed(name)).collect();
+        generated.extend(addresses.iter().map(String::as_str));
+
         let mut all = Fields::new();
         for object in &state.0 {
             let group = self.group(object);
             for (path, value) in flatten(object) {
+                if self.rules.iter().any(|rule| rule.covers_field(&object.key, &path)) {
+                    continue;
+                }
                 let [path, value] = [path, value].map(|text| mask(&text, &generated));
                 all.entry((group.clone(), path)).or_default().push(value);
             }
@@ -174,17 +191,15 @@ impl Expectation {
 
 /// The object's values by their paths. The items of a list are known by name or type if possible.
 pub(super) fn flatten(object: &Object) -> BTreeMap<String, String> {
-    let mut value = object.value();
-    if &*object.key.resource == Pod::RESOURCE {
-        Pod::FIELD.status().conditions().remove(&mut value);
-    }
+    let value = object.value();
+    let is_secret = &*object.key.resource == Secret::RESOURCE;
     let mut found = BTreeMap::from([(COUNT.to_owned(), String::new())]);
     let mut open = vec![(String::new(), &value)];
     while let Some((path, value)) = open.pop() {
         match value {
             Value::Object(fields) => {
                 let fields =
-                    fields.iter().filter(|(name, _)| !IGNORED_FIELDS.contains(&name.as_str()));
+                    fields.iter().filter(|(name, _)| is_result_field(&object.key, &path, name));
                 open.extend(fields.map(|(name, inner)| (format!("{path}.{name}"), inner)));
             }
             Value::Array(items) => {
@@ -200,6 +215,11 @@ pub(super) fn flatten(object: &Object) -> BTreeMap<String, String> {
                 }
             }
             Value::Null => {}
+            // In base64, a generated name within the value could not be masked.
+            Value::String(text) if is_secret && path.starts_with(".data.") => {
+                let plain = base64::decode(text).and_then(|bytes| String::from_utf8(bytes).ok());
+                found.insert(path[1..].into(), plain.unwrap_or_else(|| text.clone()));
+            }
             Value::String(text) => {
                 found.insert(path[1..].into(), text.clone());
             }
@@ -212,10 +232,7 @@ pub(super) fn flatten(object: &Object) -> BTreeMap<String, String> {
 }
 
 fn mask(text: &str, generated: &BTreeSet<&str>) -> String {
-    if Millis::parse(text).is_some()
-        || text.parse::<std::net::IpAddr>().is_ok()
-        || generated.contains(text)
-    {
+    if Millis::parse(text).is_some() || generated.contains(text) {
         return "*".into();
     }
     let is_separator = |letter: char| !letter.is_alphanumeric() && letter != '-';

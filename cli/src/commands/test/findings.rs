@@ -1,16 +1,21 @@
 //! Says how a run has ended differently, with the writes that led there.
 use super::end_state::{COUNT, Difference, Expectation, flatten, is_compared};
 use super::fault::Fault;
+use super::ignore::plural;
 use super::limits::{CHANGES_MAX, DIFFERENCES_MAX, VALUE_CHARS_MAX, WRITES_MAX};
 use super::proxy::USER;
 use super::trial::Trial;
 use crate::escape::escape;
+use crate::failure::Failure;
 use api::format::shell;
+use control::single::test_cluster::TestCluster;
 use debugger::describe::{program, short_user};
 use model::object::Object;
 use model::watch_event::EventType;
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 use store::history::query::{ChangeQuery, RecordedChange, Scope};
 
 #[derive(Serialize)]
@@ -44,6 +49,7 @@ impl Symptom {
         difference: &Difference,
         expectation: &Expectation,
         changes: &[RecordedChange],
+        cluster: &TestCluster,
     ) -> Self {
         let Difference { place: (group, path), found, expected } = difference;
         let mut text = match (found.len(), expected.len()) {
@@ -61,10 +67,12 @@ impl Symptom {
             if path == COUNT {
                 return (event.event_type != EventType::Modified).then(|| summary(change));
             }
-            let value = |object: Option<&Object>| {
-                Vec::from_iter(object.and_then(|it| flatten(it).remove(path)))
+            let value = |object: Option<&Arc<Object>>| {
+                Vec::from_iter(
+                    object.and_then(|stored| flatten(&cluster.open(stored)).remove(path)),
+                )
             };
-            let [old, new] = [event.before.as_deref(), Some(&event.object)].map(value);
+            let [old, new] = [event.before.as_ref(), Some(&event.object)].map(value);
             (old != new).then(|| line(change, &format!("{} -> {}", shown(&old), shown(&new))))
         };
         let own =
@@ -77,26 +85,55 @@ impl Symptom {
 }
 
 /// The changes of the compared objects, oldest first.
-pub(super) async fn changes(trial: &Trial) -> Vec<RecordedChange> {
+pub(super) async fn changes(trial: &Trial) -> Result<Vec<RecordedChange>, Failure> {
+    let mut changes = all_changes(trial).await?;
+    changes.retain(|change| is_compared(&trial.running, &change.event.object));
+    Ok(changes)
+}
+
+/// Names what the controller has written, but what no run compares.
+pub(super) async fn uncompared_writes(trial: &Trial) -> Result<BTreeSet<String>, Failure> {
+    let mut names = BTreeSet::new();
+    let changes = all_changes(trial).await?;
+    // The first change of a request is the client's. The server adds the others, such as the
+    // IPAddress of a Service.
+    for request in changes.chunk_by(|one, next| one.command.first == next.command.first) {
+        let change = &request[0];
+        let object = &change.event.object;
+        let key = &object.key;
+        if &*change.command.actor != USER || is_compared(&trial.running, object) {
+            continue;
+        }
+        names.insert(match trial.running.initial.get_key(key) {
+            Some(_) => format!("{}/{}", plural(key), key.name),
+            None => plural(key).to_owned(),
+        });
+    }
+    Ok(names)
+}
+
+async fn all_changes(trial: &Trial) -> Result<Vec<RecordedChange>, Failure> {
     let after = trial.running.initial.revision();
     let query = ChangeQuery { after, ..ChangeQuery::newest(Scope::default(), CHANGES_MAX) };
     let read = trial.running.cluster.member.read_history(move |history| history.changes(&query));
-    // A finding is also of use without its writes.
-    let all = read.await.ok().and_then(Result::ok).unwrap_or_default();
-    all.into_iter().rev().filter(|change| is_compared(&change.event.object.key)).collect()
+    let mut changes = read.await.map_err(unreadable)?.map_err(unreadable)?;
+    changes.reverse();
+    Ok(changes)
 }
 
-pub(super) async fn around_fault(trial: &Trial) -> Vec<String> {
-    let mut writes = changes(trial).await;
+fn unreadable(error: impl std::fmt::Display) -> Failure {
+    Failure::new(format!("cannot read the log of a run: {error}"), "try a shorter scenario")
+}
+
+pub(super) async fn around_fault(trial: &Trial) -> Result<Vec<String>, Failure> {
+    let mut writes = changes(trial).await?;
     writes.retain(|change| &*change.command.actor == USER);
     let injected = trial.proxy.state.lock().injected.map(|(revision, _)| revision);
     let (before, after) =
         writes.split_at(writes.partition_point(|change| Some(change.event.revision) <= injected));
     let before = before[before.len().saturating_sub(WRITES_MAX / 2)..].iter().map(summary);
-    before
-        .chain(["the fault begins".into()])
-        .chain(after.iter().take(WRITES_MAX).map(summary))
-        .collect()
+    let after = after.iter().take(WRITES_MAX).map(summary);
+    Ok(before.chain(["the fault begins".into()]).chain(after).collect())
 }
 
 /// This process's command line, for one fault.
@@ -147,10 +184,7 @@ fn summary(change: &RecordedChange) -> String {
         EventType::Deleted => "deleted",
     };
     let key = &change.event.object.key;
-    line(
-        change,
-        &format!("{verb} {}/{}", key.resource.split('.').next().unwrap_or_default(), key.name),
-    )
+    line(change, &format!("{verb} {}/{}", plural(key), key.name))
 }
 
 fn line(change: &RecordedChange, what: &str) -> String {

@@ -1,5 +1,6 @@
 //! The flags of `rutter test run`.
 use super::fault::Fault;
+use super::ignore::IgnoreRule;
 use clap::builder::PossibleValuesParser;
 use clap::{ArgGroup, value_parser};
 use control::single::test_cluster::controller_names;
@@ -34,6 +35,9 @@ pub(crate) struct RunFlags {
     /// The shell command of the operator. Only its requests get faults.
     #[arg(long, value_name = "COMMAND", requires = "injection", help_heading = "Faults")]
     pub(super) controller: Option<String>,
+    /// Do not compare this resource or field, such as jobs, sites:status.attempts or *:status.
+    #[arg(long, value_name = "RESOURCE[:FIELD]", requires = "injection", help_heading = "Faults")]
+    pub(super) ignore: Vec<IgnoreRule>,
     /// How long the operator has, after the command, to reach the expected state.
     #[arg(long, default_value = "90s", value_parser = duration, help_heading = "Faults")]
     pub(super) settle: Duration,

@@ -3,6 +3,7 @@ use super::end_state::{Expectation, Place};
 use super::fault::{self, Fault};
 use super::findings::{self, FaultFinding, Symptom};
 use super::flags::RunFlags;
+use super::ignore::IgnoreRule;
 use super::limits::{DIFFERENCES_MAX, FURTHER_REPEATS, PROGRESS_EVERY, REPEATS, STAGGER};
 use super::trial::Trial;
 use crate::escape::escape;
@@ -44,6 +45,10 @@ struct SearchReport {
     /// The fields that differ without faults: in each run, and in some.
     not_compared: Vec<String>,
     unsteady: Vec<String>,
+    /// The resources and objects that the controller has written, but that are never compared.
+    uncompared_writes: BTreeSet<String>,
+    /// The values of `--ignore`.
+    ignored: Vec<String>,
 }
 
 pub(super) async fn run(flags: &RunFlags, output: Output) -> Result<(), Failure> {
@@ -55,7 +60,18 @@ pub(super) async fn run(flags: &RunFlags, output: Output) -> Result<(), Failure>
         let list = |title, names: &[String]| {
             if names.is_empty() { String::new() } else { format!("{title}: {}\n", names.join(" ")) }
         };
-        list("Ended differently in only some runs", &report.unconfirmed)
+        let random = match report.not_compared.len() {
+            0 => String::new(),
+            count => format!(
+                "Fields that differ in each run, and were not compared: {count}
+"
+            ),
+        };
+        let written = Vec::from_iter(report.uncompared_writes.iter().map(|name| escape(name)));
+        random
+            + &list("Written by the controller, but not compared", &written)
+            + &list("Not compared because of --ignore", &report.ignored)
+            + &list("Ended differently in only some runs", &report.unconfirmed)
             + &list("The controller did not make the request of", &report.not_reached)
             + &format!("Faults tried: {}. Findings: {}.\n", report.tried, report.findings.len())
     });
@@ -135,8 +151,10 @@ impl Search<'_> {
     /// Makes the runs without faults, and returns the faults for their requests.
     async fn learn(&mut self) -> Result<Vec<Fault>, Failure> {
         let mut trials = self.plain_trials(REPEATS).await?;
+        let rules = &self.flags.ignore;
         let expect = |trials: &[Trial]| {
-            Expectation::of(&Vec::from_iter(trials.iter().map(|trial| trial.end.state.clone())))
+            let states = Vec::from_iter(trials.iter().map(|trial| trial.end.state.clone()));
+            Expectation::of(&states, rules)
         };
         // A race may have hit two of three runs.
         if !expect(&trials).unsteady.is_empty() {
@@ -153,15 +171,24 @@ impl Search<'_> {
                 ));
             }
             self.becomes_quiet &= trial.end.is_quiet;
-            self.deleted_claims =
-                self.deleted_claims.max(deleted_claims(&findings::changes(trial).await));
+            let changes = findings::changes(trial).await?;
+            self.deleted_claims = self.deleted_claims.max(deleted_claims(&changes, rules));
+            let uncompared = findings::uncompared_writes(trial).await?;
+            self.report.get_mut().uncompared_writes.extend(uncompared);
         }
         self.expectation = expect(&trials);
 
         if !self.becomes_quiet {
             eprintln!("The writes do not stop, so each run takes the whole time of --settle.");
         }
+        for rule in rules {
+            // It may still be meant for something that only a fault leaves behind.
+            if !trials.iter().any(|trial| trial.end.state.is_covered_by(rule)) {
+                eprintln!("--ignore {rule} matches nothing in the runs without faults.");
+            }
+        }
         let report = self.report.get_mut();
+        report.ignored = rules.iter().map(ToString::to_string).collect();
         report.not_compared =
             announce("These differ in each run, and are not compared", &self.expectation.random);
         report.unsteady =
@@ -176,13 +203,13 @@ impl Search<'_> {
             self.report.borrow_mut().not_reached.push(fault.to_string());
             return Ok(None);
         }
-        let mut symptoms = self.symptoms(&first).await;
+        let mut symptoms = self.symptoms(&first).await?;
         if symptoms.is_empty() {
             return Ok(None);
         }
 
         for again in try_join_all((1..REPEATS).map(|_| self.trial(Some(fault)))).await? {
-            let repeated = self.symptoms(&again).await;
+            let repeated = self.symptoms(&again).await?;
             symptoms.retain(|symptom| repeated.iter().any(|other| other.place == symptom.place));
         }
         if symptoms.is_empty() {
@@ -192,33 +219,36 @@ impl Search<'_> {
         Ok(Some(FaultFinding {
             fault: fault.to_string(),
             symptoms,
-            around_fault: findings::around_fault(&first).await,
+            around_fault: findings::around_fault(&first).await?,
             log: first.keep(&self.flags.keep).await?,
             repeat: findings::repeat_command(fault),
         }))
     }
 
-    async fn symptoms(&self, trial: &Trial) -> Vec<Symptom> {
-        let changes = findings::changes(trial).await;
+    async fn symptoms(&self, trial: &Trial) -> Result<Vec<Symptom>, Failure> {
+        let changes = findings::changes(trial).await?;
         let mut symptoms = Vec::from_iter(trial.end.failure.as_deref().map(Symptom::plain));
         if self.becomes_quiet && !trial.end.is_quiet {
             symptoms.push(Symptom::plain("the writes do not stop"));
         }
-        if deleted_claims(&changes) > self.deleted_claims {
+        if deleted_claims(&changes, &self.flags.ignore) > self.deleted_claims {
             symptoms.push(Symptom::plain("a PersistentVolumeClaim was deleted on the way"));
         }
-        let differences = self.expectation.differences(&trial.end.state);
-        symptoms
-            .extend(differences.iter().map(|one| Symptom::of(one, &self.expectation, &changes)));
-        symptoms
+        let cluster = &trial.running.cluster;
+        for difference in self.expectation.differences(&trial.end.state) {
+            symptoms.push(Symptom::of(&difference, &self.expectation, &changes, cluster));
+        }
+        Ok(symptoms)
     }
 }
 
 /// A claim that is made again looks the same, but its data is lost.
-fn deleted_claims(changes: &[RecordedChange]) -> usize {
+fn deleted_claims(changes: &[RecordedChange], rules: &[IgnoreRule]) -> usize {
     let deletions = changes.iter().filter(|change| change.event.event_type == EventType::Deleted);
     deletions
-        .filter(|change| &*change.event.object.key.resource == PersistentVolumeClaim::RESOURCE)
+        .map(|change| &change.event.object.key)
+        .filter(|key| &*key.resource == PersistentVolumeClaim::RESOURCE)
+        .filter(|key| !rules.iter().any(|rule| rule.covers_object(key)))
         .count()
 }
 

@@ -148,7 +148,7 @@ impl Trial {
     }
 
     fn state(&self) -> EndState {
-        EndState::of(&self.running.cluster.member.view(), &self.running.initial)
+        EndState::of(&self.running)
     }
 
     /// Silence alone is not the end, because a controller may wait long before a retry.
@@ -162,7 +162,7 @@ impl Trial {
             rt::sleep(POLL * 2).await;
             let now = rt::now();
             let newest = self.state();
-            if newest.version() != state.version() {
+            if newest.version(&flags.ignore) != state.version(&flags.ignore) {
                 state = newest;
                 changed = now;
                 is_expected = None;
