@@ -48,12 +48,13 @@ use serde_json::Value;
 use std::sync::LazyLock;
 
 /// The plug-ins that also apply to objects created by controllers, in Kubernetes' order.
-pub const SHARED: [&Plugin; 11] = [
+pub const SHARED: [&Plugin; 12] = [
     &limit_ranger::PLUGIN,
     &service_account::PLUGIN,
     &pod_security::PLUGIN,
     &pod_node_selector::PLUGIN,
     &priority::PLUGIN,
+    &priority::LIMITED_SCOPES,
     &default_toleration_seconds::PLUGIN,
     &pod_toleration_restriction::PLUGIN,
     &default_storage_class::PLUGIN,

@@ -8,6 +8,7 @@ pub mod authorization;
 pub mod cloud;
 pub mod cluster_network;
 pub mod codec;
+pub mod container_logs;
 pub mod controller_memory;
 pub mod event_recorder;
 pub mod expressions;

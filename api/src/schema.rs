@@ -102,3 +102,22 @@ pub fn read_fields(kind: &Kind, value: &mut Value) -> Result<Vec<String>, String
         }
     })
 }
+
+/// Like [`read_fields`], but also returns all values of a wrong type (see [`fields::check_all`]).
+/// Those of a custom kind are left to its validation, apart from the metadata.
+pub fn read_all_fields(kind: &Kind, value: &mut Value) -> (Vec<String>, Vec<fields::Mismatch>) {
+    let name = kind.message().unwrap_or(structure::OBJECT_META);
+    let Some(message) = structure::message(name) else { return Default::default() };
+    let Schema::Custom(schema) = &kind.schema else { return fields::check_all(message, value) };
+
+    let mut unknown = schema.prune(value);
+    let Some(metadata) = value.get_mut("metadata").filter(|metadata| !metadata.is_null()) else {
+        return (unknown, Vec::new());
+    };
+    let (removed, mut mismatches) = fields::check_all(message, metadata);
+    unknown.extend(removed.into_iter().map(|path| format!("metadata.{path}")));
+    for mismatch in &mut mismatches {
+        mismatch.path = format!("metadata.{}", mismatch.path).trim_end_matches('.').to_owned();
+    }
+    (unknown, mismatches)
+}

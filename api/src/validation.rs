@@ -18,7 +18,7 @@ use crate::kinds::strategy::Validate;
 use crate::status::{Cause, Status};
 use crate::unstructured::text;
 use cel::Effort;
-use errors::FieldErrors;
+use errors::{FieldErrors, RuleSet};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -29,6 +29,7 @@ pub struct Change<'c> {
     pub new: &'c Value,
     /// Empty for a write of the object itself.
     pub subresource: &'c str,
+    pub rules: RuleSet,
 }
 
 /// Validates a new object.
@@ -36,7 +37,7 @@ pub struct Change<'c> {
 /// # Errors
 /// 422 with all field errors.
 pub fn create(kind: &Kind, object: &Value) -> Result<(), Status> {
-    let change = Change { old: None, new: object, subresource: "" };
+    let change = Change { old: None, new: object, subresource: "", rules: RuleSet::Rutter };
     check(kind, change, &Effort::unlimited()).map(|_| ())
 }
 
@@ -46,7 +47,8 @@ pub fn create(kind: &Kind, object: &Value) -> Result<(), Status> {
 /// # Errors
 /// 422 with all field errors.
 pub fn update(kind: &Kind, old: &Value, new: &Value, subresource: &str) -> Result<(), Status> {
-    check(kind, Change { old: Some(old), new, subresource }, &Effort::unlimited()).map(|_| ())
+    let change = Change { old: Some(old), new, subresource, rules: RuleSet::Rutter };
+    check(kind, change, &Effort::unlimited()).map(|_| ())
 }
 
 /// Validates a change, and returns warnings. The result is void if it exhausts `effort`.
@@ -61,14 +63,14 @@ pub fn check(kind: &Kind, change: Change<'_>, effort: &Effort) -> Result<Vec<Str
     if kinds::custom::may_use_patterns(kind) && !effort.allows(cel::limits::EXPRESSION_COST_MAX) {
         return Ok(Vec::new());
     }
-    let Change { old, new, subresource } = change;
+    let Change { old, new, subresource, rules } = change;
     let strategy = kinds::strategy(kind);
-    let mut errors = FieldErrors::default();
+    let mut errors = FieldErrors { rules, ..FieldErrors::default() };
     if let Some(old) = old {
         metadata::validate_update(strategy, old, new, &mut errors);
         if matches!(subresource, "" | "scale") {
             if content_differs(old, new) {
-                errors.causes.extend(new_causes(strategy.validate, kind, old, new));
+                errors.causes.extend(new_causes(strategy.validate, kind, old, change));
             }
             (strategy.validate_update)(kind, old, new, &mut errors);
         } else {
@@ -80,19 +82,22 @@ pub fn check(kind: &Kind, change: Change<'_>, effort: &Effort) -> Result<Vec<Str
         (strategy.validate_create)(kind, new, &mut errors);
     }
 
-    let warnings = (strategy.validate_expressions)(kind, old, new, effort, &mut errors);
+    let mut warnings = (strategy.validate_expressions)(kind, old, new, effort, &mut errors);
+    if !errors.has_own_rules() {
+        warnings.extend(errors.excuse_costs());
+    }
     errors.into_result(kind, text(&new["metadata"], "name")).map(|()| warnings)
 }
 
-/// The errors of `new` that `old` does not have. An object that an earlier version accepted can
-/// thus still be updated.
-fn new_causes(validate: Validate, kind: &Kind, old: &Value, new: &Value) -> Vec<Cause> {
+/// The errors of the new object that `old` does not have. An object that an earlier version
+/// accepted can thus still be updated.
+fn new_causes(validate: Validate, kind: &Kind, old: &Value, change: Change<'_>) -> Vec<Cause> {
     let causes = |object| {
-        let mut errors = FieldErrors::default();
+        let mut errors = FieldErrors { rules: change.rules, ..FieldErrors::default() };
         validate(kind, object, &mut errors);
         errors.causes
     };
-    let mut found = causes(new);
+    let mut found = causes(change.new);
     if !kind.custom() {
         remove_known_causes(&mut found, || causes(old));
     }

@@ -40,7 +40,7 @@ use std::sync::{Arc, OnceLock};
 use store::view::View;
 
 /// The plug-ins that Kubernetes 1.35 enables, in its order (`kubeapiserver/options/plugins.go`),
-/// and four more: DenyServiceExternalIPs, PodNodeSelector, PodTolerationRestriction and
+/// and some more, such as DenyServiceExternalIPs, PodNodeSelector, PodTolerationRestriction and
 /// NodeRestriction. The last comes early so that it sees an object before any plug-in changes it.
 /// ResourceQuota runs last and is not listed, because its charges are part of the command
 /// (`write/quota.rs`).
@@ -54,6 +54,7 @@ const ORDER: &[&Plugin] = &[
     &pod_security::PLUGIN,
     &api::admission::pod_node_selector::PLUGIN,
     &priority::PLUGIN,
+    &priority::LIMITED_SCOPES,
     &default_toleration_seconds::PLUGIN,
     &api::admission::pod_toleration_restriction::PLUGIN,
     &default_storage_class::PLUGIN,

@@ -9,8 +9,10 @@ use crate::resource::{ResourceRequest, metadata};
 use api::admission::request::{AdmissionRequest, Operation};
 use api::authorization::AuthorizationAttributes;
 use api::kinds;
+use api::kinds::core::service::allocation::depends_on_addresses;
 use api::kinds::strategy::Allocation;
-use api::status::Status;
+use api::status::{Cause, Status};
+use api::validation::errors::RuleSet;
 use serde_json::Value;
 use store::view::View;
 
@@ -85,7 +87,24 @@ impl<'a> Attempt<'a> {
         let Some(allocate) = kinds::strategy(&self.request.kind).allocate else {
             return Ok(Vec::new());
         };
-        self.run(|input, object| allocate(input, object, rt::random), object)
+        let allocated = self.run(|input, object| allocate(input, object, rt::random), object);
+        let is_check = self.request.state.config.rules == RuleSet::Kubernetes;
+        match allocated {
+            // The cluster for which the object is checked may have other ranges, or IPv6.
+            Err(error)
+                if is_check
+                    && !error.causes.is_empty()
+                    && error.causes.iter().all(depends_on_addresses) =>
+            {
+                for Cause { field, .. } in &error.causes {
+                    let warning =
+                        format!("{field}: is valid only if the cluster's ranges allow it");
+                    self.request.origin.admission.warn(&warning);
+                }
+                Ok(Vec::new())
+            }
+            allocated => allocated,
+        }
     }
 
     /// Runs one step that changes the object, such as a function of its strategy.

@@ -56,6 +56,7 @@ use api::admission::question::{Question, Review};
 use api::as_of::AsOf;
 use api::authorization::AuthorizationAttributes;
 use api::kinds::apiregistration::api_service::is_builtin_group;
+use api::kinds::registry::KindRegistry;
 use api::status::{Reason, Status};
 use api::user::UserInfo;
 use futures::FutureExt;
@@ -253,6 +254,12 @@ impl ApiServer {
         write: Write,
     ) -> Result<Write, Status> {
         question::admit_create(&self.state, view, user, write).await
+    }
+
+    /// The kinds that the server serves at present.
+    #[must_use]
+    pub fn kinds(&self) -> Arc<KindRegistry> {
+        self.state.kinds(&self.state.member().view())
     }
 
     /// Replaces what the server has from the cluster's CA.

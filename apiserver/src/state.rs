@@ -35,6 +35,7 @@ use crate::limits::{
 use crate::metrics::{Metrics, monitored};
 use api::kinds::registry::KindRegistry;
 use api::status::{Reason, Status};
+use api::validation::errors::RuleSet;
 use consensus::Member;
 use dashmap::DashMap;
 use https::body::Budget;
@@ -89,6 +90,8 @@ pub struct ServerConfig {
     pub fills_namespaces: bool,
     /// Whether the log is that of `rutter record`. Clients then cannot write.
     pub is_recording: bool,
+    /// The rules of validation. Only a server whose objects never run may leave out Rutter's own.
+    pub rules: RuleSet,
 }
 
 impl ServerConfig {
@@ -100,6 +103,7 @@ impl ServerConfig {
             is_recording: member.view().recording().is_some(),
             disabled_plugins: Vec::new(),
             fills_namespaces: true,
+            rules: RuleSet::Rutter,
             member,
             nodes: None,
             front_proxy: None,

@@ -18,6 +18,7 @@ mod port_forward_spdy;
 mod port_forward_websocket;
 mod proxy;
 mod proxy_html;
+mod recorded_log;
 mod spdy_transport;
 mod tls;
 mod websocket_message;
@@ -34,7 +35,8 @@ use api::status::{Reason, Status};
 /// # Errors
 /// 404, 400 if the pod or container cannot be streamed, 405 under `/asof/`, or the node's error.
 pub async fn serve(mut request: ResourceRequest, stream: Stream) -> Result<Response, Status> {
-    if request.past.is_some() {
+    let is_recorded_log = request.state.config.is_recording && stream == Stream::Log;
+    if request.past.is_some() && !is_recorded_log {
         return Err(Status::new(
             405,
             Reason::MethodNotAllowed,

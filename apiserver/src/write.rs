@@ -46,10 +46,10 @@ use crate::request::options::WriteOptions;
 use crate::resource::{ResourceRequest, conversion, metadata, object};
 use api::admission::request::Operation;
 use api::controller_memory::discard_user_values;
-use api::kind::Kind;
 use api::kinds::excerpt::{self, Ownership, PodRemainder};
 use api::kinds::strategy::Allocation;
 use api::status::{Reason, Status};
+use api::validation::errors::RuleSet;
 use api::{kinds, unimplemented};
 use commit::{NewObject, PendingUpdate, Written};
 use model::object::Object;
@@ -103,7 +103,7 @@ async fn create_object(
 
     // 6. Validate.
     warnings.extend(validation::validate(request, None, &object).await?);
-    let kind_warnings = warnings_of_kind(&request.kind, None, &object);
+    let kind_warnings = warnings_of_kind(request, None, &object);
 
     // Another request may take the same random address or port first. The last three steps then
     // run again, because admission must see the next one. Only a kind that allocates needs a copy.
@@ -290,7 +290,7 @@ async fn before_update(
     warnings.extend(admission.validate(&withheld.hide_from_admission(new)).await?);
 
     if is_main_resource {
-        warnings.extend(warnings_of_kind(kind, Some(old), new));
+        warnings.extend(warnings_of_kind(request, Some(old), new));
     }
     Ok(allocations)
 }
@@ -339,10 +339,13 @@ fn read_excerpt<'a>(
 }
 
 /// Returns the warnings about a valid object, such as for a field that Rutter does not implement.
-fn warnings_of_kind(kind: &Kind, old: Option<&Value>, new: &Value) -> Warnings {
+fn warnings_of_kind(request: &ResourceRequest, old: Option<&Value>, new: &Value) -> Warnings {
+    let kind = &request.kind;
     let mut warnings = (kinds::strategy(kind).warnings)(new);
     warnings.extend(kinds::core::pod::warnings::on_write(kind, old, new));
-    warnings.extend(unimplemented::warnings(kind, new));
-    warnings.extend(api::admission::exemptions::warning(&kind.resource, new));
+    if request.state.config.rules == RuleSet::Rutter {
+        warnings.extend(unimplemented::warnings(kind, new));
+        warnings.extend(api::admission::exemptions::warning(&kind.resource, new));
+    }
     warnings
 }

@@ -3,6 +3,7 @@ pub(crate) mod asof;
 pub(crate) mod authority;
 pub(crate) mod backup;
 pub(crate) mod blame;
+pub(crate) mod check;
 pub(crate) mod cloud;
 pub(crate) mod console;
 pub(crate) mod control;

@@ -9,7 +9,7 @@ pub(crate) const EXIT_USAGE: u8 = 2;
 pub(crate) const EXIT_REMOVED: u8 = 3;
 /// The exit code of a member whose data is lost or corrupt. It must be replaced.
 pub(crate) const EXIT_DATA_LOST: u8 = 4;
-/// The exit code of `rutter status` and `rutter why` if they find a problem.
+/// The exit code of `rutter status`, `why`, `check` and `test` if they find a problem.
 pub(crate) const EXIT_DEGRADED: u8 = 5;
 
 /// How results and failures are printed.

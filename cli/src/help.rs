@@ -6,7 +6,7 @@ const COMMANDS: &[(&str, &[&str])] = &[
     ("Find out what happened", &["why", "log", "blame", "diff", "asof", "mark"]),
     ("Change and repair", &["forecast", "apply", "undo", "restore"]),
     ("Try it on a copy", &["fork", "replay", "verify", "simulate"]),
-    ("Use it beside Kubernetes", &["record", "test"]),
+    ("Use it beside Kubernetes", &["record", "test", "check"]),
     ("Manage machines", &["control", "node", "token", "member", "cloud", "purge"]),
     ("Protect the data", &["backup", "recover", "secrets", "authority"]),
     ("Other commands", &["ingress", "completion", "manual"]),

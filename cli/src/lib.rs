@@ -11,6 +11,7 @@ pub mod commands;
 mod directory;
 mod entry_text;
 mod escape;
+mod export;
 pub mod failure;
 pub mod flags;
 mod forwarding;
@@ -21,6 +22,7 @@ mod local_time;
 mod log_directory;
 mod manifests;
 pub mod operator;
+mod origin;
 pub mod output;
 pub mod program;
 pub mod replay;
@@ -124,6 +126,11 @@ enum Command {
     /// Gives a test a cluster, and finds the races of an operator.
     #[command(subcommand)]
     Test(commands::test::TestCommand),
+    /// Checks manifests as an API server would, without a cluster: `rutter check deploy/`.
+    ///
+    /// It reports each error with its file and line, and then exits with 5. With --from, it also
+    /// finds changes of immutable fields, and applies the policies and quotas that exist already.
+    Check(commands::check::CheckFlags),
     /// Creates a join token for a node or a member.
     Token(token::Token),
     /// Adds, removes, replaces or lists members.
@@ -185,7 +192,7 @@ pub fn main() -> ExitCode {
     }
     program::init_logging(match cli.command {
         // Their clusters would flood the output.
-        Command::Simulate(_) | Command::Test(_) => "off",
+        Command::Simulate(_) | Command::Test(_) | Command::Check(_) => "off",
         Command::Record(_) => "warn,openraft=off",
         _ => program::DEFAULT_LOG_FILTER,
     });
@@ -227,6 +234,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Simulate(simulate) => simulate::run(simulate, cli.output),
         Command::Record(flags) => commands::record::run(flags, cli.output).await,
         Command::Test(command) => commands::test::run(command, cli.output).await,
+        Command::Check(flags) => commands::check::run(flags, cli.output).await,
         Command::Token(token) => token::run(token, cli.output).await,
         Command::Member(command) => member::run(command, cli.output).await,
         Command::Cloud(command) => commands::cloud::run(command, cli.output).await,
@@ -274,6 +282,9 @@ mod tests {
             "rutter token --context c",
             "rutter log -f --from 5m",
             "rutter replay --to 1m",
+            "rutter record --to d --container-logs --omit events --conceal pods:env.value",
+            "rutter record export --dir d --since 1h --audit-log a b --to f",
+            "rutter check -n a --from old --from recording new -",
             "rutter apply -f a --dry-run=server",
             "rutter undo --dry-run 7",
             "rutter undo 7 --yes --wait --timeout 1m",

@@ -1,6 +1,7 @@
 //! Opens and replays the log of a stopped member or a backup. It writes nothing, so the directory
 //! may be a copy or read-only.
 use crate::directory::{self, folders};
+use crate::export;
 use crate::failure::Failure;
 use control::backup::is_backup;
 use serde_json::{Value, json};
@@ -31,26 +32,31 @@ pub(crate) fn in_use(dir: &Path) -> bool {
     crate::commands::up::lock::is_locked(dir) || is_locked && !is_backup(dir)
 }
 
-/// The file that marks the directory of `rutter record`.
-pub(crate) const RECORDING_FILE: &str = "recording";
-
+/// Whether `dir` is the directory of `rutter record`, or a file, which can only be an export.
 pub(crate) fn is_recording(dir: &Path) -> bool {
-    dir.join(RECORDING_FILE).is_file()
+    dir.is_file() || dir.join(export::RECORDING_FILE).is_file()
 }
 
 /// Whether a process may write the log while this one reads it.
 fn may_grow(dir: &Path) -> bool {
-    is_backup(dir) || is_recording(dir)
+    dir.is_dir() && (is_backup(dir) || is_recording(dir))
 }
 
 /// Like `open_newest`, and returns the log's path for messages.
 pub(crate) fn open(dir: &Path) -> Result<(Log, String), Failure> {
-    open_newest(dir).map(|(log, member)| (log, member.join("log").display().to_string()))
+    open_newest(dir).map(|(log, member)| (log, log_path(&member)))
+}
+
+fn log_path(dir: &Path) -> String {
+    if dir.is_file() { dir.display().to_string() } else { dir.join("log").display().to_string() }
 }
 
 /// Opens the log of a stopped member or a backup, and returns it with the member's directory. Of
 /// the members of `rutter up` or of a simulated run, it picks the highest commit index.
 pub(crate) fn open_newest(dir: &Path) -> Result<(Log, PathBuf), Failure> {
+    if dir.is_file() {
+        return Ok((open_member(dir)?, dir.to_owned()));
+    }
     let mut members = folders(&dir.join("members"))?;
     if members.is_empty() && !dir.join("log").exists() {
         for member in folders(dir)? {
@@ -93,8 +99,11 @@ pub(crate) fn report_skipped(member: &Path, error: &dyn std::fmt::Display) {
     crate::output::remark(&format!("Skipping {member}, which may have newer changes: {error}"));
 }
 
-/// Opens the folder `log` of a stopped member, or of a backup that may still grow.
+/// Opens the folder `log` of a stopped member, of an export, or of a backup that may still grow.
 pub(crate) fn open_disk(dir: &Path) -> Result<Arc<dyn Disk>, Failure> {
+    if dir.is_file() {
+        return Ok(Arc::new(export::unpack(dir)?));
+    }
     let path = dir.join("log");
     let shown = path.display().to_string();
     let metadata = std::fs::metadata(&path);
@@ -109,7 +118,8 @@ pub(crate) fn open_disk(dir: &Path) -> Result<Arc<dyn Disk>, Failure> {
     if !metadata.is_ok_and(|metadata| metadata.is_dir()) {
         return Err(Failure::new(
             format!("{shown} does not exist"),
-            "give the directory of `rutter up` (.rutter), of a stopped member or of a backup",
+            "give the directory of `rutter up` (.rutter), of a stopped member, a backup or a \
+             recording",
         ));
     }
     let open = if may_grow(dir) { RealDisk::open_unlocked } else { RealDisk::open_read_only };
@@ -124,7 +134,7 @@ pub(crate) fn open_disk(dir: &Path) -> Result<Arc<dyn Disk>, Failure> {
 }
 
 fn open_member(dir: &Path) -> Result<Log, Failure> {
-    let shown = dir.join("log").display().to_string();
+    let shown = log_path(dir);
     let log = store::replay::open(open_disk(dir)?).map_err(|error| bad(&shown, &error))?;
     if log.reader().last().is_none() && log.purged().is_none() {
         return Err(Failure::new(

@@ -11,15 +11,22 @@ use rt::IgnoreError as _;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use store::log::Log;
+use store::view::View;
 
 /// Serves the log in `dir` until the process ends, and returns a kubeconfig for it.
 pub(crate) async fn serve(dir: &Path) -> Result<TemporaryFile, Failure> {
-    let (log, member_dir) = replay::open_newest(dir)?;
-    let keys = SecretKeys::read(&member_dir, passphrase::from_environment().as_deref());
-    let keys = keys.map_err(|error| Failure::new(&error, error.next()))?.keys;
-    let shown = escape(&member_dir.display().to_string());
-    let member = offline::Member::stopped(log).map_err(|error| replay::bad(&shown, &error))?;
+    Ok(serve_and_view(dir).await?.0)
+}
 
+/// As [`serve`], and returns the last objects too.
+pub(crate) async fn serve_and_view(dir: &Path) -> Result<(TemporaryFile, Arc<View>), Failure> {
+    let (log, member_dir) = replay::open_newest(dir)?;
+    let keys = read_keys(&member_dir)?.keys;
+    let member = open_member(log, &member_dir)?;
+
+    let shown = escape(&member_dir.display().to_string());
     let view = member.view();
     let revision = view.revision();
     let time = view.time().rfc3339();
@@ -28,7 +35,19 @@ pub(crate) async fn serve(dir: &Path) -> Result<TemporaryFile, Failure> {
     ));
     let kubeconfig = offline::serve(member, keys).await;
     let next = "check that the loopback interface is up";
-    TemporaryFile::new(&kubeconfig.map_err(|error| Failure::new(error, next))?)
+    Ok((TemporaryFile::new(&kubeconfig.map_err(|error| Failure::new(error, next))?)?, view))
+}
+
+/// Reads the keys of Secrets that lie beside a log, with the passphrase of the environment.
+pub(crate) fn read_keys(member_dir: &Path) -> Result<SecretKeys, Failure> {
+    let keys = SecretKeys::read(member_dir, passphrase::from_environment().as_deref());
+    keys.map_err(|error| Failure::new(&error, error.next()))
+}
+
+/// Replays the log that was opened in `member_dir`.
+pub(crate) fn open_member(log: Log, member_dir: &Path) -> Result<offline::Member, Failure> {
+    let shown = member_dir.display().to_string();
+    offline::Member::stopped(log).map_err(|error| replay::bad(&shown, &error))
 }
 
 /// A file with mode 0600 that is removed on drop.

@@ -4,6 +4,7 @@ pub(crate) mod export;
 pub(crate) mod files;
 pub(crate) mod import;
 pub(crate) mod log;
+pub(crate) mod period;
 pub(crate) mod recovery;
 mod rewrite;
 pub(crate) mod verifier;

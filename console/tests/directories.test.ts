@@ -1,8 +1,8 @@
-// `rutter console --dir`: a stopped member, a backup and a simulated run.
+// `rutter console --dir`: a stopped member, a backup, a recording and a simulated run.
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { button, expect, testInNewTab as test, visit } from "./browser";
-import { kubectl, rutter, startCluster, startConsole, variable } from "./programs";
+import { kubectl, rutter, startCluster, startConsole, startRecorder, variable } from "./programs";
 
 const API_PORT = "25443";
 
@@ -58,6 +58,46 @@ test("a stopped member and a backup are shown, with their past and without actio
     await expect(button(page, /^(Undo|Restore)/)).toHaveCount(0);
     await stop();
   }
+});
+
+test("a recording names its cluster, and offers only commands that name it too", async ({
+  page,
+}) => {
+  const work = (name: string) => join(variable("WORK"), name);
+  const [dir, recording, file] = [work("source"), work("recording"), work("recording.tar.gz")];
+  const cluster = await startCluster(dir, "--members", "1", "--nodes", "0", "--api-port", API_PORT);
+  const kubeconfig = join(dir, "kubeconfig");
+  const context = kubectl("config current-context --kubeconfig", kubeconfig).trim();
+  const record = ["--to", recording, "--kubeconfig", kubeconfig];
+  const check = async (source: string, state: string) => {
+    const { url, stop } = await startConsole("--dir", source);
+    await page.goto(url);
+    await expect(page.getByRole("region", { name: "Recording" })).toContainText(state);
+    await expect(page.getByText(`rutter why --dir ${source}`)).toBeVisible();
+    await visit(page, "/objects/deployment/default/web");
+    await expect(page.getByRole("tab", { name: "History" })).toBeVisible();
+    await expect(button(page, /^(Edit|Scale|Restart|Delete)/)).toHaveCount(0);
+    await expect(page.getByRole("tab", { name: /Shell|Logs/ })).toHaveCount(0);
+
+    await page.getByRole("tab", { name: "History" }).click();
+    await page.getByRole("option", { name: "replicas" }).first().click();
+    await button(page, /^Undo/).click();
+    const dialog = page.getByRole("dialog");
+    await expect(dialog).toContainText(`kubectl --context ${context} --kubeconfig ${kubeconfig}`);
+    await expect(dialog.getByRole("button", { name: "Undo" })).toHaveCount(0);
+    await stop();
+  };
+  try {
+    kubectl("create deployment web --image=web --kubeconfig", kubeconfig);
+    const recorder = await startRecorder(...record);
+    kubectl("scale deployment web --replicas=2 --kubeconfig", kubeconfig);
+    await check(recording, `A recording of ${context}, which is still growing.`);
+    await recorder.stop();
+  } finally {
+    await cluster.stop();
+  }
+  rutter("record", "export", "--dir", recording, "--to", file);
+  await check(file, `A recording of ${context}.`);
 });
 
 test("a simulated run has its faults and its violation on the timeline", async ({ page }) => {

@@ -60,6 +60,10 @@ export async function startConsole(...flags: string[]): Promise<Running & { url:
   return { ...running, url: JSON.parse(running.line).url };
 }
 
+export async function startRecorder(...flags: string[]): Promise<Running> {
+  return start(["record", ...flags], "Read it with");
+}
+
 function run(program: string, words: string[], input?: string): string {
   return execFileSync(program, words, { input, encoding: "utf8", stdio: "pipe" });
 }

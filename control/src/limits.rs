@@ -328,6 +328,8 @@ pub(crate) const DISK_SEGMENTS_MIN: u64 = 64;
 /// The log's reserve takes one of this many parts of the disk, and at most `RESERVE_BYTES_MAX`.
 pub(crate) const RESERVE_PARTS: u64 = 32;
 pub(crate) const RESERVE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// The reserve of a recording, which ends at a full disk and so need not record deletions there.
+pub(crate) const RECORDING_RESERVE_BYTES: u64 = 512 * 1024;
 /// How long a member that stops waits for its last checkpoint.
 pub(crate) const STOP_CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Encryption keys that are not forgotten.

@@ -91,7 +91,8 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             wait_for_release::retry_while_in_use(locked, || RealDisk::open(&directory.log())).await;
         let disk = Arc::new(disk.map_err(|error| ControlError::Log(error.into()))?);
         directory.check_not_recovered_since(&identity)?;
-        let log = open_log(&directory, disk.clone(), &cluster, config.keep.bytes)?;
+        let log =
+            open_log(&directory, disk.clone(), &cluster, config.keep.bytes, RESERVE_BYTES_MAX)?;
         let is_empty = log.reader().last().is_none() && log.purged().is_none();
 
         // A member that has lost its log has forgotten its votes, and must not vote again.
@@ -463,13 +464,14 @@ pub(crate) fn open_log(
     disk: Arc<RealDisk>,
     cluster: &str,
     keep_bytes: Option<u64>,
+    reserve_bytes_max: u64,
 ) -> Result<Log, ControlError> {
     let mut options = crate::directory::recovery::log_options(cluster);
     // Retention deletes whole segments, so a small limit needs small segments.
     let small = keep_bytes.map_or(u64::MAX, |bytes| bytes / KEPT_SEGMENTS_MIN);
     let disk_bytes = disk.space().map_or(u64::MAX, |space| space.total_bytes);
     let small = small.min(disk_bytes / DISK_SEGMENTS_MIN);
-    options.reserve_bytes = RESERVE_BYTES_MAX.min(disk_bytes / RESERVE_PARTS);
+    options.reserve_bytes = reserve_bytes_max.min(disk_bytes / RESERVE_PARTS);
     options.segment_bytes = options.segment_bytes.min(small.max(SEGMENT_BYTES_MIN));
     options.guards_end = true;
     Log::open(disk, options).map_err(|error| {

@@ -27,6 +27,7 @@ pub const NOISE: &[&str] = &[
     PORTS,
     HOST_CLAIMS,
     model::cluster::RESOURCE,
+    api::container_logs::RESOURCE,
     api::controller_memory::RESOURCE,
     api::admission::bind_review::RESOURCE,
 ];

@@ -3,6 +3,7 @@
 //! This crate is pure. Each answer is a function of a [`past::Past`]. It writes nothing: the API
 //! server sends the objects that it plans through the usual write path.
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
+pub mod advice;
 pub mod changes;
 mod deletion;
 pub mod describe;

@@ -51,7 +51,7 @@ mod verdict;
 
 use crate::limits::{WHY_REFERENCES_MAX, WHY_VERSIONS_MAX};
 use crate::past::Past;
-use crate::{moment, operation, reference};
+use crate::{advice, moment, operation, reference};
 use answer::{Cause, Certainty, Explanation, Question, Repair, Verdict};
 use api::format::shell::Command;
 use api::selector::LabelSelector;
@@ -64,6 +64,7 @@ use effect::{Effect, summarize};
 use inquiry::{Account, Inquiry, WORKLOADS};
 use model::object::Object;
 use model::object::key::Key;
+use model::recording::Recording;
 use model::revision::Revision;
 use overview::Urgency;
 use problem::Problem;
@@ -85,9 +86,41 @@ pub fn explain(
 ) -> Result<Explanation, Status> {
     let mut explanation = explain_moment(past, namespace, question)?;
     if let Some(recording) = past.present.recording() {
-        explanation.omissions.extend(recording.warnings(None));
+        let oldest = past.history.oldest();
+        if !explanation.healthy && oldest > Revision(1) {
+            explanation.omissions.push(format!(
+                "No change before revision {oldest} was examined, because this log begins there. \
+                 If it is an export, make one with an earlier --since."
+            ));
+        }
+        fit_to_recording(&mut explanation, &recording, question.dir.as_deref());
     }
     Ok(explanation)
+}
+
+/// Makes all commands of an answer name the recorded cluster, and adds what the recording lacks.
+fn fit_to_recording(answer: &mut Explanation, recording: &Recording, dir: Option<&str>) {
+    let steps = answer.repair.iter_mut().chain(&mut answer.alternatives);
+    let of_suspects = answer.suspects.iter_mut().map(|suspect| &mut suspect.command);
+    let mut names_context = false;
+    for command in steps.flat_map(|step| &mut step.commands).chain(of_suspects) {
+        names_context |= command.starts_with("kubectl ") || command.starts_with("helm ");
+        *command = advice::for_recording(command, recording, dir);
+    }
+    if names_context {
+        answer.warnings.extend(advice::context_warning(recording));
+    }
+
+    if !answer.healthy && !answer.containers.is_empty() && !recording.has_container_logs {
+        let sentence = "The output of containers is recorded only with --container-logs.";
+        answer.omissions.push(sentence.into());
+    }
+    if let Some(dir) = dir {
+        for sentence in &mut answer.omissions {
+            *sentence = advice::name_directory(sentence, dir.as_ref());
+        }
+    }
+    answer.omissions.extend(recording.warnings(None));
 }
 
 fn explain_moment(
@@ -111,7 +144,7 @@ fn explain_present(
     namespace: &str,
     question: &Question,
 ) -> Result<Explanation, Status> {
-    let account = Account::with_dir(question.dir.clone());
+    let account = Account::default();
     let inquiry = Inquiry::new(past, &account);
     let selector = LabelSelector::parse(question.selector.as_deref().unwrap_or_default());
     let selector =
@@ -447,12 +480,12 @@ fn take_back_root(inquiry: Inquiry<'_>, root: &RecordedChange) -> Repair {
         return bring_back(inquiry, key);
     }
     let undo = Command::new("rutter undo").namespace(&key.namespace).word(root.event.revision);
-    let commands = vec![inquiry.writing(undo)];
+    let commands = vec![undo.into()];
     Repair { text: "To take it back".into(), commands }
 }
 
 fn examine_owner(inquiry: Inquiry<'_>, owner: &Key) -> Repair {
-    let commands = vec![inquiry.reading(inquiry.command("rutter why", owner))];
+    let commands = vec![inquiry.command("rutter why", owner).into()];
     Repair { text: "Its owner replaces it if needed. To examine the owner".into(), commands }
 }
 
@@ -464,7 +497,7 @@ fn bring_back(inquiry: Inquiry<'_>, key: &Key) -> Repair {
         Some(_) => "It exists again. To examine it",
         None => return commands::of_deletion(inquiry, key),
     };
-    let commands = vec![inquiry.reading(inquiry.command("rutter why", key))];
+    let commands = vec![inquiry.command("rutter why", key).into()];
     Repair { text: text.into(), commands }
 }
 

@@ -6,7 +6,9 @@ mod runtime;
 use crate::agent::machine::Machine;
 use crate::agent::resource_settings::ResourceSettings;
 use crate::agent::{Agent, AgentParts, KnownMembers, NodeSettings, PullRecords};
+use crate::devices::DeviceCount;
 use crate::dns::NoDns;
+use crate::limits::PODS_MAX;
 use crate::network::routes::NoRoutes;
 use crate::runtime::RuntimeInfo;
 use crate::service_proxy::ServiceProxy;
@@ -14,25 +16,33 @@ use crate::volume::plugin_volumes::PluginVolumes;
 use api::typed::NodeAddressType;
 use api::typed::core_v1::{Node, Pod};
 use api::volume_binding::local_path::STORAGE_DIRECTORY;
-use interfaces::Idle;
+use interfaces::{FixedDevices, Idle};
 use link::sessions::Sessions;
 use runtime::HollowRuntime;
+pub use runtime::RunTime;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Returns an agent that reports the name, labels, size and address of `node`. It finds the
-/// containers that the statuses of `pods` describe, so these pods go on without a restart. The
+/// The resource that limits the number of a node's pods.
+const PODS: &str = "pods";
+/// The address of a node that has none of IPv4 (RFC 5737). The members refuse the loopback's.
+const STAND_IN_ADDRESS: &str = "192.0.2.1";
+
+/// Returns an agent that reports the name, labels, size, devices and address of `node`. It finds
+/// the containers that the statuses of `pods` describe, so these pods go on without a restart. The
 /// agent's Service table goes to `services`, if that is given.
 pub async fn agent(
     node: Node<'_>,
     pods: &[Value],
+    run_time: RunTime,
     members: Vec<String>,
     sessions: Arc<dyn Sessions>,
     services: Option<Arc<dyn ServiceProxy>>,
 ) -> Agent {
-    let runtime = Arc::new(HollowRuntime::new(runtime_info(node)));
+    let runtime = Arc::new(HollowRuntime::new(runtime_info(node), run_time));
     for pod in pods {
         runtime.adopt(Pod::new(pod));
     }
@@ -54,7 +64,7 @@ pub async fn agent(
         policies: Some(idle.clone()),
         drivers: vec![idle],
         plugins: PluginVolumes::default(),
-        devices: None,
+        devices: Some(Arc::new(FixedDevices::new(devices(node)))),
         pull_records: PullRecords::default(),
         logs: PathBuf::from("/nonexistent"),
     })
@@ -93,12 +103,15 @@ fn machine(node: Node<'_>) -> Machine {
         hard: BTreeMap::new(),
         reserved_memory_bytes: Some(memory_bytes.saturating_sub(allocatable("memory") / 1_000)),
         reserved_millicores: (cores * 1_000).saturating_sub(allocatable("cpu")),
+        pods_max: status.allocatable().get(PODS).map_or(PODS_MAX, |_| allocatable(PODS) / 1_000),
         ..ResourceSettings::default()
     };
 
     let labels = node.metadata().labels().iter().map(|(key, value)| (key.into(), value.into()));
+    let internal =
+        status.addresses().iter().filter(|entry| entry.r#type() == NodeAddressType::InternalIP);
     let address =
-        status.addresses().iter().find(|address| address.r#type() == NodeAddressType::InternalIP);
+        internal.map(|entry| entry.address()).find(|text| text.parse::<Ipv4Addr>().is_ok());
     let storage_dir = node.metadata().annotations().get(STORAGE_DIRECTORY);
     Machine {
         cores,
@@ -109,11 +122,26 @@ fn machine(node: Node<'_>) -> Machine {
         system: info.os_image().to_owned(),
         machine_id: info.machine_id().to_owned(),
         boot_id: info.boot_id().to_owned(),
-        ip: address.map_or("127.0.0.1", |address| address.address()).to_owned(),
+        ip: address.unwrap_or(STAND_IN_ADDRESS).to_owned(),
         node: NodeSettings { labels: labels.collect(), ..NodeSettings::default() },
         resources,
         ..Machine::default()
     }
+}
+
+/// Returns the amounts of the extended resources and the huge pages of `node`.
+fn devices(node: Node<'_>) -> BTreeMap<String, DeviceCount> {
+    let status = node.status();
+    let count = |amounts, name| usize::try_from(thousandths(amounts, name) / 1_000).unwrap_or(0);
+    let mut devices = BTreeMap::new();
+    for (name, _) in status.capacity().iter() {
+        if name.contains('/') || name.starts_with("hugepages-") {
+            let all = count(status.capacity().json(), name);
+            let healthy = count(status.allocatable().json(), name);
+            devices.insert(name.to_owned(), DeviceCount { all, healthy });
+        }
+    }
+    devices
 }
 
 /// Returns the amount of a resource in thousandths, or 0 if `amounts` lacks it.

@@ -30,6 +30,7 @@ struct SourceState {
     /// source is the length of this list.
     writes: Vec<Option<(String, String)>>,
     is_down: bool,
+    refuses_lists: bool,
     /// The bytes of a page that arrive in one tick, or `None` for a fast link.
     tick_bytes: Option<usize>,
     lists: usize,
@@ -119,6 +120,7 @@ impl ClusterApi for SimulatedSource {
             "name": "configmaps", "kind": "ConfigMap", "namespaced": true, "verbs": ["watch"],
         });
         let is_down = self.0.lock().is_down;
+        let refuses_lists = self.0.lock().refuses_lists;
         let reply = match (path, parameter(path, "resourceVersion")) {
             _ if is_down => broken(),
             ("/apis", _) => Ok(self.send(&json!({"kind": "APIGroupList"}))),
@@ -126,6 +128,7 @@ impl ClusterApi for SimulatedSource {
                 Ok(self.send(&json!({"kind": "APIResourceList", "resources": [kind]})))
             }
             (_, Some(version)) => Ok(self.watch(version)),
+            _ if refuses_lists && path.contains("configmaps") => broken(),
             _ if path.starts_with("/api/v1/configmaps?") => Ok(self.send(&self.page(path))),
             _ => Ok((404, futures::stream::empty().boxed())),
         };
@@ -168,14 +171,7 @@ impl Trial {
     fn record(source: SimulatedSource) -> Self {
         let world = World::new(1, Order::Fifo);
         let member = world.enter(Member::standalone);
-        let settings = Source {
-            api: Arc::new(source.clone()),
-            server: Vec::new(),
-            context: None,
-            namespace: None,
-            hash_key: Vec::new(),
-        };
-        let starting = Recorder::start(member.clone(), settings);
+        let starting = Recorder::start(member.clone(), Source::new(Arc::new(source.clone())));
         world.spawn_on(Node(1), "recorder", async {
             let recorder = starting.await.expect("the source answers");
             recorder.run(pending().boxed()).await.expect("the source stays the same cluster");
@@ -266,6 +262,34 @@ fn a_restore_without_a_broken_watch_is_found_although_the_version_is_the_same() 
     trial.wait(11 * MINUTE);
     assert!(trial.is_equal());
     assert!(trial.recording().gaps[0].reason.contains("restore"));
+}
+
+#[test]
+fn a_kind_that_cannot_be_checked_has_a_gap_since_its_last_check() {
+    let trial = Trial::start();
+    let began = trial.recording().began;
+    trial.source.0.lock().refuses_lists = true;
+    trial.wait(11 * MINUTE);
+    assert!(trial.recording().interrupted["configmaps"].since < began + 5_000);
+
+    trial.source.0.lock().refuses_lists = false;
+    trial.wait(MINUTE);
+    assert!(!trial.has_open_gap() && trial.recording().gaps[0].reason.contains("compared"));
+}
+
+#[test]
+fn a_difference_from_before_an_outage_has_a_gap_from_before_it() {
+    let trial = Trial::start();
+    trial.source.write("kept", "lost");
+    trial.wait(Duration::from_secs(5));
+    let restored = trial.member.view().time().0;
+    trial.source.restore(1);
+    trial.source.write("kept", "second");
+    trial.wait(5 * MINUTE);
+
+    trial.outage(|| {});
+    trial.assert_never_silently_wrong();
+    assert!(trial.recording().gaps[0].from <= restored);
 }
 
 #[test]

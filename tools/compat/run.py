@@ -38,6 +38,7 @@ SUITES = {
     "aggregated": [PYTHON, str(HERE / "kube-apiserver/aggregated.py")],
     "record": [PYTHON, str(HERE / "kube-apiserver/recording.py")],
     "test-command": [PYTHON, str(HERE / "test-command/run.py")],
+    "check-command": [PYTHON, str(HERE / "kube-apiserver/check_command.py")],
     "cel": [PYTHON, str(HERE / "cel/run.py")],
     "kubelet": [str(HERE.parent / "scripts/isolated"), PYTHON, str(HERE / "kubelet/run.py")],
     "certificates": [
@@ -53,6 +54,7 @@ SUITES = {
         sys.executable,
         str(HERE / "incidents/run.py"),
     ],
+    "recorded-incidents": [PYTHON, str(HERE / "incidents/recorded.py")],
     "console": [str(HERE.parent / "scripts/console"), "test"],
 }
 # Timeouts in seconds.
@@ -68,6 +70,7 @@ LONG_SUITES = (
     "lost-nodes",
     "pods",
     "incidents",
+    "recorded-incidents",
 )
 
 

@@ -1,5 +1,5 @@
 //! Priority: sets a pod's priority from its PriorityClass or the default class, and allows only one
-//! default class. `limited_scopes` restricts the system classes.
+//! default class. The plug-in LimitedScopes restricts the system classes.
 mod limited_scopes;
 
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
@@ -8,7 +8,11 @@ use crate::unstructured::text;
 use serde_json::{Value, json};
 
 pub const PLUGIN: Plugin =
-    Plugin { name: "Priority", admit: Some(admit), validate: Some(validate) };
+    Plugin { name: "Priority", admit: Some(admit), validate: Some(check_single_default) };
+
+/// Kubernetes has these rules only if its plug-in ResourceQuota is configured for them.
+pub const LIMITED_SCOPES: Plugin =
+    Plugin { name: "LimitedScopes", admit: None, validate: Some(check_scopes) };
 
 const CLASSES: &str = "priorityclasses.scheduling.k8s.io";
 
@@ -87,7 +91,7 @@ fn default_class(request: &AdmissionRequest<'_>) -> Option<Value> {
         .min_by_key(|class| class["value"].as_i64().unwrap_or(0))
 }
 
-fn validate(
+fn check_scopes(
     request: &AdmissionRequest<'_>,
     object: &Value,
     response: &mut AdmissionResponse,
@@ -104,10 +108,14 @@ fn validate(
         let refusal = limited_scopes::check(request, template);
         response.warnings.extend(refusal.map(|detail| format!("pods would be refused: {detail}")));
     }
-    check_single_default(request, object)
+    Ok(())
 }
 
-fn check_single_default(request: &AdmissionRequest<'_>, class: &Value) -> Result<(), Status> {
+fn check_single_default(
+    request: &AdmissionRequest<'_>,
+    class: &Value,
+    _: &mut AdmissionResponse,
+) -> Result<(), Status> {
     let changes = matches!(request.operation, Operation::Create | Operation::Update);
     if !request.is_for(CLASSES) || !changes || class["globalDefault"] != true {
         return Ok(());

@@ -1,6 +1,8 @@
 //! Converts between YAML and JSON values. Only the first document of a stream is read.
+mod field_lines;
 mod lines;
 
+pub use field_lines::FieldLines;
 pub use lines::duplicate_lines;
 
 use crate::codec::json;
@@ -8,56 +10,102 @@ use crate::status::Status;
 use model::json::parsed::Parsed;
 use model::json::{depth, memory};
 use model::limits::{
-    REQUEST_BYTES_MAX, YAML_ALIAS_EVENTS_MAX, YAML_DEPTH_MAX, YAML_EXPANSION_MAX, YAML_NODES_MAX,
+    REQUEST_BYTES_MAX, YAML_ALIAS_EVENTS_MAX, YAML_DEPTH_MAX, YAML_EXPANSION_MAX,
+    YAML_FILE_ALIAS_EVENTS_MAX, YAML_FILE_NODES_MAX, YAML_NODES_MAX,
 };
 use serde_json::Value;
+
+/// Why a document cannot be parsed.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct YamlError {
+    pub message: String,
+    /// The line in the document, from 1, if the parser names one.
+    pub line: Option<usize>,
+}
+
+impl YamlError {
+    fn new(message: &dyn std::fmt::Display) -> Self {
+        Self { message: message.to_string(), line: None }
+    }
+}
 
 /// Parses a YAML body.
 ///
 /// # Errors
 /// 400 if `bytes` are not one YAML document, or nest too deeply.
 pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
-    let bad =
-        |error: String| Status::bad_request(format!("error converting YAML to JSON: {error}"));
+    let bad = |error: &dyn std::fmt::Display| {
+        Status::bad_request(format!("error converting YAML to JSON: {error}"))
+    };
+    if is_like_json(bytes) {
+        memory::check(bytes).map_err(|error| bad(&error))?;
+    }
+    parse_within(bytes, YAML_NODES_MAX, YAML_ALIAS_EVENTS_MAX).map_err(|error| bad(&error))
+}
+
+/// Parses one document of a user's own file, which may be much larger than a body.
+///
+/// # Errors
+/// As [`parse`].
+pub fn parse_file(text: &str) -> Result<Parsed, YamlError> {
+    parse_within(text.as_bytes(), YAML_FILE_NODES_MAX, YAML_FILE_ALIAS_EVENTS_MAX)
+}
+
+fn is_like_json(bytes: &[u8]) -> bool {
+    bytes.trim_ascii_start().starts_with(b"{")
+}
+
+fn parse_within(
+    bytes: &[u8],
+    nodes_max: usize,
+    alias_events_max: usize,
+) -> Result<Parsed, YamlError> {
     // Clients often send JSON as YAML, and the JSON parser is ten times faster. Syntax errors
     // still come from the YAML parser.
-    if bytes.trim_ascii_start().starts_with(b"{") {
-        memory::check(bytes).map_err(|error| bad(error.to_string()))?;
-        if let Ok(parsed) = json::read(bytes)
-            && parsed.duplicates.is_empty()
-        {
-            return Ok(parsed);
-        }
+    if is_like_json(bytes)
+        && let Ok(parsed) = json::read(bytes)
+        && parsed.duplicates.is_empty()
+    {
+        return Ok(parsed);
     }
 
-    let text = std::str::from_utf8(bytes).map_err(|error| bad(error.to_string()))?;
+    let text = std::str::from_utf8(bytes).map_err(|error| YamlError::new(&error))?;
     // A file may be larger than a request.
     let expanded_max = REQUEST_BYTES_MAX.clamp(bytes.len(), bytes.len() * YAML_EXPANSION_MAX);
     let options = serde_saphyr::options! {
         duplicate_keys: serde_saphyr::DuplicateKeyPolicy::PassThrough,
         with_snippet: false,
+        // Kubernetes reads YAML 1.1, so manifests write the mode of a file as `0644`.
+        legacy_octal_numbers: true,
         budget: serde_saphyr::budget! {
-            max_nodes: YAML_NODES_MAX,
+            max_nodes: nodes_max,
+            max_events: 4 * nodes_max,
             max_depth: YAML_DEPTH_MAX,
             max_documents: 1,
             max_total_scalar_bytes: expanded_max,
         },
         alias_limits: serde_saphyr::alias_limits! {
-            max_total_replayed_events: YAML_ALIAS_EVENTS_MAX,
+            max_total_replayed_events: alias_events_max,
         },
     };
     let parsed: Parsed = serde_saphyr::from_str_with_options(first_document(text), options)
         .map_err(|error| {
+            let line = error.location().and_then(|place| usize::try_from(place.line()).ok());
             if !exceeds_limit(&error) {
-                return bad(error.to_string());
+                return YamlError { message: error.to_string(), line };
             }
-            bad(format!(
+            let message = format!(
                 "with its aliases expanded, this document may have {expanded_max} bytes of text, \
-                 {YAML_NODES_MAX} nodes, {YAML_ALIAS_EVENTS_MAX} of them from aliases, and \
+                 {nodes_max} nodes, {alias_events_max} of them from aliases, and \
                  {YAML_DEPTH_MAX} levels: {error}"
-            ))
+            );
+            YamlError { message, line }
         })?;
-    if depth::readable(&parsed.value) { Ok(parsed) } else { Err(bad("it nests too deeply".into())) }
+    if !depth::readable(&parsed.value) {
+        return Err(YamlError::new(&"it nests too deeply"));
+    }
+    Ok(parsed)
 }
 
 fn exceeds_limit(error: &serde_saphyr::Error) -> bool {
@@ -140,6 +188,16 @@ mod tests {
         );
     }
 
+    /// The right values are those that kubectl 1.35 sends.
+    #[test]
+    fn numbers_and_booleans_are_those_of_yaml_1_1() {
+        let text = "[0644, -0644, 0o644, 00, 0x1F, 0b101, 1_000, '0644', 1:30, y, No, on, 0.0.0.0]";
+        let right =
+            json!([420, -420, 420, 0, 31, 5, 1000, "0644", "1:30", true, false, true, "0.0.0.0"]);
+        assert_eq!(parse(text.as_bytes()).expect("YAML").value, right);
+        assert_eq!(parse(b"089").expect("YAML").value.as_f64(), Some(89.0));
+    }
+
     #[test]
     fn bad_yaml_is_a_bad_request() {
         let bomb = "a: &a [x,x,x,x,x,x,x,x,x,x]\nb: &b [*a,*a,*a,*a,*a,*a,*a,*a,*a,*a]\nc: &c \
@@ -163,7 +221,7 @@ mod tests {
             any::<bool>().prop_map(Value::from),
             any::<i64>().prop_map(Value::from),
             "[ -~\n]{0,12}".prop_map(Value::from),
-            prop_oneof!["yes", "1", "null", "~", "0x1f", "1e3", "- a", "a: b"]
+            prop_oneof!["yes", "1", "null", "~", "0x1f", "0644", "1e3", "- a", "a: b"]
                 .prop_map(Value::from)
         ];
         leaf.prop_recursive(3, 24, 4, |inner| {

@@ -9,12 +9,24 @@ use model::limits::{EMPTY_ITEMS_MAX, STRICT_ERRORS_MAX};
 use serde_json::{Map, Value};
 
 /// The state of one traversal.
+#[derive(Default)]
 struct FieldChecker {
     unknown: Vec<String>,
     /// The struct field names from the root, without list indices and map keys, as Go's decoder
     /// reports them.
     stack: Vec<&'static str>,
     empty_items: usize,
+    /// `None` ends the traversal at the first value of a wrong type.
+    mismatches: Option<Vec<Mismatch>>,
+}
+
+/// A value that cannot be decoded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mismatch {
+    /// Such as `spec.ports[0].port`.
+    pub path: String,
+    /// The message of Go's decoder.
+    pub message: String,
 }
 
 /// Where a value is. It becomes a text only for an unknown field.
@@ -39,12 +51,36 @@ impl Path<'_> {
 /// # Errors
 /// The message of Go's decoder for the first value of a wrong type, or `EMPTY_ITEMS_MAX`.
 pub fn check(message: &'static Message, value: &mut Value) -> Result<Vec<String>, String> {
-    let mut walk = FieldChecker { unknown: Vec::new(), stack: Vec::new(), empty_items: 0 };
+    let mut walk = FieldChecker::default();
     walk.object(message, value, &Path::Root)?;
     Ok(walk.unknown)
 }
 
+/// Like [`check`], but returns all values of a wrong type. It converts or removes each of them, so
+/// that the rest of `value` can still be validated.
+pub fn check_all(message: &'static Message, value: &mut Value) -> (Vec<String>, Vec<Mismatch>) {
+    let mut walk = FieldChecker { mismatches: Some(Vec::new()), ..FieldChecker::default() };
+    let result = walk.object(message, value, &Path::Root);
+    let mut mismatches = walk.mismatches.unwrap_or_default();
+    mismatches.extend(result.err().map(|message| Mismatch { path: String::new(), message }));
+    (walk.unknown, mismatches)
+}
+
 impl FieldChecker {
+    /// Notes the value at `path` and replaces it, if the traversal goes on after such an error.
+    fn recover(
+        &mut self,
+        message: String,
+        replacement: Value,
+        value: &mut Value,
+        path: &Path<'_>,
+    ) -> Result<(), String> {
+        let Some(mismatches) = &mut self.mismatches else { return Err(message) };
+        mismatches.push(Mismatch { path: path.text(), message });
+        *value = replacement;
+        Ok(())
+    }
+
     fn object(
         &mut self,
         message: &'static Message,
@@ -77,9 +113,14 @@ impl FieldChecker {
         match message.field(name) {
             Some(field) => {
                 self.stack.push(field.name);
-                let keep = self.field(message, field, value, &here)?;
+                let keep = self.field(message, field, value, &here).or_else(|error| {
+                    let is_single = matches!(field.shape, Shape::One);
+                    let meant = meant_value(field.kind, value).filter(|_| is_single);
+                    self.recover(error, meant.unwrap_or_default(), value, &here)?;
+                    Ok(!value.is_null())
+                });
                 self.stack.pop();
-                Ok(keep)
+                keep
             }
             None if matches!(name, "apiVersion" | "kind") && message.typed() => {
                 if value.is_string() || value.is_null() {
@@ -125,7 +166,7 @@ impl FieldChecker {
                     self.element(owner, field, item, &Path::Item(path, at))?;
                     self.empty_items += usize::from(item.as_object().is_some_and(Map::is_empty));
                 }
-                if self.empty_items > EMPTY_ITEMS_MAX {
+                if self.empty_items > EMPTY_ITEMS_MAX && self.mismatches.is_none() {
                     return Err(format!(
                         "its lists may have at most {EMPTY_ITEMS_MAX} empty items"
                     ));
@@ -159,7 +200,10 @@ impl FieldChecker {
         if value.is_null() {
             *value = zero(field.kind);
         }
-        self.one(owner, field, value, path).map(|_| ())
+        self.one(owner, field, value, path).map(drop).or_else(|error| {
+            let meant = meant_value(field.kind, value).unwrap_or_else(|| zero(field.kind));
+            self.recover(error, meant, value, path)
+        })
     }
 
     fn one(
@@ -274,6 +318,16 @@ pub(crate) fn zero(kind: Type) -> Value {
         Type::Any | Type::SchemaOr(_) => Value::Null,
         Type::Strings => Value::Array(Vec::new()),
         _ => Value::from(""),
+    }
+}
+
+/// Returns what the author has meant if the value only has too many or too few quotes.
+fn meant_value(kind: Type, value: &Value) -> Option<Value> {
+    match (kind, value) {
+        (Type::String, Value::Number(_) | Value::Bool(_)) => Some(value.to_string().into()),
+        (Type::Int32 | Type::Int64, Value::String(text)) => Some(text.parse::<i32>().ok()?.into()),
+        (Type::Bool, Value::String(text)) => Some(text.parse::<bool>().ok()?.into()),
+        _ => None,
     }
 }
 
@@ -436,6 +490,31 @@ mod tests {
             messages("api.core.v1.Pod", value);
         }
         messages("api.core.v1.Secret", json!({"data": {"a": "!!"}}));
+    }
+
+    #[test]
+    fn all_values_of_a_wrong_type_are_found_with_their_paths() {
+        let mut pod = json!({
+            "metadata": {"labels": {"version": 1}},
+            "spec": {"volumes": {}, "hostname": [], "containers": [{
+                "ports": [{"containerPort": "80"}], "resources": {"limits": {"cpu": "1 core"}},
+            }]},
+        });
+        let kind = message("api.core.v1.Pod").expect("known");
+        let (_, mismatches) = super::check_all(kind, &mut pod);
+        let paths = Vec::from_iter(mismatches.iter().map(|mismatch| mismatch.path.as_str()));
+        assert_eq!(
+            paths,
+            [
+                "metadata.labels.version",
+                "spec.containers[0].ports[0].containerPort",
+                "spec.containers[0].resources.limits.cpu",
+                "spec.hostname",
+                "spec.volumes",
+            ]
+        );
+        assert_eq!(pod["metadata"]["labels"]["version"], "1");
+        assert_eq!(check(kind, &mut pod), Ok(Vec::new()));
     }
 
     #[test]

@@ -14,6 +14,8 @@ pub struct AnnotationRule {
     pub name: &'static str,
     /// Returns what is wrong with a value and what to do instead, or `None` for a valid value.
     pub problem: fn(&str) -> Option<String>,
+    /// Whether Kubernetes lacks this rule.
+    pub is_own: bool,
 }
 
 impl AnnotationRule {
@@ -33,7 +35,7 @@ pub(crate) fn validate(
 ) {
     for (name, value) in entries(new, "annotations") {
         let Some(rule) = rules.iter().find(|rule| rule.applies_to(name)) else { continue };
-        if old["annotations"][name] == *value {
+        if old["annotations"][name] == *value || rule.is_own && !errors.has_own_rules() {
             continue;
         }
         if let Some(problem) = (rule.problem)(value.as_str().unwrap_or_default()) {

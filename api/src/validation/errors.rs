@@ -2,17 +2,53 @@
 use crate::status::{Cause, CauseReason};
 use serde_json::Value;
 
+/// The details of the errors with which Rutter refuses work that would take too long. Kubernetes
+/// has none of these limits.
+pub(crate) const EXPRESSIONS_TOO_LARGE: &str = "the expressions of this object are too large to \
+    compile: shorten them, or spread them over several objects";
+pub(crate) const RULES_TOO_LARGE: &str = "the rules of this definition are too large to compile: \
+    shorten them or their regular expressions";
+pub(crate) const PATTERNS_TOO_LARGE: &str =
+    "the schema's patterns are too large; simplify some of them";
+pub(crate) const MATCHES_TOO_LONG: &str =
+    "the object's strings need too many steps; shorten them, or simplify the pattern";
+
+/// The rules by which an object is judged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RuleSet {
+    /// Those of Kubernetes, and the stricter ones that Rutter needs to run the object.
+    #[default]
+    Rutter,
+    /// Only those of Kubernetes, for an object that is checked and never run.
+    Kubernetes,
+}
+
 /// The validation errors of one object.
 #[derive(Clone, Debug, Default)]
 pub struct FieldErrors {
     pub causes: Vec<Cause>,
     /// Whether an endpoint may have a loopback address, which no client may write.
     pub(crate) allows_loopback: bool,
+    pub(crate) rules: RuleSet,
 }
 
 impl FieldErrors {
     pub(crate) fn allowing_loopback() -> Self {
-        Self { causes: Vec::new(), allows_loopback: true }
+        Self { allows_loopback: true, ..Self::default() }
+    }
+
+    /// Whether the rules apply that Kubernetes does not have.
+    pub(crate) fn has_own_rules(&self) -> bool {
+        self.rules == RuleSet::Rutter
+    }
+
+    /// Removes the errors that only say that a check would take too long, and returns a warning for
+    /// each.
+    pub(crate) fn excuse_costs(&mut self) -> Vec<String> {
+        let limits = [EXPRESSIONS_TOO_LARGE, RULES_TOO_LARGE, PATTERNS_TOO_LARGE, MATCHES_TOO_LONG];
+        let is_cost = |cause: &mut Cause| limits.iter().any(|limit| cause.message.contains(limit));
+        let costs = self.causes.extract_if(.., is_cost);
+        costs.map(|cause| format!("{}: is too costly to check", cause.field)).collect()
     }
 
     pub fn required(&mut self, field: impl Into<String>, detail: &str) {

@@ -1,5 +1,5 @@
 //! The rules of a server whose log is the recording of another cluster.
-use crate::request::handler::{Handler, Verb};
+use crate::request::handler::{Handler, Stream, Verb};
 use crate::request::options::write_options;
 use crate::resource::ResourceRequest;
 use api::status::{Reason, Status};
@@ -36,6 +36,7 @@ pub(super) fn check(request: &ResourceRequest, handler: Handler) -> Result<Vec<S
         }
         (api::history::GROUP, _) => Ok(recording.warnings(None)),
         _ if !kind.stored() && kind.kind.ends_with("Review") => Ok(Vec::new()),
+        _ if matches!(handler, Handler::Stream(Stream::Log, _)) => Ok(Vec::new()),
         _ if matches!(handler, Handler::Stream(..)) => {
             refusal("a recording has no containers; ask the recorded cluster")
         }
@@ -55,6 +56,7 @@ fn left_out(resource: &str) -> Option<&'static str> {
             Some("A recording has hashes in place of the values of Secrets, and no annotations.")
         }
         Lease::RESOURCE => Some("A recording lacks the renewals of Leases, so they look expired."),
+        Node::RESOURCE => Some("A recording lacks the heartbeats of Nodes."),
         _ => None,
     }
 }

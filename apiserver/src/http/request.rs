@@ -189,6 +189,15 @@ impl Response {
         self
     }
 
+    /// The texts that `warn` has added. Their quoting is that of JSON.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let headers = self.headers.get_all(hyper::header::WARNING).iter();
+        // This server has written the headers, and a lost warning changes no result.
+        headers.filter_map(|header| {
+            serde_json::from_slice(header.as_bytes().strip_prefix(b"299 - ")?).ok()
+        })
+    }
+
     /// Adds a `Warning` header (RFC 7234, code 299) for each text, up to `WARNINGS_BYTES_MAX`.
     #[must_use]
     pub fn warn(mut self, warnings: &[String]) -> Self {

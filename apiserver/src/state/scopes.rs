@@ -25,7 +25,11 @@ pub(crate) fn of_request(state: &ServerState, target: &RequestInfo) -> Vec<Scope
         Key::new(DEFINITIONS, "", &definition),
         parts::key(),
     ];
-    others.iter().map(Scope::object).chain([objects]).collect()
+    let mut scopes = Vec::from_iter(others.iter().map(Scope::object).chain([objects]));
+    if state.config.is_recording && target.subresource == "log" {
+        scopes.push(Scope::resource(api::container_logs::RESOURCE, Some(namespace)));
+    }
+    scopes
 }
 
 /// The objects that determine all served kinds.

@@ -77,6 +77,9 @@ pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
         since_time,
         limit_bytes: size(bytes),
     };
+    if request.state.config.is_recording {
+        return super::recorded_log::serve(&request.view(), &object, what);
+    }
     if value["spec"]["nodeName"].as_str().unwrap_or_default().is_empty() {
         // An unscheduled pod has no log.
         return Ok(Response::new(204, TEXT, Content::Whole(Bytes::new())));

@@ -16,7 +16,8 @@ pub(super) async fn validate(
 ) -> Result<Vec<String>, Status> {
     // The first attempt borrows the objects, so that most writes copy nothing.
     let effort = Effort::inline();
-    let change = Change { old, new, subresource: &request.target.subresource };
+    let rules = request.state.config.rules;
+    let change = Change { old, new, subresource: &request.target.subresource, rules };
     match validation::check(&request.kind, change, &effort) {
         // The expressions were cut short, so the result says nothing.
         _ if effort.is_exhausted() => {}
@@ -35,8 +36,9 @@ async fn validate_on_thread(
     let new = change.new.clone();
     let kind = request.kind.clone();
     let subresource = change.subresource.to_owned();
+    let rules = change.rules;
     let work = move |effort: &Effort| {
-        let change = Change { old: old.as_ref(), new: &new, subresource: &subresource };
+        let change = Change { old: old.as_ref(), new: &new, subresource: &subresource, rules };
         validation::check(&kind, change, effort)
     };
     request.state.workers.run(&request.holder, &mut exhausted, work).await?

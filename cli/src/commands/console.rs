@@ -7,13 +7,14 @@ mod upstream;
 use crate::commands::simulate::MARKS_FILE;
 use crate::failure::{Failure, Output};
 use crate::flags::scope::ScopeFlags;
-use crate::{kubeconfig, output, stopped};
+use crate::{kubeconfig, output, replay, stopped};
 use proxy::ConsoleProxy;
 use serde_json::{Value, json};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
+use store::view::View;
 use tokio::net::TcpListener;
 use upstream::{Login, Upstream};
 
@@ -67,10 +68,16 @@ async fn open_live(scope: &ScopeFlags) -> Result<(Arc<Upstream>, Value), Failure
     let files = scope.cluster.files()?;
     let context = scope.cluster.context.clone().or_else(|| Some(files.select(None).ok()?.name));
     let config = client::Kubeconfig::log_in(&files, scope.cluster.context.as_deref())?;
-    let session = json!({
+    let mut session = json!({
         "mode": "lent", "context": context, "dir": null, "marks": [],
         "namespace": scope.namespace.as_ref().unwrap_or(&config.namespace),
     });
+    // A running recorder has its kubeconfig in the directory of the recording.
+    if let Some(dir) = files.only().and_then(Path::parent).filter(|dir| replay::is_recording(dir)) {
+        let (log, _) = replay::open_newest(dir)?;
+        describe_recording(&mut session, &stopped::open_member(log, dir)?.view());
+        session["dir"] = if dir == Path::new("") { ".".into() } else { json!(dir) };
+    }
     Ok((Upstream::open(config, Some(Login { files, context })).await?, session))
 }
 
@@ -80,13 +87,21 @@ async fn open_stopped(
     dir: &Path,
     marks: &[simulation::Mark],
 ) -> Result<(Arc<Upstream>, Value), Failure> {
-    let file = stopped::serve(dir).await?;
+    let (file, view) = stopped::serve_and_view(dir).await?;
     let config = kubeconfig::read(&file.0)?;
-    let session = json!({
+    let mut session = json!({
         "mode": "stopped", "context": null, "dir": dir.display().to_string(), "marks": marks,
         "namespace": scope.namespace.as_ref().unwrap_or(&config.namespace),
     });
+    describe_recording(&mut session, &view);
     Ok((Upstream::open(config, None).await?, session))
+}
+
+/// Names the recorded cluster in `session.json`, if `view` is that of a recording.
+fn describe_recording(session: &mut Value, view: &View) {
+    if let Some(recording) = view.recording() {
+        session["recording"] = json!({"context": recording.context});
+    }
 }
 
 /// The faults and violations of a simulated run. `dir` is its folder, or that of one member.

@@ -1,20 +1,23 @@
 //! `rutter record`: copies the changes of any cluster into a log, and serves that to the debugger.
+mod export;
+mod source_client;
+
 use crate::directory::entries;
+use crate::export::RECORDING_FILE;
 use crate::failure::{Failure, Output};
 use crate::flags::retention::{Limit, parse_age, parse_bytes};
 use crate::flags::scope::valid_name;
 use crate::{child, kubeconfig, local_time, output, program, replay};
 use api::format::shell::Command;
-use client::reflector::{self, ApiReply, ClusterApi};
 use client::{ApiConnector, ApiError, Kubeconfig, KubeconfigFiles};
 use control::config::RetentionPolicy;
 use control::single::offline::{self, Member};
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
-use recorder::{RecordError, Recorder, Source};
+use recorder::{ConcealRule, RecordError, Recorder, Rules, Source};
 use rt::IgnoreError as _;
 use rt::durable::{self, Readers};
-use serde_json::{Value, json};
+use serde_json::json;
+use source_client::SourceClient;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,19 +27,33 @@ const WARNINGS_EVERY: Duration = Duration::from_secs(5);
 const FREE_SPACE: &str = "make space or correct the directory, and the same command continues";
 
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(crate) struct RecordFlags {
+    #[command(subcommand)]
+    subcommand: Option<RecordCommand>,
     /// The directory of the recording.
-    #[arg(long, value_name = "DIR")]
-    to: PathBuf,
+    #[arg(long, value_name = "DIR", required = true)]
+    to: Option<PathBuf>,
     /// Kubeconfig of the cluster. Default: that of kubectl, or the pod's service account.
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
-    /// The context of the kubeconfig. Default: the current one.
+    /// The context of the kubeconfig. Default: the current one. In a pod, it is the context that
+    /// the printed commands name.
     #[arg(long)]
     context: Option<String>,
     /// Record only this namespace, and the objects without one that you may read. Default: all.
     #[arg(short, long, value_parser = valid_name)]
     namespace: Option<String>,
+    /// Also keep the last lines of each container that fails. Default number: 50.
+    #[arg(long, value_name = "LINES", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "50", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    container_logs: Option<u32>,
+    /// Leave out these kinds, such as configmaps,certificates.cert-manager.io.
+    #[arg(long, value_name = "KIND", value_delimiter = ',')]
+    omit: Vec<String>,
+    /// Keep only a hash of this field, such as pods:env.value or configmaps:data.
+    #[arg(long, value_name = "KIND:FIELD", value_delimiter = ',')]
+    conceal: Vec<ConcealRule>,
     /// Record the present objects, and end.
     #[arg(long, conflicts_with = "command")]
     once: bool,
@@ -51,27 +68,39 @@ pub(crate) struct RecordFlags {
     command: Vec<String>,
 }
 
+#[derive(Debug, clap::Subcommand)]
+enum RecordCommand {
+    /// Writes a period of a recording as one compressed file, which --dir accepts too:
+    /// `rutter record export --dir prod --since 2h --to incident.tar.gz`.
+    Export(export::ExportFlags),
+}
+
 pub(crate) async fn run(flags: &RecordFlags, output: Output) -> Result<(), Failure> {
+    if let Some(RecordCommand::Export(flags)) = &flags.subcommand {
+        return export::run(flags, output).await;
+    }
+    let dir = flags.to.as_deref().expect("the flag is required without a subcommand");
     let source = source(flags)?;
     source.check().await?;
-    claim_directory(&flags.to)?;
+    claim_directory(dir)?;
     let keep = RetentionPolicy {
         age: flags.keep_age.value.map(Duration::from_secs),
         bytes: flags.keep_bytes.value,
         ..RetentionPolicy::default()
     };
-    let member = control::single::sole_member::open(&flags.to, keep).await;
+    let member = control::single::sole_member::open(dir, keep).await;
     let member = member.map_err(|error| Failure::new(error, FREE_SPACE))?;
 
-    let result = record(flags, &member, source, output).await;
+    let result = record(flags, dir, &member, source, output).await;
     member.stop().await;
-    std::fs::remove_file(flags.to.join("kubeconfig"))
+    std::fs::remove_file(dir.join("kubeconfig"))
         .ignore_error("a file that stays gives no access, because its server has ended");
     result
 }
 
 async fn record(
     flags: &RecordFlags,
+    dir: &Path,
     member: &Member,
     source: Source,
     output: Output,
@@ -87,9 +116,9 @@ async fn record(
     let served = offline::serve(member.clone(), Default::default()).await;
     let served =
         served.map_err(|error| Failure::new(error, "check that the loopback interface is up"))?;
-    durable::write(&flags.to.join("kubeconfig"), served.as_bytes(), Readers::Owner)
-        .map_err(|error| unwritable(&flags.to, &error))?;
-    rt::spawn("warnings", print_warnings(member.clone(), announce(flags, member, output)));
+    durable::write(&dir.join("kubeconfig"), served.as_bytes(), Readers::Owner)
+        .map_err(|error| unwritable(dir, &error))?;
+    rt::spawn("warnings", print_warnings(member.clone(), announce(flags, dir, member, output)));
 
     if flags.command.is_empty() {
         let stop = if flags.once { async {}.boxed() } else { program::stopped().boxed() };
@@ -107,33 +136,48 @@ async fn record(
     if ran.is_err() {
         eprintln!(
             "The command failed. See what happened: {}",
-            Command::new("rutter console --dir").path(&flags.to)
+            Command::new("rutter console --dir").path(dir)
         );
     }
     ran
 }
 
 /// Prints what is recorded, and returns the warnings among that.
-fn announce(flags: &RecordFlags, member: &Member, output: Output) -> Vec<String> {
+fn announce(flags: &RecordFlags, dir: &Path, member: &Member, output: Output) -> Vec<String> {
     let recording = member.view().recording().unwrap_or_default();
     let warnings = recording.warnings(None);
-    let mut lines = vec![
-        format!(
-            "Recording {} kinds of {}. Nothing is written there.",
-            recording.resources.len(),
-            recording.context.as_deref().unwrap_or("this cluster")
-        ),
-        "The values of Secrets are left out. ConfigMaps and pods' variables are kept.".into(),
-    ];
+    let mut lines = vec![format!(
+        "Recording {} kinds of {}. Nothing is written there.",
+        recording.resources.len(),
+        recording.context.as_deref().unwrap_or("this cluster")
+    )];
+    lines.push(if flags.omit.is_empty() && flags.conceal.is_empty() {
+        "The values of Secrets are left out. ConfigMaps and pods' variables are kept.".into()
+    } else {
+        "The values of Secrets are left out, and so is what --omit and --conceal name.".into()
+    });
+    if flags.container_logs.is_some() {
+        lines.push("The last lines of failed containers are kept, whatever they print.".into());
+    }
+    let unused = recording.concealed.iter().filter(|(_, resources)| resources.is_empty());
+    let unused = Vec::from_iter(unused.map(|(rule, _)| {
+        format!("warning: --conceal {rule} matches no field so far. Check its spelling.")
+    }));
+    lines.extend(unused.iter().cloned());
     lines.extend(warnings.iter().map(|warning| local_time::localize(warning)));
     if flags.namespace.is_some() && recording.source.namespace.is_none() {
         lines.push("That namespace did not exist at the first start, or cannot be read.".into());
     }
-    lines.push(format!("Read it with `{}`.", Command::new("rutter log --dir").path(&flags.to)));
+    lines.push(format!("Read it with `{}`.", Command::new("rutter log --dir").path(dir)));
     match output {
         // Standard output belongs to the command.
         Output::Text => eprintln!("{}", crate::escape::escape_except(&lines.join("\n"), &['\n'])),
-        _ => output::print(output, &json!(recording), |_| String::new()),
+        _ => {
+            for warning in &unused {
+                output::remark(warning);
+            }
+            output::print(output, &json!(recording), |_| String::new());
+        }
     }
     warnings
 }
@@ -154,13 +198,15 @@ fn source(flags: &RecordFlags) -> Result<Source, Failure> {
         flags.kubeconfig.clone().map(KubeconfigFiles::named).or_else(kubeconfig::from_environment);
     let own =
         || kubeconfig::path_in_home().filter(|path| path.exists()).map(KubeconfigFiles::named);
-    let (config, context) = match (named.or_else(own), client::service_address()) {
+    let files = named.or_else(own);
+    let (config, context) = match (&files, client::service_address()) {
         (Some(files), _) => {
             let context = flags.context.as_deref();
-            (Kubeconfig::log_in(&files, context)?, Some(files.select(context)?.name))
+            (Kubeconfig::log_in(files, context)?, Some(files.select(context)?.name))
         }
         (None, Some(address)) => {
-            (Kubeconfig::in_pod(&address, Path::new(client::SERVICE_ACCOUNT_DIR))?, None)
+            let config = Kubeconfig::in_pod(&address, Path::new(client::SERVICE_ACCOUNT_DIR))?;
+            (config, flags.context.clone())
         }
         (None, None) => {
             return Err(Failure::new("there is no kubeconfig", "name one with --kubeconfig"));
@@ -169,11 +215,23 @@ fn source(flags: &RecordFlags) -> Result<Source, Failure> {
     Ok(Source {
         server: [config.server.as_bytes(), config.authority.as_deref().unwrap_or_default()]
             .concat(),
-        api: Arc::new(ReadOnlyClient(ApiConnector::new(config)?)),
+        api: Arc::new(SourceClient::new(ApiConnector::new(config)?)),
         context,
+        kubeconfig: files.as_ref().and_then(unusual_file),
         namespace: flags.namespace.clone(),
         hash_key: hash_key(),
+        rules: Rules { omit: flags.omit.clone(), conceal: flags.conceal.clone() },
+        log_lines: flags.container_logs,
     })
+}
+
+/// Returns the absolute path of the kubeconfig, if it is one file and not `~/.kube/config`.
+fn unusual_file(files: &KubeconfigFiles) -> Option<String> {
+    // A pipe such as /dev/stdin cannot be read again.
+    let file = files.only().filter(|file| file.is_file())?;
+    // That fails only without a working directory. The commands then name only the context.
+    let file = std::path::absolute(file).ok()?;
+    (kubeconfig::path_in_home().as_ref() != Some(&file)).then(|| file.display().to_string())
 }
 
 /// The key stays in the user's home, so that a shared recording reveals no short password.
@@ -211,42 +269,27 @@ fn claim_directory(dir: &Path) -> Result<(), Failure> {
             "stop that process, or choose another --to",
         ));
     }
+    if dir.is_file() {
+        let what = format!("{} is a file, and a recording needs a directory", dir.display());
+        return Err(Failure::new(what, "choose another --to"));
+    }
     if replay::is_recording(dir) {
         return Ok(());
     }
-    if dir.is_dir() && !entries(dir)?.is_empty() {
+    // The root of a new volume has `lost+found`.
+    if entries(dir)?.iter().any(|entry| !entry.ends_with("lost+found")) {
         return Err(Failure::new(
             format!("{} has files, and is no recording", dir.display()),
             "choose another --to",
         ));
     }
     let marked = durable::create_directory(dir)
-        .and_then(|()| durable::write(&dir.join(replay::RECORDING_FILE), b"", Readers::All));
+        .and_then(|()| durable::write(&dir.join(RECORDING_FILE), b"", Readers::All));
     marked.map_err(|error| unwritable(dir, &error))
 }
 
 fn unwritable(dir: &Path, error: &std::io::Error) -> Failure {
     Failure::new(format!("{}: {error}", dir.display()), FREE_SPACE)
-}
-
-/// Can send nothing but GET.
-struct ReadOnlyClient(ApiConnector);
-
-impl ClusterApi for ReadOnlyClient {
-    fn request<'a>(
-        &'a self,
-        path: &'a str,
-        _: Option<Value>,
-    ) -> BoxFuture<'a, Result<ApiReply, ApiError>> {
-        Box::pin(async move {
-            let request = hyper::Request::builder()
-                .method(hyper::Method::GET)
-                .header("user-agent", concat!("rutter-record/", env!("CARGO_PKG_VERSION")))
-                .header("accept", "application/json");
-            let mut connection = self.0.connect().await?;
-            Ok(reflector::reply(connection.send(request, path, Default::default()).await?))
-        })
-    }
 }
 
 impl From<RecordError> for Failure {
@@ -259,6 +302,10 @@ impl From<RecordError> for Failure {
             RecordError::Forbidden => "name a namespace that you may read with -n",
             RecordError::OtherCluster => "choose another --to, or another --context",
             RecordError::OtherNamespace(_) => "use the same -n as before, or choose another --to",
+            RecordError::UnknownKind(_) => {
+                "choose one of `kubectl api-resources`, or write a later one with its group"
+            }
+            RecordError::OtherRules(_) => "use the same rules as before, or choose another --to",
             RecordError::Log(_) => FREE_SPACE,
         };
         Self::new(error, next)

@@ -7,15 +7,16 @@ mod findings;
 mod flags;
 mod ignore;
 mod limits;
+mod nodes;
 mod proxy;
 mod search;
 pub(crate) mod supervisor;
 mod trial;
 
 use crate::failure::{Failure, Output};
-use crate::{child, output};
+use crate::{child, directory, output};
 use api::format::shell;
-use cluster::RunningCluster;
+use cluster::{Preparation, RunningCluster};
 use flags::RunFlags;
 use serde_json::json;
 use std::path::PathBuf;
@@ -55,7 +56,12 @@ pub(crate) async fn run(command: &TestCommand, output: Output) -> Result<(), Fai
 }
 
 async fn run_once(flags: &RunFlags, output: Output) -> Result<(), Failure> {
-    let running = RunningCluster::start(flags).await?;
+    if let Some(dir) = &flags.save
+        && !directory::entries(dir)?.is_empty()
+    {
+        return Err(Failure::new(format!("{} has files", dir.display()), "choose another --save"));
+    }
+    let running = RunningCluster::start(flags, &Preparation::read(flags, output).await?).await?;
     let command = supervisor::command(&flags.command, &running.kubeconfig.0);
     let result = child::run(&mut child::keep_output_apart(command, output)).await;
     let code = result.as_ref().err().map_or(0, |failure| failure.code);
@@ -65,6 +71,12 @@ async fn run_once(flags: &RunFlags, output: Output) -> Result<(), Failure> {
         let dir = log.insert(kept.map_err(|failure| failure.with_code(code))?);
         let console = shell::Command::new("rutter console --dir").path(dir);
         eprintln!("The command failed. See what happened: {console}");
+    } else if let Some(dir) = &flags.save {
+        running.cluster.save(dir).await.map_err(|error| {
+            let what = format!("cannot save the cluster in {}: {error}", dir.display());
+            Failure::new(what, "choose another --save")
+        })?;
+        log = Some(dir.clone());
     }
     output::print(output, &json!({"exitCode": code, "log": log}), |_| String::new());
     result

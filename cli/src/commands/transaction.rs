@@ -301,7 +301,14 @@ impl<'a> Session<'a> {
         let path = self.connection.path(&format!("{}s", self.kind.to_lowercase())) + query;
         let mut object = json!({"apiVersion": API_VERSION, "kind": self.kind});
         object["spec"] = spec;
-        let answer: Answer = self.connection.call(Method::POST, &path, Some(&object)).await?;
-        Ok(answer.status)
+        let cluster = &self.flags.scope.cluster;
+        let answer = self.connection.call::<Answer>(Method::POST, &path, Some(&object)).await;
+        let mut status = answer
+            .map_err(|failure| Failure { next: cluster.name_recording(&failure.next), ..failure })?
+            .status;
+        for remark in &mut status.remarks {
+            remark.message = cluster.name_recording(&remark.message);
+        }
+        Ok(status)
     }
 }

@@ -43,11 +43,12 @@ pub(crate) struct Why {
 }
 
 pub(crate) async fn run(why: &Why, format: Output) -> Result<(), Failure> {
+    let recording = why.scope.cluster.recording_dir();
     let mut question = Question {
         all_namespaces: why.all_namespaces,
         selector: why.selector.clone(),
         at: why.at.as_ref().map(|when| when.0.clone()),
-        dir: why.scope.cluster.recording_dir().map(|dir| dir.display().to_string()),
+        dir: recording.map(|dir| dir.display().to_string()),
         ..Question::default()
     };
     if let Some(word) = why.object.text() {
@@ -70,12 +71,15 @@ pub(crate) async fn run(why: &Why, format: Output) -> Result<(), Failure> {
             let others = unhealthy_namespaces(&mut server, &question).await;
             value["unhealthyNamespaces"] = json!(others);
             if !others.is_empty() {
-                remark = "Other namespaces have a problem. See `rutter why -A`.\n".into();
+                let hint = "Other namespaces have a problem. See `rutter why -A`.";
+                remark = line("", &why.scope.cluster.name_recording(hint));
             }
         }
         _ => {}
     }
-    output::print(format, &value, |_| text::of(&answer, &remark));
+    output::print(format, &value, |_| {
+        text::of(&answer, &remark, recording, question.at.as_deref())
+    });
     if answer.healthy { Ok(()) } else { Err(Failure::new("", "").with_code(EXIT_DEGRADED)) }
 }
 

@@ -6,6 +6,7 @@ use crate::failure::Failure;
 use crate::kubeconfig::{self, KubeconfigFiles};
 use crate::replay;
 use crate::stopped::{self, TemporaryFile};
+use api::format::shell::Command;
 use rt::IgnoreError as _;
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
@@ -26,7 +27,7 @@ pub struct ClusterFlags {
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
     /// The directory of `rutter up`, or of one member. Commands that read the history also accept a
-    /// stopped one, a backup, a recording, and the logs of a simulated run.
+    /// stopped one, a backup, a recording or its export, and the logs of a simulated run.
     #[arg(long, conflicts_with = "kubeconfig")]
     pub dir: Option<PathBuf>,
     /// The context of the kubeconfig. Default: the current one.
@@ -69,9 +70,18 @@ impl ClusterFlags {
         self.dir.as_deref().filter(|dir| !replay::in_use(dir))
     }
 
-    /// The directory of `--dir`, if `rutter record` has made it.
+    /// The directory or the file of `--dir`, if `rutter record` has made it.
     pub(crate) fn recording_dir(&self) -> Option<&Path> {
         self.dir.as_deref().filter(|dir| replay::is_recording(dir))
+    }
+
+    /// Adds `--dir` to the commands of the debugger that `sentence` has between backticks, if it
+    /// is about a recording.
+    pub(crate) fn name_recording(&self, sentence: &str) -> String {
+        match self.recording_dir() {
+            Some(dir) => debugger::advice::name_directory(sentence, dir),
+            None => sentence.into(),
+        }
     }
 
     /// Serves the directory of `--dir` if no cluster runs in it, for a command that reads.
@@ -83,10 +93,10 @@ impl ClusterFlags {
     }
 
     pub fn target(&self) -> Result<ApiClient, Failure> {
-        if self.recording_dir().is_some() {
+        if let Some(dir) = self.recording_dir() {
             return Err(Failure::new(
-                "this directory is a recording, and has no cluster",
-                "read it with `rutter log`",
+                format!("{} is a recording, and has no cluster", dir.display()),
+                format!("read it with `{}`", Command::new("rutter log --dir").path(dir)),
             ));
         }
         ApiClient::of_cluster(&kubeconfig::log_in(&self.files()?)?)

@@ -33,8 +33,8 @@ TEXTS = {
 }
 # The flags that Rutter itself writes.
 FLAGS = (
-    "-A -c -f - -n -p --at --context --dir --force --patch-file --previous --print --replicas=1 "
-    "--type --type=merge --types=Warning --operation --dry-run"
+    "-A -c -f - -n -p --at --context --dir --force --kubeconfig --patch-file --previous --print "
+    "--replicas=1 --type --type=merge --types=Warning --operation --dry-run"
 ).split()
 # The test must see each of these commands, or its cluster no longer has the problem for it.
 EXPECTED = (

@@ -404,7 +404,11 @@ fn found(log: &Log, founder: &MemberInfo, entries: Vec<Entry>) -> Result<(), Rec
 }
 
 /// Reads some entries of `next..end`, and at least one.
-fn read(log: &Log, next: u64, end: u64) -> Result<Vec<(Frame, ChainHash)>, RecoveryError> {
+pub(super) fn read(
+    log: &Log,
+    next: u64,
+    end: u64,
+) -> Result<Vec<(Frame, ChainHash)>, RecoveryError> {
     let entries = log.reader().entries(next, end, READ_BYTES_MAX)?;
     if entries.is_empty() {
         return Err(RecoveryError::Gap(format!("entry {next} is missing")));
@@ -420,7 +424,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    fn open(
+    pub(super) fn open(
         disk: &Arc<dyn Disk>,
         options: Options,
         newest: Option<StateSnapshot>,
@@ -449,7 +453,7 @@ impl Source {
 
     /// Returns the checkpoint, or else the newest base snapshot, that is before the entry `next`
     /// and `fits`.
-    fn nearest(
+    pub(super) fn nearest(
         &self,
         mut next: u64,
         fits: &dyn Fn(&View) -> bool,
@@ -471,7 +475,7 @@ impl Source {
         Ok(None)
     }
 
-    fn beginning(&self) -> Result<StateSnapshot, RecoveryError> {
+    pub(super) fn beginning(&self) -> Result<StateSnapshot, RecoveryError> {
         let base = self.history.beginning()?;
         if base.note.is_empty() {
             return Ok(StateSnapshot::default());
@@ -480,7 +484,7 @@ impl Source {
     }
 
     /// Applies the entries before the index `end`, as long as the result `fits`.
-    fn fold(
+    pub(super) fn fold(
         &self,
         mut state: StateSnapshot,
         end: u64,

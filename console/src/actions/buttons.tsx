@@ -1,4 +1,5 @@
-// The buttons of the actions. Each appears only if the user may do it.
+// The buttons of the actions. Each appears only if the user may do it. In a recording, undo and
+// restore write nothing: they show the commands for the recorded cluster.
 import { ArchiveRestore, Plus, Undo2 } from "lucide-react";
 import { useMay } from "../api/access";
 import type { Difference } from "../api/history";
@@ -18,9 +19,9 @@ const REVERSALS: Record<Difference["action"], string> = {
 };
 
 export function useMayWrite(plural: "transactions" | "restores", namespace = "default") {
-  const { isStopped } = useScope();
+  const { isStopped, isRecording } = useScope();
   const resource = `${plural}.history.rutter.dev`;
-  return useMay(!isStopped && { verb: "create", resource, namespace });
+  return useMay(!isStopped && { verb: "create", resource, namespace }) || isRecording;
 }
 
 interface UndoButtonProps extends ButtonProps {
@@ -30,11 +31,11 @@ interface UndoButtonProps extends ButtonProps {
 }
 
 export function UndoButton({ undo, change, children = "Undo", ...props }: UndoButtonProps) {
-  const { isLive } = useScope();
+  const { at, isLive, isRecording } = useScope();
   const { resource, namespace, action } = change;
   const mayUndo = useMayWrite("transactions", namespace);
   const mayWrite = useMay(isLive && { verb: REVERSALS[action], resource, namespace });
-  if (!mayUndo || !mayWrite) return null;
+  if (!mayUndo || !(mayWrite || (isRecording && !at))) return null;
   return (
     <Button icon={Undo2} {...props} onPress={() => openAction.set({ type: "undo", ...undo })}>
       {children}
@@ -50,13 +51,13 @@ interface RestoreButtonProps extends ButtonProps {
 }
 
 export function RestoreButton({ object, resource, at, children, ...props }: RestoreButtonProps) {
-  const { isStopped } = useScope();
+  const { isStopped, isRecording } = useScope();
   // To put a namespace's content back, a user needs rights only within it.
   const isContent = resource === "namespaces" && at !== undefined;
   const namespace = isContent ? object.name : object.namespace;
   const mayRestore = useMayWrite("restores", namespace);
   const mayCreate = useMay(!isStopped && { verb: "create", resource, namespace });
-  if (!mayRestore || !(mayCreate || isContent)) return null;
+  if (!mayRestore || !(mayCreate || isContent || isRecording)) return null;
   return (
     <Button
       icon={ArchiveRestore}

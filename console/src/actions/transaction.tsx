@@ -43,6 +43,7 @@ export function UndoDialog({ namespace, revision, operation, force: isForced = f
     undo: { revision, operation },
     force,
   });
+  const { isRecording } = useScope();
   const hasConflicts = isForced || force || Boolean(plan?.conflicts.length);
   return (
     <Confirmation
@@ -56,7 +57,7 @@ export function UndoDialog({ namespace, revision, operation, force: isForced = f
       )}
       verb="Undo"
       write={write}
-      {...forRecording(plan)}
+      {...(isRecording && forRecording(plan))}
       options={
         hasConflicts && (
           <Switch isSelected={force} onChange={setForce}>
@@ -87,7 +88,7 @@ export function RestoreDialog({ object, at }: Restore) {
       command={commandLine("rutter restore", namespace, name, at && flag("--at"), at)}
       verb="Restore"
       write={write && (() => write().then(showPresent))}
-      {...forRecording(plan)}
+      {...(scope.isRecording && forRecording(plan))}
     >
       <Preview plan={plan} error={error} />
     </Confirmation>
@@ -96,8 +97,8 @@ export function RestoreDialog({ object, at }: Restore) {
 
 /** A recording cannot be changed, so its dialog only shows the commands. */
 function forRecording(plan?: Plan) {
-  if (!plan?.commands) return {};
-  return { verb: undefined, command: plan.conflicts.length ? "" : plan.commands.join(" &&\n") };
+  const commands = plan?.conflicts.length ? [] : (plan?.commands ?? []);
+  return { verb: undefined, write: undefined, command: commands.join(" &&\n") };
 }
 
 function usePlan(kind: "Transaction" | "Restore", namespace: string | undefined, spec: object) {

@@ -1,5 +1,6 @@
 // How the console is served, who the user is, and which time the cluster has.
 import { createContext, use, useEffect, useState } from "react";
+import { nameDirectory } from "../model/shell";
 import { review } from "./access";
 import { hasCode, request, send } from "./client";
 import { readMoment, type Moment } from "./history";
@@ -23,6 +24,8 @@ export interface Serving {
   namespace: string | null;
   dir: string | null;
   marks?: Mark[];
+  /** Present if `dir` is the recording of another cluster. A recorder in a pod has no context. */
+  recording?: { context: string | null };
 }
 
 export interface Session extends Serving {
@@ -62,6 +65,7 @@ export function readServing(): Promise<Serving> {
 }
 
 export async function openSession(serving: Serving): Promise<Session> {
+  nameDirectory(serving.dir);
   const marks = serving.marks ?? [];
   const first = readMoment("1").catch((error) => {
     if (!hasCode(error, 401, 403, 410)) throw error;

@@ -1,6 +1,7 @@
 // Asks what `rutter why` asks.
 import { useQuery } from "@tanstack/react-query";
 import { useScope } from "../model/scope";
+import { shownDirectory } from "../model/shell";
 import { useMay } from "./access";
 import { hasCode, send } from "./client";
 import { ask } from "./history";
@@ -143,7 +144,7 @@ export function useExplanation(namespace: string | undefined, object?: string, i
 
 /** Asks again with the output of the containers that an answer names, until it names no new one. */
 export async function explain(namespace?: string, object?: string, at?: string) {
-  const spec = { object, at, allNamespaces: !object && !namespace };
+  const spec = { object, at, allNamespaces: !object && !namespace, dir: shownDirectory() };
   const askWith = (added: object) =>
     ask<Explanation>("Explanation", { namespace, spec: { ...spec, ...added } });
   let answer = await askWith({});

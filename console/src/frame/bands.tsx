@@ -1,6 +1,6 @@
-// The bands above a page: a moment of the past, a lost connection, and the gaps of a recording.
+// The bands above a page: a moment of the past, a lost connection, a recording and its gaps.
 import { Link, useLocation } from "@tanstack/react-router";
-import { History } from "lucide-react";
+import { History, Videotape } from "lucide-react";
 import { RestoreButton } from "../actions/buttons";
 import { isConnected, recordingGaps } from "../api/client";
 import { useMoment } from "../api/history";
@@ -67,6 +67,23 @@ export function ConnectionBand() {
         {mode === "member"
           ? "open the console of another member."
           : "check the cluster, or run rutter console again and open its new URL."}
+      </p>
+    </section>
+  );
+}
+
+export function RecordingBand() {
+  const { recording, mode } = useSession();
+  if (!recording) return null;
+  return (
+    <section aria-label="Recording" className={`${BAND} px-4 py-2 text-muted`}>
+      <Videotape />
+      <p className="flex-1">
+        <span className="font-medium text-text">
+          A recording of {recording.context ?? "another cluster"}
+          {mode === "stopped" ? "" : ", which is still growing"}.
+        </span>{" "}
+        Nothing here changes that cluster. Undo and Restore show the commands that would.
       </p>
     </section>
   );

@@ -9,7 +9,7 @@ import { useShortcuts } from "../model/shortcuts";
 import { useMomentError } from "../model/travel";
 import { MomentFailure } from "../ui/notices";
 import { Toasts } from "../ui/toasts";
-import { ConnectionBand, GapsBand, PastBand } from "./bands";
+import { ConnectionBand, GapsBand, PastBand, RecordingBand } from "./bands";
 import { Header } from "./header";
 import { openOverlay } from "./overlay";
 import { Sidebar } from "./sidebar";
@@ -39,6 +39,7 @@ export function Frame() {
           lg:my-2 lg:mr-2 lg:rounded-lg lg:border"
       >
         <Header />
+        <RecordingBand />
         {!momentError && <PastBand />}
         <ConnectionBand />
         <GapsBand />

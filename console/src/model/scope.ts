@@ -60,7 +60,7 @@ export function useSetParameters() {
 }
 
 export function useScope() {
-  const { home, mode } = useSession();
+  const { home, mode, recording } = useSession();
   const { ns = home, at, from } = useParameters();
   const isStopped = mode === "stopped";
   return {
@@ -69,7 +69,9 @@ export function useScope() {
     at,
     from,
     isStopped,
+    /** A recording takes no writes and has no containers, also while it grows. */
+    isRecording: Boolean(recording),
     /** Whether the page shows the present of a running cluster. */
-    isLive: !at && !isStopped,
+    isLive: !at && !isStopped && !recording,
   };
 }

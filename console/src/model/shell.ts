@@ -9,13 +9,26 @@ const AGE = /^-(\d+[smhd])+$/;
 type Flag = { flag: string };
 type Word = string | number | Flag | false | undefined;
 
+/** The directory or the export that the console shows. It stays the same until the page closes. */
+let directory: string | undefined;
+
+/** Makes all later commands of Rutter read `dir`, and not whichever cluster is current. */
+export function nameDirectory(dir: string | null) {
+  directory = dir?.replace(/^-/, "./-");
+}
+
+export function shownDirectory(): string | undefined {
+  return directory;
+}
+
 export function flag(text: string): Flag {
   return { flag: text };
 }
 
 /** Returns a line for a shell. Words that are false or undefined are left out. */
 export function commandLine(program: string, namespace: string | undefined, ...words: Word[]) {
-  const all = [...(namespace ? [flag("-n"), namespace] : []), ...words];
+  const source = directory && program.startsWith("rutter ") ? [flag("--dir"), flag(directory)] : [];
+  const all = [...source, ...(namespace ? [flag("-n"), namespace] : []), ...words];
   const present = all.filter((word) => word !== false && word !== undefined);
   return [program, ...present.map(argument)].join(" ");
 }
@@ -25,9 +38,10 @@ export function scopedCommand(program: string, namespace: string | undefined, ..
   return commandLine(program, namespace, !namespace && flag("-A"), ...words);
 }
 
-/** Returns the command that runs `line` at a revision. The page's URL supplies `at`. */
+/** Returns the command that runs `line` on what the page shows. The page's URL supplies `at`. */
 export function asOf(at: string | undefined, line: string): string {
-  return at ? `${commandLine("rutter asof", undefined, at)} -- ${line}` : line;
+  if (!at && !directory) return line;
+  return `${commandLine("rutter asof", undefined, at ?? "now")} -- ${line}`;
 }
 
 /**

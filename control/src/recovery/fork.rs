@@ -56,7 +56,7 @@ pub struct ForkReport {
     pub skipped: Vec<External>,
     /// The number of Secrets that lost their values, because their key is missing.
     pub emptied_secrets: usize,
-    /// Sentences about what a fork of a recording lacks.
+    /// Sentences about what a fork of a recording or of a damaged log lacks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -82,7 +82,7 @@ pub fn write(
     // The real machines stay with the original, so hollow agents stand in for the ready nodes.
     let ready = view.list(Node::RESOURCE, None);
     let ready = ready.filter(|node| reconciler::cluster_model::pods::is_node_ready(node));
-    let report = ForkReport {
+    let mut report = ForkReport {
         cluster: format!("rutter-{:08x}", rt::random() >> 32),
         revision: view.revision(),
         time: view.time().rfc3339(),
@@ -92,6 +92,9 @@ pub fn write(
         emptied_secrets,
         warnings: recording_warnings(&view),
     };
+    report.warnings.extend(recovery.damage().map(|damage| {
+        format!("The log is damaged, so its later changes are missing: {}.", damage.error)
+    }));
     let mut writes = cluster_state(&view, &report, &key);
     writes.extend(secrets);
 
@@ -174,7 +177,7 @@ fn cluster_state(view: &View, report: &ForkReport, key: &EncryptionKey) -> Vec<W
 
 /// Seals all Secrets with `key`, and removes the bootstrap tokens, which depend on no CA. Secrets
 /// that `keys` cannot open lose their values, so that their pods still start. Counts those.
-fn reseal_secrets(view: &View, keys: &Keys, key: &EncryptionKey) -> (Vec<Write>, usize) {
+pub(crate) fn reseal_secrets(view: &View, keys: &Keys, key: &EncryptionKey) -> (Vec<Write>, usize) {
     let mut writes = Vec::new();
     let mut emptied = 0;
     for secret in view.list(Secret::RESOURCE, None) {
@@ -203,9 +206,15 @@ fn reseal_secrets(view: &View, keys: &Keys, key: &EncryptionKey) -> (Vec<Write>,
     (writes, emptied)
 }
 
-/// Divides the writes among entries of a limited size, because they include every Secret.
-fn first_entries(view: &View, mut writes: Vec<Write>) -> Vec<Entry> {
-    let mut entries = Vec::new();
+/// Returns several entries, because the writes include every Secret.
+fn first_entries(view: &View, writes: Vec<Write>) -> Vec<Entry> {
+    let entry = |part| Entry::new(rt::wall().max(view.time()), 0, vec![command(view, part)]);
+    divide(writes).into_iter().map(entry).collect()
+}
+
+/// Divides any number of writes into parts that each fit one command.
+pub(crate) fn divide(mut writes: Vec<Write>) -> Vec<Vec<Write>> {
+    let mut parts = Vec::new();
     while !writes.is_empty() {
         let mut bytes = 0;
         let is_full = |write: &Write| {
@@ -213,10 +222,9 @@ fn first_entries(view: &View, mut writes: Vec<Write>) -> Vec<Entry> {
             bytes > REWRITE_BYTES
         };
         let count = writes.iter().position(is_full).map_or(writes.len(), |last| last + 1);
-        let part = writes.drain(..count.min(FORK_COMMAND_WRITES_MAX)).collect();
-        entries.push(Entry::new(rt::wall().max(view.time()), 0, vec![command(view, part)]));
+        parts.push(writes.drain(..count.min(FORK_COMMAND_WRITES_MAX)).collect());
     }
-    entries
+    parts
 }
 
 /// Returns a command whose note tells a reader of the log where the fork began.

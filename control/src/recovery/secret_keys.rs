@@ -18,6 +18,10 @@ impl SecretKeys {
     /// # Errors
     /// If the passphrase is wrong, or a file is damaged.
     pub fn read(path: &Path, passphrase: Option<&str>) -> Result<Self, BackupError> {
+        // The export of a recording is one file, and has no encrypted values.
+        if path.is_file() {
+            return Ok(Self::default());
+        }
         let file = match passphrase.zip(Stored::keys(path)?) {
             Some((passphrase, sealed)) => {
                 sealed.open(passphrase).ok_or(BackupError::Passphrase)?.1.remove(KEY_FILE)

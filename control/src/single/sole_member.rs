@@ -3,6 +3,8 @@
 use crate::directory::Directory;
 use crate::directory::checkpoints::Checkpoints;
 use crate::error::ControlError;
+use crate::limits::RECORDING_RESERVE_BYTES;
+use crate::member::open_log;
 use consensus::{Member, MemberInfo, NoTransport, Options, RetentionPolicy, Tuning, WriteLimits};
 use std::path::Path;
 use std::sync::Arc;
@@ -12,6 +14,8 @@ use store::history::index::RocksDbIndex;
 use store::log::Log;
 
 pub(crate) const NAME: &str = "m1";
+/// The name of the cluster in the log of every recording.
+pub(crate) const RECORDING: &str = "recording";
 
 /// Begins or continues the log of a recording in `path`.
 ///
@@ -21,7 +25,7 @@ pub async fn open(path: &Path, keep: RetentionPolicy) -> Result<Member, ControlE
     let directory = Directory::open(path)?;
     let disk = RealDisk::open(&directory.log()).map_err(|error| ControlError::Log(error.into()))?;
     let disk = Arc::new(disk);
-    let log = crate::member::open_log(&directory, disk.clone(), "recording", keep.bytes)?;
+    let log = open_log(&directory, disk.clone(), RECORDING, keep.bytes, RECORDING_RESERVE_BYTES)?;
     let options = Options {
         checkpoints: Some(Arc::new(Checkpoints::open(directory.state()))),
         index: Some(Arc::new(RocksDbIndex::new(directory.index()))),

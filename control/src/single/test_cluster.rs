@@ -1,5 +1,6 @@
 //! A cluster for tests: one member whose log is in memory, with a choice of controllers. It needs
 //! no privileges, writes no file, and ends with the runtime on which it was started.
+use super::origin::TestOrigin;
 use super::sole_member;
 use crate::authority::CurrentAuthority;
 use crate::authority::csr_signer::CsrSigner;
@@ -14,10 +15,15 @@ use crate::stop::Stop;
 use crate::submit::{Actor, submit};
 use crate::{authentication, controller_manager};
 use api::cluster_network::NetworkChoice;
+use api::kinds::registry::KindRegistry;
 use api::parts::Part;
+use api::status::Status;
+use api::user::{MASTERS, UserInfo};
+use api::validation::errors::RuleSet;
 use apiserver::encryption::Keys;
 use apiserver::encryption::key::EncryptionKey;
 use apiserver::encryption::state::{EncryptionState, KeyRecord};
+use apiserver::http::request::{Content, Request};
 use apiserver::listener::HttpServer;
 pub use apiserver::listener::ServerIdentity;
 pub use apiserver::plugin_names;
@@ -26,15 +32,19 @@ use apiserver::state::ServerConfig;
 use consensus::{Member, RetentionPolicy};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::{HeaderMap, Method, Uri};
 use link::error::LinkError;
 use link::peer::Peer;
 use link::session::Session;
 use link::sessions::{IncomingSession, Sessions};
+use model::command::{Outcome, Write};
 use model::object::Object;
 use pki::authority::{Authority, CertificateSubject};
 use reconciler::Reconciler;
 use rt::durable::{self, Readers};
-use std::net::SocketAddr;
+use serde_json::{Value, json};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use store::disk::memory::MemoryDisk;
@@ -44,7 +54,8 @@ const NAME: &str = "rutter-test";
 /// kube-apiserver does the work of these controllers itself, so they always run.
 const SERVER_CONTROLLERS: [&str; 4] = ["bootstrap", "definition", "api_service", "flow_schema"];
 /// The plug-ins that kube-apiserver lacks, or does not run by default.
-pub const STRICTER_PLUGINS: [&str; 6] = [
+pub const STRICTER_PLUGINS: [&str; 7] = [
+    "LimitedScopes",
     "DenyServiceExternalIPs",
     "NodeRestriction",
     "PodNodeSelector",
@@ -66,6 +77,35 @@ pub struct TestConfig {
     /// Whether agents can connect. If not, nothing watches the Nodes, and a test may write them
     /// freely.
     pub serves_nodes: bool,
+    /// The objects to start with. Its ranges replace `network`.
+    pub origin: Option<Arc<TestOrigin>>,
+    /// Whether the cluster only judges objects for Kubernetes. It then calls no other server, and
+    /// lacks the stricter rules of Rutter.
+    pub only_checks: bool,
+}
+
+/// A server on a free port of the loopback interface, without controllers and nodes, that admits
+/// what kube-apiserver does.
+impl Default for TestConfig {
+    fn default() -> Self {
+        Self {
+            address: (Ipv4Addr::LOCALHOST, 0).into(),
+            identity: None,
+            controllers: Vec::new(),
+            disabled_plugins: STRICTER_PLUGINS.map(Into::into).into(),
+            network: NetworkChoice::default(),
+            serves_nodes: false,
+            origin: None,
+            only_checks: false,
+        }
+    }
+}
+
+/// The answer to [`TestCluster::send`].
+pub struct Reply {
+    /// The `Status` of a refused request.
+    pub refusal: Option<Value>,
+    pub warnings: Vec<String>,
 }
 
 /// A running cluster in this process, which any Kubernetes client can reach over HTTPS.
@@ -77,14 +117,7 @@ pub struct TestConfig {
 ///     .thread_stack_size(api::expressions::STACK_BYTES)
 ///     .enable_all()
 ///     .build()?;
-/// let cluster = runtime.block_on(TestCluster::start(TestConfig {
-///     address: "127.0.0.1:0".parse()?,
-///     identity: None,
-///     controllers: Vec::new(),
-///     disabled_plugins: Vec::new(),
-///     network: Default::default(),
-///     serves_nodes: false,
-/// }))?;
+/// let cluster = runtime.block_on(TestCluster::start(TestConfig::default()))?;
 ///
 /// assert!(cluster.member.view().get("namespaces", "", "default").is_some());
 /// assert!(cluster.kubeconfig("alice")?.contains("server: https://127.0.0.1:"));
@@ -93,6 +126,7 @@ pub struct TestConfig {
 /// ```
 pub struct TestCluster {
     pub member: Member,
+    api: ApiServer,
     server: HttpServer,
     authority: Arc<Authority>,
     nodes: Nodes,
@@ -123,7 +157,9 @@ impl TestCluster {
             let keep =
                 RetentionPolicy { bytes: Some(TEST_LOG_BYTES), ..RetentionPolicy::default() };
             let member = sole_member::start(sole_member::options(log, disk.clone(), keep)).await?;
-            crate::bootstrap::network::found(&member, &config.network).await?;
+            let network = config.origin.as_ref().map(|origin| origin.network());
+            let network = network.as_ref().unwrap_or(&config.network);
+            crate::bootstrap::network::found(&member, network).await?;
 
             // 2. Build the API server with new keys, which no other member needs to receive.
             let authority = Arc::new(Authority::generate(NAME, rt::wall())?);
@@ -131,6 +167,12 @@ impl TestCluster {
             let secret_key = create_secret_key(&member).await?;
             let secret_keys = Keys::default();
             secret_keys.set([secret_key.clone()]);
+            if let Some(origin) = &config.origin {
+                origin.copy_to(&member, &secret_key).await?;
+            }
+            if config.only_checks {
+                isolate(&member).await?;
+            }
             // The member has no peers. `opening` sets the keys that decrypt Secrets for nodes.
             let nodes =
                 Nodes::new(member.clone(), sole_member::NAME, None).opening(secret_keys.clone());
@@ -141,6 +183,7 @@ impl TestCluster {
                 keys: secret_keys.clone(),
                 // A new namespace starts with its service account only if that controller runs.
                 fills_namespaces: config.controllers.iter().any(|name| name == "service_account"),
+                rules: if config.only_checks { RuleSet::Kubernetes } else { RuleSet::Rutter },
                 ..ServerConfig::new(member.clone())
             });
             api.set_keys(keys);
@@ -155,6 +198,11 @@ impl TestCluster {
             let published =
                 apiserver::bootstrap::publish_authority(&api, &authority.published_pem()).await;
             published.map_err(|error| ControlError::Api(error.into()))?;
+            // The values of a recording's tokens are hashes, and nothing can use them.
+            if config.origin.as_ref().is_some_and(|origin| origin.view.recording().is_none()) {
+                let renewed = apiserver::bootstrap::renew_token_secrets(&api).await;
+                renewed.map_err(|error| ControlError::Api(error.into()))?;
+            }
             // A hollow node cannot run the ingress proxy.
             crate::bootstrap::parts::disable(&member, &[Part::Ingress]).await;
 
@@ -166,15 +214,17 @@ impl TestCluster {
             };
             let server = HttpServer::start(config.address, &identity, api.clone()).await;
             let server = server.map_err(|error| ControlError::Api(error.into()))?;
-            let cluster = Self { member, server, authority, nodes, disk, secret_key, secret_keys };
-            cluster.begin(&config, api);
+            let cluster =
+                Self { member, api, server, authority, nodes, disk, secret_key, secret_keys };
+            cluster.begin(&config);
             Ok(cluster)
         })
     }
 
     /// Starts the background tasks, as `WiredMember::begin` does for a real member. Nothing signals
     /// them to stop, because they end with the runtime.
-    fn begin(&self, config: &TestConfig, api: ApiServer) {
+    fn begin(&self, config: &TestConfig) {
+        let api = self.api.clone();
         // Besides the chosen controllers, those run whose work a test expects of any API server.
         let mut reconcilers = Reconciler::builtin();
         reconcilers.retain(|reconciler| {
@@ -224,10 +274,8 @@ impl TestCluster {
     /// # Errors
     /// If no key can be generated.
     pub fn kubeconfig(&self, user: &str) -> Result<String, ControlError> {
-        let subject = CertificateSubject::Client {
-            user: user.into(),
-            groups: vec![api::user::MASTERS.into()],
-        };
+        let subject =
+            CertificateSubject::Client { user: user.into(), groups: vec![MASTERS.into()] };
         let identity = self.authority.issue(&subject, rt::wall())?;
         Ok(crate::kubeconfig::kubeconfig(
             NAME,
@@ -235,6 +283,50 @@ impl TestCluster {
             user,
             &identity,
         ))
+    }
+
+    /// The kinds that the cluster serves at present.
+    #[must_use]
+    pub fn kinds(&self) -> Arc<KindRegistry> {
+        self.api.kinds()
+    }
+
+    /// Sends a write within this process, as a user who may do everything.
+    pub fn send(
+        &self,
+        method: Method,
+        uri: Uri,
+        media_type: &'static str,
+        body: &Value,
+    ) -> BoxFuture<'_, Reply> {
+        let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(media_type))]);
+        let user = Some(UserInfo::new(NAME, &[MASTERS]));
+        let body = body.to_string().into();
+        Box::pin(async move {
+            let request = Request { method, uri, headers, body, user, from: None };
+            let response = self.api.handle(request).await;
+            let status = match &response.content {
+                _ if response.code.is_success() => None,
+                Content::Whole(bytes) if bytes.starts_with(b"{") => model::json::value(bytes),
+                _ => Some(json!({"message": response.code.to_string()})),
+            };
+            Reply { refusal: status, warnings: response.warnings().collect() }
+        })
+    }
+
+    /// Creates Nodes, which agents can then take over. An agent could not give its own Node all
+    /// labels.
+    ///
+    /// # Errors
+    /// If a Node is invalid, or exists already.
+    pub async fn create_nodes(&self, nodes: &[Value]) -> Result<(), ControlError> {
+        let creation = |node| api::writes::create(api::typed::core_v1::Node::RESOURCE, node);
+        let writes = nodes.iter().map(creation).collect::<Result<_, _>>();
+        let writes = writes.map_err(|error| ControlError::Api(error.into()))?;
+        for part in crate::recovery::fork::divide(writes) {
+            write_as_member(&self.member, "nodes", part).await?;
+        }
+        Ok(())
     }
 
     /// Returns a stored object of this cluster as clients get it, which differs for a Secret.
@@ -270,9 +362,26 @@ async fn create_secret_key(member: &Member) -> Result<Arc<EncryptionKey>, Contro
     let view = member.view();
     let active = KeyRecord { id: key.id().into(), since: rt::wall().0, provided: false };
     let write = EncryptionState { keys: vec![active], ..EncryptionState::of(&view) }.write(&view);
-    let by = Actor { actor: reconciler::MEMBER_ACTOR, agent: "encryption" };
-    let written = submit(member, by, view.revision(), vec![write]).await;
-    written.map(|_| key).map_err(|error| ControlError::Log(error.into()))
+    write_as_member(member, "encryption", vec![write]).await.map(|()| key)
+}
+
+/// Marks the cluster as a fork, so that it skips all webhooks and calls no other server.
+async fn isolate(member: &Member) -> Result<(), ControlError> {
+    let mark = model::cluster::write(model::cluster::FORK, json!({}), None);
+    write_as_member(member, "check", vec![mark.expect("the object is valid")]).await
+}
+
+async fn write_as_member(
+    member: &Member,
+    agent: &str,
+    writes: Vec<Write>,
+) -> Result<(), ControlError> {
+    let by = Actor { actor: reconciler::MEMBER_ACTOR, agent };
+    match submit(member, by, member.view().revision(), writes).await {
+        Ok(Outcome::Done { .. }) => Ok(()),
+        Ok(_) => Err(ControlError::Api(Status::internal("an object exists already").into())),
+        Err(error) => Err(ControlError::Log(error.into())),
+    }
 }
 
 struct MemorySessions {

@@ -212,9 +212,11 @@ pub(super) fn prepare_creation(present: &View, source: &Object, value: &mut Valu
             // Another node may have the range by now.
             unset(value, &["spec", "podCIDR"]);
             unset(value, &["spec", "podCIDRs"]);
-            differences.push(
-                "its machine must join again with a new token of `rutter token --node`".into(),
-            );
+            differences.push(if present.recording().is_some() {
+                "the kubelet on its machine must be restarted".into()
+            } else {
+                "its machine must join again with a new token of `rutter token --node`".into()
+            });
         }
         JOBS if !unstructured::flag(value, "/spec/manualSelector") => {
             unset(value, &["spec", "selector"]);

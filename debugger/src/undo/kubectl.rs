@@ -1,15 +1,18 @@
 //! Turns a plan into kubectl commands, because nothing is written to the source of a recording.
 use super::messages::{Topic, TransactionStatus};
 use super::plan::Step;
+use super::reversal::LAST_APPLIED;
 use super::version::essential;
+use crate::advice;
 use crate::describe::short_name;
 use api::format::shell::Command;
 use api::kinds::registry::KindRegistry;
 use api::status::Status;
 use api::typed::apps_v1::{ControllerRevision, ReplicaSet};
 use api::typed::core_v1::{Secret, ServiceAccount};
-use api::unstructured::unset;
+use api::unstructured::{annotation, items, unset};
 use model::object::{Object, Uid};
+use model::recording::CONCEALED;
 use serde_json::{Value, json};
 use store::view::View;
 
@@ -23,11 +26,11 @@ pub fn describe(
     steps: Vec<Step>,
     status: &mut TransactionStatus,
 ) -> Result<(), Status> {
-    let context = view.recording().and_then(|recording| recording.context);
-    let kubectl = match context {
-        Some(context) => Command::new("kubectl --context").word(context),
-        None => Command::new("kubectl"),
-    };
+    let recording = view.recording().unwrap_or_default();
+    let kubectl = advice::kubectl(&recording);
+    if let Some(warning) = advice::context_warning(&recording) {
+        status.remark(Topic::Note, warning);
+    }
     let mut commands = Vec::new();
     for step in steps {
         let (key, value) = match step {
@@ -51,44 +54,75 @@ pub fn describe(
         let new =
             body.map(|body| body.join(key.clone(), Uid(0), view.time(), view.revision().next()));
         let versions = [view.get_key(&key).map(AsRef::as_ref), new.as_ref()];
+        let Some(own) = commands_for(&kubectl, kinds, versions) else {
+            let name = short_name(kinds, &key);
+            status.remark(Topic::Lost, format!("{name} is left out: it needs concealed values"));
+            continue;
+        };
         status.record(kinds, &key, versions);
-
-        let kubectl = kubectl.clone().namespace(&key.namespace);
-        commands.extend(command(kubectl, kinds, versions).map(String::from));
+        commands.extend(own.into_iter().map(String::from));
     }
     status.commands = Some(commands);
     Ok(())
 }
 
-fn command(
-    kubectl: Command,
+/// Returns the commands that replace `old` with `new`, or `None` if they would need a concealed
+/// value.
+fn commands_for(
+    kubectl: &Command,
     kinds: &KindRegistry,
     [old, new]: [Option<&Object>; 2],
-) -> Option<Command> {
-    let manifest = |object| {
-        let mut value = essential(kinds, object);
-        unset(&mut value, &["metadata", "managedFields"]);
-        value
-    };
-    let Some(old) = old else {
+) -> Option<Vec<Command>> {
+    let Some(Object { key, .. }) = new.or(old) else { return Some(Vec::new()) };
+    let kubectl = kubectl.clone().namespace(&key.namespace);
+    let name = format!("{}/{}", key.resource, key.name);
+    let Some(new) = new else { return Some(vec![kubectl.flags(&["delete"]).word(name)]) };
+    let patch = kubectl.clone().flags(&["patch"]).word(name);
+    let patch = patch.flags(&["--type", "json", "--patch-file", "/dev/stdin"]);
+
+    let mut guard = Vec::new();
+    let (command, input) = if let Some(old) = old {
+        guard.push(json!({"op": "test", "path": "/metadata/uid", "value": old.uid.to_string()}));
+        let mut operations = guard.clone();
+        compare("", [Some(&manifest(kinds, old)), Some(&manifest(kinds, new))], &mut operations);
+        if operations == guard {
+            return Some(Vec::new());
+        }
+        (patch.clone(), json!(operations))
+    } else {
         // The source's controllers may be faster, once the namespace or the workload is back.
-        let verb: &[&str] = match &*new?.key.resource {
+        let verb: &[&str] = match &*key.resource {
             ServiceAccount::RESOURCE | ReplicaSet::RESOURCE | ControllerRevision::RESOURCE => {
                 &["apply", "--server-side", "--force-conflicts"]
             }
             _ => &["create"],
         };
-        return Some(with_input(&kubectl.flags(verb).flags(&["-f", "-"]), &manifest(new?)));
+        (kubectl.flags(verb).flags(&["-f", "-"]), manifest(kinds, new))
     };
-    let name = format!("{}/{}", old.key.resource, old.key.name);
-    let Some(new) = new else { return Some(kubectl.flags(&["delete"]).word(name)) };
+    if input.to_string().contains(CONCEALED) {
+        return None;
+    }
 
-    let mut patch =
-        vec![json!({"op": "test", "path": "/metadata/uid", "value": old.uid.to_string()})];
-    compare("", [Some(&manifest(old)), Some(&manifest(new))], &mut patch);
-    let kubectl = kubectl.flags(&["patch"]).word(name);
-    let kubectl = kubectl.flags(&["--type", "json", "--patch-file", "/dev/stdin"]);
-    (patch.len() > 1).then(|| with_input(&kubectl, &json!(patch)))
+    // kubectl now owns the fields that it has written, so the next server-side apply of their
+    // manager, such as Helm 4, would fail with a conflict. A write that changes no field can give
+    // them back.
+    let mut commands = vec![with_input(&command, &input)];
+    let managers = new.value_at(&["metadata", "managedFields"]);
+    if items(&managers, "").iter().any(|manager| manager["operation"] == "Apply") {
+        guard.push(json!({"op": "add", "path": "/metadata/managedFields", "value": managers}));
+        commands.push(with_input(&patch, &json!(guard)));
+    }
+    Some(commands)
+}
+
+/// Returns the fields that a client writes. If the annotation of `kubectl apply` is concealed, it
+/// keeps the value that the source has.
+fn manifest(kinds: &KindRegistry, object: &Object) -> Value {
+    let mut value = essential(kinds, object);
+    if annotation(&value, LAST_APPLIED[2]).starts_with(CONCEALED) {
+        unset(&mut value, &LAST_APPLIED);
+    }
+    value
 }
 
 /// An argument has at most 128 KiB, but `printf` is a part of the shell.

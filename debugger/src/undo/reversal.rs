@@ -5,10 +5,11 @@ use super::plan::{Plan, Step, too_large};
 use super::revival::{self, Existing, Revival};
 use super::selection::{self, Caller, is_deletion};
 use super::version::Version;
-use super::{access, kinds};
+use super::{access, helm, kinds};
 use crate::describe::{self, Author, Detail};
 use crate::limits::{MERGED_FIELDS_MAX, TRANSACTION_OBJECTS_MAX};
 use crate::past::Past;
+use api::format::shell::Command;
 use api::server_side_apply::difference::{FieldChange, FieldPath, difference};
 use api::server_side_apply::revert::revert_field;
 use api::status::Status;
@@ -114,6 +115,7 @@ impl Reversal<'_> {
                 format!("{tool} manages {name}, and will change it again; revert it in Git");
             self.plan.status.remark(Topic::Note, message);
         }
+        self.remark_on_helm(changes[0]);
         match (present, version) {
             (None, None) => {}
             (Some(_), None) => self.plan.steps.push(Step::Delete(key.clone())),
@@ -125,6 +127,21 @@ impl Reversal<'_> {
             }
         }
         Ok(())
+    }
+
+    /// A recording lacks the content of Helm's records, so its undo cannot take them back.
+    fn remark_on_helm(&mut self, change: &RecordedChange) {
+        if self.past.present.recording().is_none() || describe::program(&change.command) != "helm" {
+            return;
+        }
+        let Some(release) = helm::release_of(self.past, &change.event.object) else { return };
+        let mut known = self.plan.status.remarks.iter().map(|remark| &remark.message);
+        let start = format!("the Helm release {} keeps the values of this change", release.name);
+        if !known.any(|message| message.starts_with(&start)) {
+            let why = Command::new("rutter why").word(change.event.revision);
+            let message = format!("{start}; `{why}` prints a rollback that takes back both");
+            self.plan.status.remark(Topic::Note, message);
+        }
     }
 
     /// The deletion loses the fields that clients have changed since the creation.

@@ -7,11 +7,14 @@ use crate::why::episodes::{self, Period};
 use crate::why::facts::Fact;
 use crate::why::failure::Failure;
 use crate::why::inquiry::Inquiry;
-use crate::why::output::{Complaint, ContainerOutput};
+use crate::why::output::Complaint;
 use crate::why::rules::Check;
+use api::container_logs::RecordedLog;
+use api::typed::core_v1::Pod;
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
+use std::borrow::Cow;
 
 pub(super) struct Case<'a> {
     pub(super) inquiry: Inquiry<'a>,
@@ -97,14 +100,29 @@ impl<'a> Case<'a> {
         self.candidates.iter().map(Candidate::standing).min().unwrap_or(Standing::Excluded)
     }
 
-    /// Asks for the output of a container, and returns it if the client has already sent it.
-    pub(super) fn output_of(&mut self, container: Container) -> Option<ContainerOutput<'a>> {
+    /// Asks for the output of a container, and returns it if the client has already sent it, or a
+    /// recording has it.
+    pub(super) fn output_of(&mut self, container: Container) -> Option<Cow<'a, str>> {
         let mut text = self.question.outputs.get(&container.id());
         if self.above.is_empty() && self.containers.is_empty() {
             text = text.or(self.question.output.as_ref());
         }
+        let sent = text.map(|text| Cow::Borrowed(text.as_str()));
+        let text = sent.or_else(|| self.recorded_output(&container).map(Cow::Owned));
         self.containers.push(container);
-        text.map(|text| ContainerOutput::parse(text))
+        text
+    }
+
+    fn recorded_output(&self, container: &Container) -> Option<String> {
+        // The users of a fork may lack the right to read logs. A recording has only one user.
+        if !self.inquiry.is_recording() {
+            return None;
+        }
+        let pod =
+            self.inquiry.get(&Key::new(Pod::RESOURCE, &container.namespace, &container.pod))?;
+        let present = self.inquiry.past.present;
+        let log = RecordedLog::find(present, &pod, &container.name, container.previous)?;
+        log.error.is_none().then_some(log.lines)
     }
 
     /// Keeps the errors of `pod` as evidence.

@@ -11,9 +11,10 @@ use crate::why::unit::{self, Tool, Unit, must_stay};
 use api::format::shell::Command;
 use api::typed::apps_v1::{DaemonSet, Deployment, StatefulSet};
 use api::typed::batch_v1::CronJob;
-use api::typed::core_v1::{Node, PersistentVolumeClaim, Taint};
+use api::typed::core_v1::{Node, PersistentVolumeClaim, Secret, Taint};
 use model::object::Object;
 use model::object::key::Key;
+use model::recording::CONCEALED;
 use reconciler::cluster_model::pods::phase;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -35,11 +36,21 @@ pub(super) struct WayBack {
 
 /// The repair for a deleted object. A restored Node would not admit its agent again.
 pub(super) fn of_deletion(inquiry: Inquiry<'_>, key: &Key) -> Repair {
+    if &*key.resource == Node::RESOURCE && inquiry.is_recording() {
+        let text = "Restart the kubelet on that machine, so that it registers its Node again";
+        return Repair { text: text.into(), commands: Vec::new() };
+    }
     if &*key.resource == Node::RESOURCE {
         let text = "The machine is shut out. To let it join again, give its agent a new token";
         return Repair { text: text.into(), commands: vec!["rutter token --role node".into()] };
     }
-    let commands = vec![inquiry.writing(inquiry.command("rutter restore", key))];
+    if is_recorded_secret(inquiry, key) {
+        let text = "A recording lacks the values of Secrets, so create it again from their source. \
+            To see its history";
+        let commands = vec![inquiry.command("rutter log", key).into()];
+        return Repair { text: text.into(), commands };
+    }
+    let commands = vec![inquiry.command("rutter restore", key).into()];
     Repair { text: "To bring it back".into(), commands }
 }
 
@@ -61,7 +72,7 @@ pub(super) fn take_back(inquiry: Inquiry<'_>, edit: &Edit, unit: &Unit) -> WayBa
                 "Version {to} of the Helm release {name} has enlarged a claim, which no rollback \
                  can shrink. Upgrade with the values of version {from}, but keep the new size."
             ));
-            let values = helm(inquiry, "helm get values").namespace(namespace).word(name);
+            let values = Command::new("helm get values").namespace(namespace).word(name);
             let values = values.flags(&["--revision"]).word(from);
             WayBack { commands: vec![values.into()], request: None, remark }
         }
@@ -69,11 +80,10 @@ pub(super) fn take_back(inquiry: Inquiry<'_>, edit: &Edit, unit: &Unit) -> WayBa
             let way = take_back_with_helm(inquiry, release, &unit::endangered(inquiry, edit, unit));
             // Only Helm can skip versions and keep objects. A recording lacks the content of its
             // records, which are Secrets.
-            let is_recording = inquiry.past.present.recording().is_some();
             if !is_newest {
                 let later = " That also takes back all later versions.";
                 WayBack { remark: way.remark.map(|remark| remark + later), ..way }
-            } else if is_recording || unit.changes.iter().any(must_stay) {
+            } else if inquiry.is_recording() || unit.changes.iter().any(must_stay) {
                 way
             } else {
                 WayBack { remark: way.remark, ..undo(inquiry, edit, Extent::Operation) }
@@ -85,7 +95,7 @@ pub(super) fn take_back(inquiry: Inquiry<'_>, edit: &Edit, unit: &Unit) -> WayBa
                 "Helm has made this change, but the versions of the release {name} could not be \
                  read. An undo would split the release, so roll it back to one of them."
             ));
-            let history = helm(inquiry, "helm history").namespace(&release.namespace).word(name);
+            let history = Command::new("helm history").namespace(&release.namespace).word(name);
             WayBack { commands: vec![history.into()], request: None, remark }
         }
     }
@@ -124,21 +134,25 @@ fn undo(inquiry: Inquiry<'_>, edit: &Edit, extent: Extent) -> WayBack {
     if request.force {
         undo = undo.flags(&["--force"]);
     }
-    WayBack { commands: vec![inquiry.writing(undo)], request: Some(request), remark: None }
+    WayBack { commands: vec![undo.into()], request: Some(request), remark: None }
 }
 
 fn take_back_alone(inquiry: Inquiry<'_>, edit: &Edit) -> WayBack {
     let key = edit.key();
     if edit.effect == Effect::Deletion {
-        let request = (&*key.resource != Node::RESOURCE).then(TakeBack::default);
+        let can_return = &*key.resource != Node::RESOURCE && !is_recorded_secret(inquiry, key);
+        let request = can_return.then(TakeBack::default);
         return WayBack { commands: of_deletion(inquiry, key).commands, request, remark: None };
+    }
+    if let Some(way) = take_back_by_hand(inquiry, edit) {
+        return way;
     }
     if let Some(old) = edit.old.as_ref().filter(|old| old.uid != edit.object().uid) {
         // The replaced object may have been written before the retained history begins.
         let moment = old.revision.max(inquiry.past.history.oldest());
         let restore = inquiry.command("rutter restore", key).flags(&["--at"]).word(moment);
         let request = Some(TakeBack { restore_at: Some(moment), ..TakeBack::default() });
-        return WayBack { commands: vec![inquiry.writing(restore)], request, remark: None };
+        return WayBack { commands: vec![restore.into()], request, remark: None };
     }
     match remove_taints(edit) {
         Some(command) if edit.is_overwritten(inquiry) => {
@@ -146,6 +160,30 @@ fn take_back_alone(inquiry: Inquiry<'_>, edit: &Edit) -> WayBack {
         }
         _ => undo(inquiry, edit, Extent::Request),
     }
+}
+
+/// Returns the way back if a recording has only hashes of the values that an undo would write.
+fn take_back_by_hand(inquiry: Inquiry<'_>, edit: &Edit) -> Option<WayBack> {
+    let key = edit.key();
+    let mut earlier = edit.fields.iter().filter_map(|field| field.old.as_ref());
+    let is_concealed = earlier.any(|value| value.to_string().contains(CONCEALED));
+    if !(is_recorded_secret(inquiry, key) || is_concealed && inquiry.is_recording()) {
+        return None;
+    }
+    if edit.old.is_none() {
+        let commands = vec![inquiry.command("kubectl delete", key).into()];
+        return Some(WayBack { commands, ..WayBack::default() });
+    }
+    let name = inquiry.name(key);
+    Some(WayBack {
+        commands: vec![inquiry.command("kubectl edit", key).into()],
+        request: None,
+        remark: Some(format!("The recording lacks the earlier values of {name}, so enter them.")),
+    })
+}
+
+fn is_recorded_secret(inquiry: Inquiry<'_>, key: &Key) -> bool {
+    &*key.resource == Secret::RESOURCE && inquiry.is_recording()
 }
 
 /// Takes back an apply request by request, because its operation has more than should go.
@@ -161,7 +199,7 @@ fn take_back_each(inquiry: Inquiry<'_>, edit: &Edit, unit: &Unit) -> WayBack {
         } else {
             undone.push(inquiry.name(key));
             let undo = Command::new("rutter undo").namespace(&key.namespace);
-            commands.push(inquiry.writing(undo.word(change.event.revision)));
+            commands.push(undo.word(change.event.revision).into());
         }
     }
     let mut remark =
@@ -197,7 +235,7 @@ fn take_back_with_helm(inquiry: Inquiry<'_>, release: &HelmRelease, endangered: 
     let remark = match from {
         // The list of endangered objects may be incomplete, so no command may delete anything.
         _ if inquiry.is_exhausted() || hidden.contains(&PersistentVolumeClaim::RESOURCE) => {
-            commands.push(helm(inquiry, "helm history").namespace(namespace).word(name).into());
+            commands.push(Command::new("helm history").namespace(namespace).word(name).into());
             format!(
                 "Version {to} of the Helm release {name} has made this change. Its claims could \
                  not be read, so check first that going back deletes none."
@@ -206,14 +244,11 @@ fn take_back_with_helm(inquiry: Inquiry<'_>, release: &HelmRelease, endangered: 
         Some(from) => {
             // A rollback obeys this annotation on the live object.
             for key in endangered {
-                let mut annotate = inquiry.command("kubectl annotate", key);
-                if let Some(context) = recorded_context(inquiry) {
-                    annotate = annotate.flags(&["--context"]).word(context);
-                }
+                let annotate = inquiry.command("kubectl annotate", key);
                 commands.push(annotate.flags(&["helm.sh/resource-policy=keep"]).into());
             }
             commands.push(
-                helm(inquiry, "helm rollback").namespace(namespace).word(name).word(from).into(),
+                Command::new("helm rollback").namespace(namespace).word(name).word(from).into(),
             );
             let kept = format!(" It keeps the new {names}, which may hold data.");
             format!(
@@ -223,12 +258,12 @@ fn take_back_with_helm(inquiry: Inquiry<'_>, release: &HelmRelease, endangered: 
             )
         }
         None if endangered.is_empty() => {
-            commands.push(helm(inquiry, "helm uninstall").namespace(namespace).word(name).into());
+            commands.push(Command::new("helm uninstall").namespace(namespace).word(name).into());
             format!("The repair removes the whole Helm release {name}.{warning}")
         }
         // An uninstall obeys the annotation only in the chart.
         None => {
-            commands.push(helm(inquiry, "helm get values").namespace(namespace).word(name).into());
+            commands.push(Command::new("helm get values").namespace(namespace).word(name).into());
             format!(
                 "To uninstall the Helm release {name} would delete {names}, so correct its values \
                  and upgrade it."
@@ -236,18 +271,6 @@ fn take_back_with_helm(inquiry: Inquiry<'_>, release: &HelmRelease, endangered: 
         }
     };
     WayBack { commands, request: None, remark: Some(remark) }
-}
-
-fn recorded_context(inquiry: Inquiry<'_>) -> Option<String> {
-    inquiry.past.present.recording()?.context
-}
-
-/// Begins a command of Helm. For a recording, it names the recorded cluster.
-fn helm(inquiry: Inquiry<'_>, program: &'static str) -> Command {
-    match recorded_context(inquiry) {
-        Some(context) => Command::new(program).flags(&["--kube-context"]).word(context),
-        None => Command::new(program),
-    }
 }
 
 /// Makes running containers read their inputs again.

@@ -174,7 +174,11 @@ impl RelatedEdits {
         let onset = case.onset();
         let began = case.began();
         let usable = self.edits.iter().filter(|edit| !self.is_old(edit));
-        let (mut earlier, later): (Vec<_>, Vec<_>) = usable.partition(|it| it.revision() <= onset);
+        let (mut earlier, mut later): (Vec<_>, Vec<_>) =
+            usable.partition(|it| it.revision() <= onset);
+        // The copy starts no pods, so it is healthy only without a scaling that is under way. That
+        // does not make the scaling a cause of what has failed before it.
+        later.retain(|edit| problem.is_of_new_pod() || !edit.only_adds_replicas());
         // A recent cordon, quota or pause is a likelier mistake than the rollout that meets it.
         earlier.sort_by_key(|edit| {
             (

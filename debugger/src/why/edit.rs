@@ -112,6 +112,12 @@ impl Edit {
             && !paths.any(|path| demands.iter().any(|demand| path.contains(demand)))
     }
 
+    pub(super) fn only_adds_replicas(&self) -> bool {
+        let [field] = &self.fields[..] else { return false };
+        let [old, new] = [&field.old, &field.new].map(|count| count.as_ref()?.as_u64());
+        field.path.to_string() == "spec.replicas" && new > old
+    }
+
     pub(super) fn is_in_effect(&self, inquiry: Inquiry<'_>) -> bool {
         match (self.effect, inquiry.get(self.key())) {
             (Effect::Deletion, present) => present.is_none_or(|it| it.uid == self.object().uid),

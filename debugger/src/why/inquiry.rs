@@ -46,14 +46,6 @@ pub(super) struct Account {
     pub(super) omissions: RefCell<BTreeSet<String>>,
     /// Some objects were not examined at all, so the answer cannot call them healthy.
     pub(super) is_partial: Cell<bool>,
-    /// The directory of a recording, which printed commands must name.
-    dir: Option<String>,
-}
-
-impl Account {
-    pub(super) fn with_dir(dir: Option<String>) -> Self {
-        Self { dir, ..Self::default() }
-    }
 }
 
 #[derive(Clone, Copy)]
@@ -185,18 +177,9 @@ impl<'a> Inquiry<'a> {
         self.available(moment::at_time(self.past, time)).unwrap_or_default()
     }
 
-    /// Completes a command of `rutter` that only reads.
-    pub(super) fn reading(self, command: Command) -> String {
-        match &self.account.dir {
-            Some(dir) => command.flags(&["--dir"]).path(dir.as_ref()).into(),
-            None => command.into(),
-        }
-    }
-
-    /// Completes an undo or a restore. For a recording, these print commands of kubectl instead.
-    pub(super) fn writing(self, command: Command) -> String {
-        let is_recording = self.past.present.recording().is_some();
-        self.reading(if is_recording { command.flags(&["--print"]) } else { command })
+    /// Whether the history is that of another cluster, in which Rutter may not run.
+    pub(super) fn is_recording(self) -> bool {
+        self.past.present.recording().is_some()
     }
 
     /// Begins the command `PROGRAM -n NAMESPACE OBJECT`.

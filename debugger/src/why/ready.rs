@@ -5,7 +5,7 @@ use crate::why::answer::Container;
 use crate::why::candidate::{Candidate, Route};
 use crate::why::case::Case;
 use crate::why::episodes::Period;
-use crate::why::output::ReadyErrors;
+use crate::why::output::{ContainerOutput, ReadyErrors};
 use crate::why::problem::Problem;
 use crate::why::runs::Reading;
 use crate::why::text::{count, enumerate};
@@ -100,7 +100,8 @@ fn read_outputs(case: &mut Case<'_>) -> (Hearing, Option<ContainerErrors>) {
                 name: container.clone(),
                 previous: false,
             };
-            let Some(output) = case.output_of(wanted) else { continue };
+            let Some(text) = case.output_of(wanted) else { continue };
+            let output = ContainerOutput::parse(&text);
             read.insert(inquiry.name(&pod.key));
             if let Some(errors) = output.errors_while_ready(ready, inquiry.past.now) {
                 found.push(ContainerErrors { pod: pod.clone(), container, errors });
@@ -111,7 +112,11 @@ fn read_outputs(case: &mut Case<'_>) -> (Hearing, Option<ContainerErrors>) {
     }
 
     case.unseen.push("Wrong or slow answers, and servers outside the cluster.".into());
-    case.unseen.push("Failed requests that do not pass Rutter's own ingress proxy.".into());
+    case.unseen.push(if inquiry.is_recording() {
+        "Failed requests, the use of CPU and memory, and the certificates in Secrets.".into()
+    } else {
+        "Failed requests that do not pass Rutter's own ingress proxy.".into()
+    });
     if read.is_empty() {
         let name = inquiry.name(&newest.key);
         case.unseen.push(format!("The output of {name}, which could not be read."));

@@ -97,7 +97,8 @@ fn read_complaint(case: &mut Case<'_>) {
     let Some(failure) = case.failure.clone() else { return };
     let mut complaint = Complaint::default();
     if let Some(container) = case.diagnosis.container.clone() {
-        if let Some(output) = case.output_of(container) {
+        if let Some(text) = case.output_of(container) {
+            let output = ContainerOutput::parse(&text);
             let failed = failure.current.as_ref().and_then(|run| run.failure);
             complaint = output.complaint(failed.map_or(case.began(), |(_, time)| time));
             let has_errors = !complaint.lines.is_empty();
@@ -161,7 +162,7 @@ fn note_if_named(case: &mut Case<'_>, service: &Key) {
         return;
     }
     case.ready_dependency = Some(service.clone());
-    let why = case.inquiry.reading(case.inquiry.command("rutter why", service));
+    let why = case.inquiry.command("rutter why", service).into();
     let text = "To examine the output and the limits of that server".into();
     case.diagnosis.advice = Some(Repair { text, commands: vec![why] });
 }

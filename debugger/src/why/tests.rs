@@ -2,6 +2,7 @@
 mod episodes;
 mod health;
 mod indirect;
+mod recordings;
 mod sources;
 mod tenants;
 mod units;

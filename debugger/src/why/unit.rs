@@ -71,8 +71,7 @@ pub(super) fn must_stay(change: &RecordedChange) -> bool {
         return true;
     }
     // A new Secret may be the only copy of a key. Helm's charts and records can make theirs again.
-    let is_only_copy =
-        &*object.key.resource == Secret::RESOURCE && program(&change.command) == "kubectl";
+    let is_only_copy = &*object.key.resource == Secret::RESOURCE && is_of_kubectl(change);
     change.event.before.is_none() && (holds_data(object) || is_kept_by_helm(object) || is_only_copy)
 }
 
@@ -135,7 +134,7 @@ fn of_helm(inquiry: Inquiry<'_>, edit: &Edit) -> Option<Unit> {
         Some(changes) => changes.iter().filter_map(|change| version_of(&change.event.object)).max(),
         None if program(&edit.change.command) != "helm" => return None,
         // A recorder watches each kind apart, so an object may lie just outside its run.
-        None if inquiry.past.present.recording().is_some() => {
+        None if inquiry.is_recording() => {
             let begun = stored.iter().filter(|record| record.created <= edit.time());
             begun.filter_map(|record| version_of(record)).max()
         }
@@ -180,7 +179,7 @@ fn version_of(record: &Object) -> Option<u64> {
 /// operation, at another kind of write, or where an object is written a second time. It leaves out
 /// other namespaces, which a script often serves with separate commands.
 fn of_apply(inquiry: Inquiry<'_>, edit: &Edit) -> Option<Unit> {
-    if program(&edit.change.command) != "kubectl" || !is_applied(inquiry, &edit.change) {
+    if !is_of_kubectl(&edit.change) || !is_applied(inquiry, &edit.change) {
         return None;
     }
     let operation = operation_around(inquiry.past, &edit.change);
@@ -228,6 +227,11 @@ fn of_apply(inquiry: Inquiry<'_>, edit: &Edit) -> Option<Unit> {
     let is_single = changes.len() == 1 && elsewhere.is_empty();
     let tool = Tool::Apply { is_operation: changes.len() == all, elsewhere };
     (!is_single).then_some(Unit { changes, tool })
+}
+
+/// A recording knows only the field manager, such as `kubectl-client-side-apply`.
+fn is_of_kubectl(change: &RecordedChange) -> bool {
+    program(&change.command).split('-').next() == Some("kubectl")
 }
 
 /// Whether the write was an apply, on the client's side or on the server's.

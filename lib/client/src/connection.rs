@@ -49,6 +49,13 @@ impl ApiConnector {
         Self { protocol: Protocol::Http2Pinged { interval: API_TIMEOUT }, ..self }
     }
 
+    /// Uses HTTP/2 without pings, whose answers would be late behind large responses on a slow
+    /// link. The caller must notice a dead connection itself. `None` without TLS.
+    #[must_use]
+    pub fn multiplexed(&self) -> Option<Self> {
+        self.url.secure.then(|| Self { protocol: Protocol::Http2, ..self.clone() })
+    }
+
     /// Another server of the same cluster. `None` if `host:port` is invalid, or without TLS.
     #[must_use]
     pub fn at(&self, address: &str) -> Option<Self> {

@@ -120,6 +120,12 @@ impl KubeconfigFiles {
         self.paths.iter().find(|path| path.exists()).unwrap_or(&self.paths[0])
     }
 
+    /// The file, if there is only one.
+    #[must_use]
+    pub fn only(&self) -> Option<&Path> {
+        (self.paths.len() == 1).then(|| self.first())
+    }
+
     /// Reads the context `chosen`, or else the current one.
     ///
     /// # Errors

@@ -60,6 +60,11 @@ pub const EMPTY_ITEMS_MAX: usize = 10_000;
 pub const YAML_NODES_MAX: usize = 250_000;
 /// Parser events from alias expansion in one YAML body. Nested aliases expand exponentially.
 pub const YAML_ALIAS_EVENTS_MAX: usize = 10_000;
+/// The nodes and the events from aliases in one document of a user's own file. kubectl converts
+/// such a file to JSON, so the limits of a body do not apply to it.
+pub const YAML_FILE_NODES_MAX: usize = 10_000_000;
+/// See [`YAML_FILE_NODES_MAX`].
+pub const YAML_FILE_ALIAS_EVENTS_MAX: usize = 1_000_000;
 /// With its aliases expanded, the scalars of a YAML body may have this many times its bytes.
 pub const YAML_EXPANSION_MAX: usize = 32;
 /// Comparisons of short strings in one escalation check.

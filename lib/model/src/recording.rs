@@ -14,6 +14,9 @@ pub const CONTROLLERS: &str = "system:controller:kubernetes";
 pub const SOMEBODY: &str = "somebody";
 /// The program of a change whose field manager is not known.
 pub const UNKNOWN: &str = "unknown";
+/// The beginning of the hash that replaces a concealed value. The whole text is valid base64, so
+/// that clients can decode it in a field of bytes too.
+pub const CONCEALED: &str = "notrecorded/";
 /// The gaps that are kept apart, and the gaps and resources that a warning names.
 const GAPS_MAX: usize = 32;
 const NAMED_MAX: usize = 3;
@@ -28,8 +31,16 @@ pub struct Recording {
     pub source: SourceIdentity,
     /// The context of the kubeconfig with which it was last recorded.
     pub context: Option<String>,
+    /// The file that has this context, unless that is the one which kubectl reads by default.
+    pub kubeconfig: Option<String>,
     /// The only namespace that is recorded.
     pub namespace: Option<String>,
+    /// The kinds that are left out, as the user has named them.
+    pub omitted: BTreeSet<String>,
+    /// Each rule that conceals a field, with the resources in which it has found that field.
+    pub concealed: BTreeMap<String, BTreeSet<String>>,
+    /// Whether the last start has asked for the output of failed containers.
+    pub has_container_logs: bool,
     /// The time of the first start.
     pub began: u64,
     /// The resources that were listed at least once.
@@ -117,12 +128,33 @@ impl Recording {
         }
     }
 
+    /// Returns the gaps that begin before `time`, ended or not. A gap is often noted long after its
+    /// beginning, so the description of an earlier moment may lack it.
+    pub fn gaps_before(&self, time: Millis) -> impl Iterator<Item = Gap> {
+        let open = self.interrupted.iter().filter(|(name, _)| self.resources.contains(*name));
+        let open = open.map(move |(name, Interruption { since, reason })| Gap {
+            from: *since,
+            to: time.0,
+            reason: reason.clone(),
+            resource: Some(name.clone()),
+        });
+        self.gaps.iter().cloned().chain(open).filter(move |gap| gap.from < time.0)
+    }
+
     /// Sentences about what the recording lacks of one resource, or of all.
     #[must_use]
     pub fn warnings(&self, resource: Option<&str>) -> Vec<String> {
         let applies = |name: &str| resource.is_none_or(|wanted| wanted == name);
         let only = |name| format!("Only the namespace {name} is recorded.");
         let mut sentences = Vec::from_iter(self.namespace.as_ref().map(only));
+
+        let is_concealing =
+            |(_, found): &(&String, &BTreeSet<String>)| found.iter().any(|name| applies(name));
+        let rules = self.concealed.iter().filter(is_concealing).map(|(rule, _)| rule.as_str());
+        let rules = Vec::from_iter(rules).join(", ");
+        if !rules.is_empty() {
+            sentences.push(format!("These fields have hashes in place of their values: {rules}."));
+        }
 
         let large = self.too_large.iter().filter(|(name, _)| applies(name)).take(NAMED_MAX);
         sentences.extend(large.map(|(_, key)| {

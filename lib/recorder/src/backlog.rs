@@ -59,7 +59,7 @@ impl Backlog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::object::key::Key;
+    use serde_json::json;
 
     #[test]
     fn late_changes_are_sorted_in_and_each_resource_keeps_its_order() {
@@ -69,7 +69,7 @@ mod tests {
         for (resource, version, at) in
             [("a", 5, first), ("a", 2, first), ("b", 3, later), ("b", 9, later)]
         {
-            let object = SourceObject { key: Key::new(resource, "", ""), version, body: None };
+            let object = SourceObject { version, ..SourceObject::new(resource, &json!({})) };
             backlog.push(resource, Observation::Written(object), at);
         }
         let mut due = |now| {

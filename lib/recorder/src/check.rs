@@ -9,7 +9,9 @@
 //! deliver it.
 use crate::backlog::Observation;
 use crate::delivered::hashed;
-use crate::limits::{CATCH_UP_MAX, CHECK_EVERY, CHECK_REST_FACTOR, RETRY_MAX, WRITE_PAUSE};
+use crate::limits::{
+    CATCH_UP_MAX, CHECK_EVERY, CHECK_FAILURES_MAX, CHECK_REST_FACTOR, RETRY_MAX, WRITE_PAUSE,
+};
 use crate::watcher::Watcher;
 use client::ApiError;
 use client::reflector::{self, CollectionChange};
@@ -20,7 +22,7 @@ use std::time::Duration;
 enum Verdict {
     Equal,
     Different,
-    /// The list or the watch has failed, so a difference would mean nothing.
+    /// The watch has failed, so a difference would mean nothing.
     Unknown,
 }
 
@@ -30,18 +32,27 @@ impl Watcher {
     pub(crate) async fn check_until_difference(&self, path: &str) {
         let mut last_equal = rt::wall();
         let mut rest = Duration::ZERO;
+        let mut failed_lists = 0;
         loop {
             self.await_next_check(rest).await;
             let turn = self.inbox.checks.acquire().await;
             let began = rt::now();
             let began_wall = rt::wall();
-            let verdict = self.compare(path).await.unwrap_or_else(|error| {
-                tracing::debug!(resource = self.resource, %error, "check failed, will retry");
-                Verdict::Unknown
-            });
+            let verdict = self.compare(path).await;
             drop(turn);
             self.state.lock().delivered.end_check();
             rest = rt::now().since(began) * CHECK_REST_FACTOR;
+
+            failed_lists = if verdict.is_err() { failed_lists + 1 } else { 0 };
+            let verdict = verdict.unwrap_or_else(|error| {
+                tracing::debug!(resource = self.resource, %error, "check failed, will retry");
+                Verdict::Unknown
+            });
+            // A watch that nothing can confirm may have been wrong since the last check.
+            if failed_lists >= CHECK_FAILURES_MAX && !self.state.lock().is_interrupted {
+                let reason = "its objects could not be compared with those of the source";
+                self.interrupt(&mut self.state.lock(), last_equal, reason.into());
+            }
 
             match verdict {
                 Verdict::Equal => {

@@ -13,6 +13,11 @@ pub enum RecordError {
     OtherCluster,
     #[error("the directory has a recording of {}", .0.as_deref().unwrap_or("all namespaces"))]
     OtherNamespace(Option<String>),
+    #[error("the source has no kind {0:?}")]
+    UnknownKind(String),
+    /// It has the flags of that recording.
+    #[error("the directory has a recording that was made with {0}")]
+    OtherRules(String),
     #[error("the recording cannot be written: {}", reason(.0))]
     Log(#[from] SubmitError),
 }

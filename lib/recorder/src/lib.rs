@@ -2,29 +2,36 @@
 //! them. Each start lists all objects, and records the time since the last one as a gap. Later, the
 //! recorder compares its objects with the source's from time to time (`check.rs`).
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
+pub mod audit;
 mod author;
 mod backlog;
 mod check;
+mod container_logs;
 mod delivered;
 mod error;
 mod limits;
 mod objects;
+mod rules;
 mod source;
 mod watcher;
 mod watchers;
 mod writer;
 
 pub use error::RecordError;
-pub use source::Source;
+pub use rules::{ConcealRule, Rules};
+pub use source::{MADE_LABEL, Source};
 
 use consensus::Member;
+use container_logs::LogCollector;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use limits::{
-    DISCOVERY_DELAY, DISCOVERY_EVERY, HOLD, LAST_CHANGES_WAIT, LAST_DISCOVERY_MAX, REQUESTS_MAX,
-    WRITE_PAUSE,
+    DISCOVERY_DELAY, DISCOVERY_EVERY, HOLD, LAST_CHANGES_WAIT, LAST_DISCOVERY_MAX, LAST_LOGS_MAX,
+    REQUESTS_MAX, WRITE_PAUSE,
 };
 use model::recording::{Interruption, Recording};
+use rules::Hasher;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::sync::{Mutex, Semaphore};
@@ -34,6 +41,7 @@ use writer::LogWriter;
 
 /// Watches the source until it is dropped.
 pub struct Recorder {
+    member: Member,
     inbox: Arc<Inbox>,
     watchers: Mutex<Watchers>,
     writer: Mutex<LogWriter>,
@@ -48,19 +56,29 @@ impl Recorder {
     pub async fn start(member: Member, source: Source) -> Result<Self, RecordError> {
         let identity = source.identity().await?;
         let view = member.view();
-        let mut recording = view.recording().unwrap_or_else(|| Recording {
+        let conceal = source.rules.conceal.iter();
+        let new = Recording {
             source: identity.clone(),
             namespace: source.namespace.clone(),
+            omitted: source.rules.omit.iter().cloned().collect(),
+            concealed: conceal.map(|rule| (rule.to_string(), BTreeSet::new())).collect(),
             began: member.now().0,
             ..Recording::default()
-        });
+        };
+        let mut recording = view.recording().unwrap_or_else(|| new.clone());
         if !recording.source.matches(&identity) {
             return Err(RecordError::OtherCluster);
         }
         if recording.namespace != source.namespace {
             return Err(RecordError::OtherNamespace(recording.namespace));
         }
+        // A forgotten rule would reveal values, and a new one would not remove the recorded ones.
+        if rule_flags(&recording) != rule_flags(&new) {
+            return Err(RecordError::OtherRules(rule_flags(&recording)));
+        }
         recording.context = source.context.clone();
+        recording.kubeconfig = source.kubeconfig.clone();
+        recording.has_container_logs = source.log_lines.is_some();
         let stopped =
             Interruption { since: view.time().0, reason: "the recorder was not running".into() };
         for resource in &recording.resources {
@@ -69,6 +87,7 @@ impl Recorder {
         drop(view);
 
         let inbox = Arc::new(Inbox {
+            hasher: Hasher::new(&source.hash_key),
             source,
             identity,
             backlog: Default::default(),
@@ -76,8 +95,8 @@ impl Recorder {
             checks: Semaphore::new(REQUESTS_MAX),
         });
         let watchers = Mutex::new(Watchers::new(member.clone(), inbox.clone()));
-        let recorder =
-            Self { inbox, watchers, writer: Mutex::new(LogWriter::new(member, recording)) };
+        let writer = Mutex::new(LogWriter::new(member.clone(), recording));
+        let recorder = Self { member, inbox, watchers, writer };
         recorder.write(rt::now()).await?;
         let listing = async { recorder.watchers.lock().await.update().await };
         recorder.write_during(listing.boxed()).await?;
@@ -96,15 +115,20 @@ impl Recorder {
                 self.update_watchers().await?;
             }
         };
-        let stopping = stop.then(|()| rt::sleep(LAST_CHANGES_WAIT)).map(Ok);
+        let mut logs = LogCollector::new(self.member.clone(), self.inbox.clone());
+        let stopping = stop.then(|()| rt::sleep(LAST_CHANGES_WAIT));
+        let stopping = rt::race(stopping, logs.run()).map(Ok);
         self.write_during(rt::race(stopping, discovering).boxed()).await?;
-        if !matches!(rt::timeout(LAST_DISCOVERY_MAX, self.inbox.source.check()).await, Some(Ok(())))
+        if !matches!(rt::timeout(LAST_DISCOVERY_MAX, self.inbox.source.probe()).await, Some(Ok(())))
         {
             self.writer.lock().await.note_silence();
         }
         // A command may have defined a kind just before its end.
         let last = rt::timeout(LAST_DISCOVERY_MAX, self.update_watchers());
         self.write_during(last.map(|result| result.unwrap_or(Ok(()))).boxed()).await?;
+        // A reader of a log that is still missing then gets an error.
+        self.write_during(rt::timeout(LAST_LOGS_MAX, logs.finish()).map(|_| Ok(())).boxed())
+            .await?;
         Ok(self.writer.lock().await.finish().await?)
     }
 
@@ -141,4 +165,13 @@ impl Recorder {
         }
         Ok(writer.flush().await?)
     }
+}
+
+/// Returns the rules of a recording as the flags that give them.
+fn rule_flags(recording: &Recording) -> String {
+    let omit = recording.omitted.iter().map(|kind| ("--omit", kind));
+    let rules = omit.chain(recording.concealed.keys().map(|rule| ("--conceal", rule)));
+    let flags = rules.map(|(flag, rule)| format!("{flag} {}", api::format::shell::word(rule)));
+    let flags = Vec::from_iter(flags);
+    if flags.is_empty() { "neither --omit nor --conceal".into() } else { flags.join(" ") }
 }

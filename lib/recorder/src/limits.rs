@@ -36,3 +36,22 @@ pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(600);
 pub(crate) const CHECK_REST_FACTOR: u32 = 100;
 /// How long a watch may take to deliver a change that a list has shown.
 pub(crate) const CATCH_UP_MAX: Duration = Duration::from_secs(10);
+/// After so many failed lists in a row, a resource that cannot be checked has a gap.
+pub(crate) const CHECK_FAILURES_MAX: u32 = 3;
+/// How often the recorded pods are searched for failed containers.
+pub(crate) const LOG_SEARCH_EVERY: Duration = Duration::from_millis(100);
+/// A running container counts as failed when it has not been ready for this long. Most starts are
+/// shorter.
+pub(crate) const UNREADY_MIN: Duration = Duration::from_secs(5);
+/// The bytes of a log's response, of each line that is kept, and of all lines that are kept.
+pub(crate) const LOG_RESPONSE_BYTES_MAX: usize = 8 << 20;
+pub(crate) const LOG_LINE_BYTES_MAX: usize = 2 << 10;
+pub(crate) const LOG_BYTES_MAX: usize = 128 << 10;
+/// How long a recorder that stops waits for the logs that it still lacks.
+pub(crate) const LAST_LOGS_MAX: Duration = Duration::from_secs(15);
+/// How long before and after the time of its change in the log a request may have ended. A change
+/// reaches the log after [`HOLD`], and later if the link is slow.
+pub(crate) const REQUEST_AGE_MAX: Duration = Duration::from_secs(3);
+pub(crate) const REQUEST_LEAD_MAX: Duration = Duration::from_secs(1);
+/// The bytes of one line of an audit log, which may have a request and its response.
+pub(crate) const AUDIT_LINE_BYTES_MAX: u64 = 64 << 20;

@@ -1,4 +1,5 @@
 //! Turns an object of the source into what the log stores. No admission or validation runs.
+use crate::rules::{self, ConcealedField, Hasher};
 use api::typed::AnyObject;
 use api::typed::coordination_v1::Lease;
 use api::typed::core_v1::{Node, NodeCondition, Secret};
@@ -7,6 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use model::object::key::Key;
 use model::object::{Body, Identity, Object};
 use serde_json::Value;
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 pub(crate) struct SourceObject {
     pub(crate) key: Key,
@@ -14,44 +17,62 @@ pub(crate) struct SourceObject {
     pub(crate) version: u64,
     /// `None` if the object is too large or too deep for the log.
     pub(crate) body: Option<Body>,
+    /// The rules that have concealed one of its fields.
+    pub(crate) concealed_by: BTreeSet<String>,
 }
 
 impl SourceObject {
-    pub(crate) fn new(resource: &str, value: &Value, hash_key: &[u8]) -> Self {
+    /// Takes an object as it is.
+    pub(crate) fn new(resource: &str, value: &Value) -> Self {
         let metadata = AnyObject::new(value).metadata();
-        let key = Key::new(resource, metadata.namespace(), metadata.name());
-        let concealed = (resource == Secret::RESOURCE).then(|| conceal(&key, value, hash_key));
-        let body = api::kinds::body(resource, concealed.as_ref().unwrap_or(value));
-        let body =
-            if value.get(client::reflector::UNREADABLE).is_some() { None } else { body.ok() };
+        let is_readable = value.get(client::reflector::UNREADABLE).is_none();
+        let body = if is_readable { api::kinds::body(resource, value).ok() } else { None };
         Self {
-            key,
+            key: Key::new(resource, metadata.namespace(), metadata.name()),
             version: metadata.resource_version().parse().unwrap_or(0),
             body: body.map(|body| Body { identity: Identity::read(value), ..body }),
+            concealed_by: BTreeSet::new(),
         }
+    }
+
+    /// Takes an object of the source, without the values of `fields` or of a Secret.
+    pub(crate) fn concealed(
+        resource: &str,
+        value: &Value,
+        fields: &[ConcealedField],
+        hasher: &Hasher,
+    ) -> Self {
+        let mut value = Cow::Borrowed(value);
+        if resource == Secret::RESOURCE {
+            value = Cow::Owned(conceal_secret(&value, hasher));
+        }
+        let mut concealed_by = BTreeSet::new();
+        if !fields.is_empty() {
+            concealed_by = rules::conceal(value.to_mut(), fields, hasher);
+        }
+        Self { concealed_by, ..Self::new(resource, &value) }
     }
 }
 
 /// Replaces each value with a hash. Annotations are dropped, because tools copy the values there.
-fn conceal(key: &Key, secret: &Value, hash_key: &[u8]) -> Value {
-    let hash_key = blake3::hash(hash_key);
-    let key_id = blake3::keyed_hash(hash_key.as_bytes(), b"id").to_hex();
+fn conceal_secret(secret: &Value, hasher: &Hasher) -> Value {
+    let metadata = Secret::new(secret).metadata();
+    let key = Key::new(Secret::RESOURCE, metadata.namespace(), metadata.name());
     let mut concealed = secret.clone();
     Secret::FIELD.metadata().annotations().remove(&mut concealed);
     for (name, value) in Secret::new(secret).data().iter() {
         // Equal values in different places get different hashes, so nobody can test a guess.
-        let input = format!("{key}/{name}/{value}");
-        let hash = blake3::keyed_hash(hash_key.as_bytes(), input.as_bytes()).to_hex();
-        let text = STANDARD.encode(format!("not-recorded-{}-{}", &key_id[..8], &hash[..16]));
+        let hash = hasher.hash(&format!("{key}/{name}/{value}"));
+        let text = STANDARD.encode(format!("not-recorded-{}-{}", hasher.key_id(), &hash[..16]));
         Secret::FIELD.data().insert(&mut concealed, name, text);
     }
     concealed
 }
 
-/// Whether a Secret differs only in its hashes, and another key has made them.
+/// Whether an object differs only in its hashes, and another key has made them.
 pub(crate) fn is_rehashed(old: &Object, new: &Body) -> bool {
     if &*old.key.resource != Secret::RESOURCE {
-        return false;
+        return rules::differ_only_by_key(&old.body().text, &new.text);
     }
     let [old, new] = [&old.body(), new].map(|body| {
         let secret = model::json::value(&body.text).unwrap_or_default();

@@ -1,6 +1,7 @@
 //! Asks the recorded cluster which one it is, and which kinds it has.
 use crate::error::RecordError;
 use crate::limits::REQUESTS_MAX;
+use crate::rules::Rules;
 use api::unstructured::{items, text};
 use client::ApiError;
 use client::reflector::{ClusterApi, fetch};
@@ -13,7 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The label of the definitions that the recorder makes for kinds that Rutter does not know.
-pub(crate) const MADE_LABEL: &str = "rutter.dev/made-by-recorder";
+pub const MADE_LABEL: &str = "rutter.dev/made-by-recorder";
 
 /// A cluster to record. It gets only GET requests.
 pub struct Source {
@@ -22,10 +23,15 @@ pub struct Source {
     pub server: Vec<u8>,
     /// The name of the kubeconfig's context.
     pub context: Option<String>,
+    /// The file with that context, unless kubectl reads it by default.
+    pub kubeconfig: Option<String>,
     /// The only namespace to record.
     pub namespace: Option<String>,
-    /// The key for the hashes that replace the values of Secrets.
+    /// The key for the hashes that replace concealed values.
     pub hash_key: Vec<u8>,
+    pub rules: Rules,
+    /// How many of the last lines of each failed container are recorded.
+    pub log_lines: Option<u32>,
 }
 
 /// A kind that can be watched, in one version (Kubernetes: `APIResource`).
@@ -53,11 +59,43 @@ pub(crate) struct Discovery {
 }
 
 impl Source {
-    /// Checks that the source answers, before a recording is begun.
+    /// A source that has no name, and whose objects are all recorded.
+    #[must_use]
+    pub fn new(api: Arc<dyn ClusterApi>) -> Self {
+        Self {
+            api,
+            server: Vec::new(),
+            context: None,
+            kubeconfig: None,
+            namespace: None,
+            hash_key: Vec::new(),
+            rules: Rules::default(),
+            log_lines: None,
+        }
+    }
+
+    /// Checks the source and the rules, before a recording is begun.
     ///
     /// # Errors
-    /// If it does not, or the user may list no pods there.
+    /// If the source does not answer, the user may list no pods there, or a rule names a kind that
+    /// does not exist. A name with a group passes, because that kind may be defined later.
     pub async fn check(&self) -> Result<(), RecordError> {
+        self.probe().await?;
+        let Rules { omit, conceal } = &self.rules;
+        let mut names = Vec::from_iter(omit.iter().chain(conceal.iter().map(|rule| &rule.kind)));
+        names.retain(|name| !name.contains('.'));
+        if names.is_empty() {
+            return Ok(());
+        }
+        let kinds = self.discover().await?.kinds;
+        match names.into_iter().find(|name| !kinds.iter().any(|kind| kind.has_name(name))) {
+            Some(unknown) => Err(RecordError::UnknownKind(unknown.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that the source answers, and that the user may list its pods.
+    pub(crate) async fn probe(&self) -> Result<(), RecordError> {
         let pods = SourceKind {
             version: "v1".into(),
             name: "pods".into(),
@@ -153,6 +191,13 @@ impl SourceKind {
     /// As `Key::resource`.
     pub(crate) fn resource(&self) -> String {
         format!("{}.{}", self.name, self.group).trim_end_matches('.').into()
+    }
+
+    /// Whether `name` is `*`, or one that kubectl takes for this kind, with or without its group.
+    pub(crate) fn has_name(&self, name: &str) -> bool {
+        let (name, group) = name.split_once('.').unwrap_or((name, &self.group));
+        let mut names = [&self.name, &self.kind].into_iter().chain(&self.short_names);
+        group == self.group && (name == "*" || names.any(|own| own.eq_ignore_ascii_case(name)))
     }
 
     fn root(&self) -> String {

@@ -6,6 +6,7 @@ use crate::limits::{
     WRITE_PAUSE,
 };
 use crate::objects::SourceObject;
+use crate::rules::{ConcealedField, Hasher};
 use crate::source::{Source, SourceKind};
 use api::kind::Kind;
 use api::typed::AnyObject;
@@ -27,6 +28,7 @@ pub(crate) const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8
 pub(crate) struct Inbox {
     pub(crate) source: Source,
     pub(crate) identity: SourceIdentity,
+    pub(crate) hasher: Hasher,
     pub(crate) backlog: Mutex<Backlog>,
     /// Signals that the source's kinds may have changed, or the source itself.
     pub(crate) rediscover: Notify,
@@ -46,6 +48,7 @@ pub(crate) struct Watcher {
     pub(crate) kind: SourceKind,
     /// The same version of the kind, if Rutter has it.
     pub(crate) builtin: Option<Arc<Kind>>,
+    pub(crate) concealed: Vec<ConcealedField>,
     /// Signals that the recording should be compared with the source.
     pub(crate) check_wanted: Notify,
     pub(crate) state: Mutex<WatcherState>,
@@ -181,11 +184,8 @@ impl Watcher {
 
     fn object(&self, value: &Value) -> SourceObject {
         let stored = self.builtin.as_ref().map(|kind| api::kinds::to_storage(kind, value));
-        SourceObject::new(
-            &self.resource,
-            stored.as_deref().unwrap_or(value),
-            &self.inbox.source.hash_key,
-        )
+        let value = stored.as_deref().unwrap_or(value);
+        SourceObject::concealed(&self.resource, value, &self.concealed, &self.inbox.hasher)
     }
 }
 

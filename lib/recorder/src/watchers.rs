@@ -3,6 +3,7 @@ use crate::backlog::Observation;
 use crate::error::RecordError;
 use crate::limits::{REQUESTS_MAX, WRITE_PAUSE};
 use crate::objects::SourceObject;
+use crate::rules::ConcealedField;
 use crate::source::{Discovery, MADE_LABEL, SourceKind};
 use crate::watcher::{DEFINITIONS, Inbox, Watcher, WatcherState};
 use api::kinds::apiregistration::api_service::has_service;
@@ -15,7 +16,7 @@ use futures::future::RemoteHandle;
 use model::recording::Interruption;
 use rt::IgnoreError as _;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::{Notify, Semaphore};
 
@@ -29,6 +30,8 @@ pub(crate) struct Watchers {
     /// By resource. Dropping the handle ends the watcher.
     running: BTreeMap<String, (SourceKind, RemoteHandle<()>)>,
     first_lists: Arc<Semaphore>,
+    /// The resources that each name in a rule stands for.
+    named: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Watchers {
@@ -40,6 +43,7 @@ impl Watchers {
             builtin: KindRegistry::new([]),
             running: BTreeMap::new(),
             first_lists,
+            named: BTreeMap::new(),
         }
     }
 
@@ -49,6 +53,7 @@ impl Watchers {
             return Err(RecordError::OtherCluster);
         }
         let Discovery { kinds, failed } = self.inbox.source.discover().await?;
+        self.resolve_names(&kinds);
         let wanted = self.choose_versions(kinds);
         for resource in FIRST {
             let Some(kind) = wanted.get(resource) else { continue };
@@ -65,6 +70,7 @@ impl Watchers {
             rt::sleep(WRITE_PAUSE).await;
         }
         if self.member.view().is_unrecorded(Namespace::RESOURCE)
+            && !self.is_omitted(Namespace::RESOURCE)
             && let Some(namespace) = self.inbox.source.own_namespace().await?
         {
             self.add(Namespace::RESOURCE, &namespace);
@@ -90,15 +96,39 @@ impl Watchers {
         Ok(())
     }
 
+    /// Finds the resources of the rules. A name keeps those that it had, in case their discovery
+    /// has only failed.
+    fn resolve_names(&mut self, kinds: &[SourceKind]) {
+        let rules = &self.inbox.source.rules;
+        for name in rules.omit.iter().chain(rules.conceal.iter().map(|rule| &rule.kind)) {
+            let meant = kinds.iter().filter(|kind| kind.has_name(name));
+            let resources = Vec::from_iter(meant.map(|kind| self.resource_of(kind)));
+            self.named.entry(name.clone()).or_default().extend(resources);
+        }
+    }
+
+    fn is_omitted(&self, resource: &str) -> bool {
+        self.inbox.source.rules.omit.iter().any(|name| self.named[name].contains(resource))
+    }
+
+    fn concealed_fields(&self, resource: &str) -> Vec<ConcealedField> {
+        let rules = self.inbox.source.rules.conceal.iter();
+        rules.filter_map(|rule| rule.field_in(resource, &self.named[&rule.kind])).collect()
+    }
+
+    /// Events are served in two groups, and stored under one resource.
+    fn resource_of(&self, kind: &SourceKind) -> String {
+        let builtin = self.builtin.get(&kind.group, &kind.version, &kind.name);
+        builtin.map_or_else(|| kind.resource(), |builtin| builtin.resource.to_string())
+    }
+
     /// Takes the first version of each resource, but prefers one that Rutter has.
     fn choose_versions(&self, mut kinds: Vec<SourceKind>) -> BTreeMap<String, SourceKind> {
         let builtin = |kind: &SourceKind| self.builtin.get(&kind.group, &kind.version, &kind.name);
         kinds.sort_by_key(|kind| builtin(kind).is_none());
         let mut chosen = BTreeMap::new();
         for kind in kinds {
-            let resource =
-                builtin(&kind).map_or_else(|| kind.resource(), |it| it.resource.to_string());
-            chosen.entry(resource).or_insert(kind);
+            chosen.entry(self.resource_of(&kind)).or_insert(kind);
         }
         chosen
     }
@@ -131,7 +161,9 @@ impl Watchers {
     }
 
     fn add(&self, resource: &str, value: &Value) {
-        self.inbox.push(resource, Observation::Added(SourceObject::new(resource, value, &[])));
+        let fields = self.concealed_fields(resource);
+        let object = SourceObject::concealed(resource, value, &fields, &self.inbox.hasher);
+        self.inbox.push(resource, Observation::Added(object));
     }
 
     fn leave_out(&self, resource: &str, reason: &str) {
@@ -140,6 +172,9 @@ impl Watchers {
     }
 
     async fn start(&mut self, resource: &str, kind: &SourceKind) {
+        if self.is_omitted(resource) {
+            return self.leave_out(resource, "a rule leaves it out");
+        }
         if self.running.get(resource).is_some_and(|(running, _)| running == kind) {
             return;
         }
@@ -149,6 +184,7 @@ impl Watchers {
             resource: resource.into(),
             kind: kind.clone(),
             builtin: self.builtin.get(&kind.group, &kind.version, &kind.name).cloned(),
+            concealed: self.concealed_fields(resource),
             check_wanted: Notify::new(),
             state: WatcherState { turn, ..WatcherState::default() }.into(),
         };

@@ -61,8 +61,8 @@ impl LogWriter {
                 self.recording.resources.insert(resource);
             }
             Observation::Interrupted(new) => {
-                self.recording.interrupted.entry(resource).or_insert(new.clone()).reason =
-                    new.reason.clone();
+                let open = self.recording.interrupted.entry(resource).or_insert(new.clone());
+                *open = Interruption { since: open.since.min(new.since), ..new };
             }
             Observation::Resumed => self.resume(&resource),
             Observation::Removed => {
@@ -142,7 +142,10 @@ impl LogWriter {
     }
 
     async fn put(&mut self, object: SourceObject, is_initial: bool) -> Result<(), SubmitError> {
-        let SourceObject { key, body, .. } = object;
+        let SourceObject { key, body, concealed_by, .. } = object;
+        for rule in concealed_by {
+            self.recording.concealed.entry(rule).or_default().insert(key.resource.to_string());
+        }
         let Some(body) = body else {
             self.recording.too_large.insert(key.resource.to_string(), key.to_string());
             return Ok(());
@@ -167,7 +170,11 @@ impl LogWriter {
 
     async fn delete(&mut self, key: &Key) -> Result<(), SubmitError> {
         let Some(old) = self.draft.get_key(key) else { return Ok(()) };
-        let author = RecordedAuthor::of_deletion(&self.draft, old);
+        let author = if &*key.resource == api::container_logs::RESOURCE {
+            RecordedAuthor::recorder()
+        } else {
+            RecordedAuthor::of_deletion(&self.draft, old)
+        };
         self.write(author, key.clone(), Change::Delete).await
     }
 

@@ -2,7 +2,6 @@
 //! `MachineInfo`).
 use super::node_settings::NodeSettings;
 use super::resource_settings::ResourceSettings;
-use crate::limits::PODS_MAX;
 use crate::pod::resources::Limits;
 use crate::pod::sysctl::SysctlPattern;
 use crate::runtime::Dns;
@@ -77,7 +76,7 @@ impl Machine {
         let amounts = [
             ("cpu", self.cores.to_string()),
             ("memory", format!("{}Ki", memory_bytes / 1_024)),
-            ("pods", PODS_MAX.to_string()),
+            ("pods", self.resources.pods_max.to_string()),
             ("ephemeral-storage", format!("{}Ki", self.disk_bytes / 1_024)),
         ];
         amounts.map(|(resource, amount)| (resource.into(), amount)).into()

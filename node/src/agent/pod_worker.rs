@@ -77,6 +77,8 @@ pub(super) fn finish_listing(
 fn discard_foreign_sandbox(state: &mut PodState, context: &NodeContext) {
     if state.pod.as_ref().is_ok_and(|pod| context.interfaces.needs_pod_cidr(pod))
         && let Some(sandbox) = &mut state.observed.sandbox
+        // A hollow pod needs no route, so it keeps the address that another network has given it.
+        && !context.runtime.hollow
         && let Some(range) = context.pod_range()
         && sandbox.ips.iter().any(|ip| ip.parse().is_ok_and(|ip| !range.holds(ip)))
         && !injected(Bug::ForeignSandboxKept)

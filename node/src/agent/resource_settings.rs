@@ -23,6 +23,8 @@ pub struct ResourceSettings {
     /// The memory that pods cannot have; `None` reserves a share of the machine's memory.
     pub reserved_memory_bytes: Option<u64>,
     pub reserved_millicores: u64,
+    /// The most pods that the node runs.
+    pub pods_max: u64,
     /// The time for all pods to stop, and the part of it that belongs to critical pods.
     pub shutdown_grace: Duration,
     pub shutdown_grace_critical: Duration,
@@ -51,6 +53,7 @@ impl Default for ResourceSettings {
             image_age_min: limits::IMAGE_AGE_MIN,
             reserved_memory_bytes: None,
             reserved_millicores: 0,
+            pods_max: limits::PODS_MAX,
             shutdown_grace: limits::SHUTDOWN_GRACE,
             shutdown_grace_critical: limits::SHUTDOWN_GRACE_CRITICAL,
         }

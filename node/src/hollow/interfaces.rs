@@ -1,9 +1,10 @@
 //! The interfaces of a hollow node that keep no state: each call succeeds and does nothing.
 use crate::agent::pressure::{FreeResources, ResourceMeter};
+use crate::devices::{DeviceCount, Devices};
 use crate::network::policy::{PolicyFilter, PolicyTable};
 use crate::network::{NetworkError, NetworkFuture};
-use crate::pod::spec::Pod;
-use crate::runtime::Counters;
+use crate::pod::spec::{Container, Pod};
+use crate::runtime::{Counters, DeviceGrant, RuntimeError, RuntimeFuture};
 use crate::service_proxy::table::{PortTable, ServicePort};
 use crate::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort};
 use crate::state_file::{StateFile, StateFileError};
@@ -11,7 +12,9 @@ use crate::volume::driver::{DriverFuture, VolumeDriver};
 use api::pod_range::Cidr;
 use futures::future::BoxFuture;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
+use tokio::sync::watch;
 
 pub(super) struct Idle;
 
@@ -93,5 +96,32 @@ impl VolumeDriver for Idle {
 
     fn reclaim<'a>(&'a self, _: &'a Value) -> DriverFuture<'a, ()> {
         done()
+    }
+}
+
+/// Devices that are only counted. The node's admission keeps pods from requesting too many.
+pub(super) struct FixedDevices(watch::Sender<BTreeMap<String, DeviceCount>>);
+
+impl FixedDevices {
+    pub(super) fn new(counts: BTreeMap<String, DeviceCount>) -> Self {
+        Self(watch::Sender::new(counts))
+    }
+}
+
+impl Devices for FixedDevices {
+    fn counts(&self) -> watch::Receiver<BTreeMap<String, DeviceCount>> {
+        self.0.subscribe()
+    }
+
+    fn allocate<'a>(&'a self, _: &'a Pod, _: &'a Container) -> RuntimeFuture<'a, Vec<DeviceGrant>> {
+        done()
+    }
+
+    fn release(&self, _: &str) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
+    fn pods(&self) -> Vec<String> {
+        Vec::new()
     }
 }

@@ -1,8 +1,8 @@
 //! The runtime of a hollow node. Its containers are records, which start and stop at once.
 //!
-//! A container that is meant to end, such as an init container or that of a Job, exits with 0 when
-//! it starts. The runtime is also the node's `Volumes`, because only that interface sees the pod,
-//! and its `PodNetwork`, which gets the node's range.
+//! An init container exits with 0 when it starts, and [`RunTime`] says when others do. The runtime
+//! is also the node's `Volumes`, because only that interface sees the pod, and its `PodNetwork`,
+//! which gets the node's range.
 use super::interfaces::done;
 use crate::network::{Attachment, NetworkError, NetworkFuture, PodNetwork};
 use crate::pod::env::Sources;
@@ -24,15 +24,36 @@ use rt::IgnoreError as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// The annotation of a pod whose containers `crash` at each start, or `run` although they may end.
+/// The annotation of a pod whose containers `crash` or `succeed` at each start, or `run` for ever.
 const BEHAVIOUR: &str = "rutter.dev/hollow";
 
+/// How long the containers of a pod run if its restart policy lets them end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RunTime {
+    /// Those of a Job succeed at once. Others never end, because they may be servers.
+    #[default]
+    ByOwner,
+    /// They succeed after this time.
+    Fixed(Duration),
+    Forever,
+}
+
+/// How a container ends by itself.
+#[derive(Clone, Copy)]
+struct Ending {
+    code: i32,
+    after: Duration,
+}
+
+#[derive(Clone)]
 pub(super) struct HollowRuntime {
-    info: RuntimeInfo,
-    state: Mutex<State>,
+    info: Arc<RuntimeInfo>,
+    run_time: RunTime,
+    state: Arc<Mutex<State>>,
     events: UnboundedSender<String>,
 }
 
@@ -41,17 +62,34 @@ struct State {
     /// The sandboxes by id. A container's id is that of its sandbox, a slash, its name and its
     /// attempt.
     sandboxes: BTreeMap<String, SandboxView>,
-    /// The exit codes of the containers that end when they start, by pod uid and container name.
-    ending: BTreeMap<String, BTreeMap<String, i32>>,
+    /// The containers that end by themselves, by pod uid and container name.
+    ending: BTreeMap<String, BTreeMap<String, Ending>>,
     range: Option<Cidr>,
     receiver: Option<UnboundedReceiver<String>>,
 }
 
 impl HollowRuntime {
-    pub(super) fn new(info: RuntimeInfo) -> Self {
+    pub(super) fn new(info: RuntimeInfo, run_time: RunTime) -> Self {
         let (events, receiver) = unbounded_channel();
         let state = State { receiver: Some(receiver), ..State::default() };
-        Self { info, state: Mutex::new(state), events }
+        Self { info: info.into(), run_time, state: Arc::new(Mutex::new(state)), events }
+    }
+
+    /// Returns how a container ends, or `None` if it runs until it is stopped.
+    fn ending(&self, pod: &Pod, container: &Container) -> Option<Ending> {
+        let is_init = pod.spec.init_containers.iter().any(|init| init.name == container.name);
+        let at_once = |code| Some(Ending { code, after: Duration::ZERO });
+        match (pod.metadata.annotations.get(BEHAVIOUR).map(String::as_str), self.run_time) {
+            _ if container.is_sidecar() => None,
+            _ if is_init => at_once(0),
+            (Some("crash"), _) => at_once(1),
+            (Some("succeed"), _) => at_once(0),
+            (Some("run"), _) | (_, RunTime::Forever) => None,
+            _ if pod.spec.restart_policy == RestartPolicy::Always => None,
+            (_, RunTime::Fixed(after)) => Some(Ending { code: 0, after }),
+            (_, RunTime::ByOwner) if is_of_job(pod) => at_once(0),
+            (_, RunTime::ByOwner) => None,
+        }
     }
 
     /// Adds the sandbox and the containers that the status of a running pod describes.
@@ -164,6 +202,10 @@ fn adopted_container(
     })
 }
 
+fn is_of_job(pod: &Pod) -> bool {
+    pod.metadata.owner_references.iter().any(|owner| owner.kind == "Job")
+}
+
 fn exit(container: &mut ContainerView) {
     exit_with(container, 0);
 }
@@ -190,7 +232,7 @@ fn no_stream() -> RuntimeFuture<'static, BoxDuplex> {
 
 impl Runtime for HollowRuntime {
     fn info(&self) -> RuntimeInfo {
-        self.info.clone()
+        (*self.info).clone()
     }
 
     fn image<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>> {
@@ -277,9 +319,17 @@ impl Runtime for HollowRuntime {
         };
         self.change_container(id, |container| {
             container.started = Some(rt::wall());
-            if let Some(code) = ending.get(&container.name) {
-                exit_with(container, *code);
+            let Some(&Ending { code, after }) = ending.get(&container.name) else { return };
+            if after.is_zero() {
+                return exit_with(container, code);
             }
+            let runtime = self.clone();
+            let id = id.to_owned();
+            rt::spawn("hollow container", async move {
+                rt::sleep(after).await;
+                let ended = runtime.change_container(&id, |container| exit_with(container, code));
+                ended.await.ignore_error("the container may have been removed");
+            });
         })
     }
 
@@ -376,18 +426,10 @@ impl Volumes for HollowRuntime {
         container: &Container,
         _: &[(String, String)],
     ) -> Result<Vec<Mount>, VolumeError> {
-        let is_init = pod.spec.init_containers.iter().any(|init| init.name == container.name);
-        let code = match pod.metadata.annotations.get(BEHAVIOUR).map(String::as_str) {
-            _ if container.is_sidecar() => None,
-            _ if is_init => Some(0),
-            Some("crash") => Some(1),
-            Some("run") => None,
-            _ => (pod.spec.restart_policy != RestartPolicy::Always).then_some(0),
-        };
         let mut state = self.state();
         let ending = state.ending.entry(pod.metadata.uid.clone()).or_default();
-        match code {
-            Some(code) => ending.insert(container.name.clone(), code),
+        match self.ending(pod, container) {
+            Some(end) => ending.insert(container.name.clone(), end),
             None => ending.remove(&container.name),
         };
         Ok(Vec::new())

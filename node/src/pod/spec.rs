@@ -28,6 +28,13 @@ pub struct Metadata {
     pub deletion_timestamp: Option<String>,
     pub deletion_grace_period_seconds: Option<u64>,
     pub generation: u64,
+    pub owner_references: Vec<OwnerReference>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct OwnerReference {
+    pub kind: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]

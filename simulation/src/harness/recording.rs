@@ -67,13 +67,7 @@ impl SimulatedRecording {
 async fn record(member: Member, api: Arc<SimulatedApi>) {
     loop {
         rt::sleep(RESTART_PAUSE).await;
-        let source = Source {
-            api: api.clone(),
-            server: Vec::new(),
-            context: None,
-            namespace: None,
-            hash_key: Vec::new(),
-        };
+        let source = Source::new(api.clone());
         // A start needs a source that answers.
         if let Ok(recorder) = Recorder::start(member.clone(), source).await {
             recorder.run(pending().boxed()).await.expect("no fault of the source ends a recording");

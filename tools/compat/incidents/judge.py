@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import time
 from pathlib import Path
 
@@ -59,13 +60,18 @@ def judge(shop, target, fact=None, verdict=None, also_right=None, revert_source=
 
 def ask(shop, target):
     """Returns the answer as JSON. An empty `target` asks about the whole namespace."""
-    process = shop.run(f"rutter why -n {shop.namespace} {target} -o json", check=False)
+    process = run_why(shop, f"{target} -o json")
     assert '"verdict"' in process.stdout, f"no answer: {process.stdout}{process.stderr}"
     return json.loads(process.stdout)
 
 
 def ask_for_text(shop, target):
-    return shop.run(f"rutter why -n {shop.namespace} {target}", check=False).stdout
+    return run_why(shop, target).stdout
+
+
+def run_why(shop, words):
+    line = f"rutter why -n {shop.namespace} {words} {shop.cluster.debugger_flags}"
+    return shop.run(line, check=False)
 
 
 def require_right_answer(shop, target, truth, verdict, also_right):
@@ -79,6 +85,8 @@ def require_right_answer(shop, target, truth, verdict, also_right):
 
     result = score.score(answer, text, truth)
     shop.scores.append(f"{result} ({answer['verdict']})")
+    if shop.cluster.is_recorded:
+        try_offered_commands(shop, text)
     assert not score.confirms_innocent_change(answer, truth), f"wrongly confirmed\n{text}"
     assert not score.takes_back_innocent_change(answer, truth), f"the repair is wrong\n{text}"
     assert result in (*RIGHT_SCORES, also_right), f"the score is `{result}`\n{text}"
@@ -93,8 +101,24 @@ def repair(shop, answer):
         commands = [answer["suspects"][0]["command"]]
     assert commands, "the answer offers no repair"
     for command in commands:
-        asks_first = re.match("rutter (undo|restore) ", command)
-        shop.run(f"{command} --yes" if asks_first else command)
+        if shop.cluster.is_recorded and re.match("kubectl .* edit ", command):
+            command = f"KUBE_EDITOR={shlex.quote(shop.editor)} {command}"
+        shop.run(shop.cluster.to_run(command))
+
+
+def try_offered_commands(shop, text):
+    """Each command in an answer about a recording must name its cluster. Those that write nothing
+    are run here, while another context is current."""
+    commands = re.findall(r"^ +((?:rutter|kubectl|helm) .*)$", text, re.MULTILINE)
+    for command in dict.fromkeys(commands + re.findall(r"`((?:rutter|kubectl|helm) .*?)`", text)):
+        names_cluster = re.match(
+            r"rutter .*--dir |kubectl --context |helm --kube-context ", command
+        )
+        assert names_cluster, f"`{command}` does not name its cluster\n{text}"
+        if command.startswith("rutter ") or re.match(score.ONLY_READS, command):
+            output = shop.run(f"unset KUBECONFIG; {command}", check=False).stderr
+            is_misdirected = re.search(r"127.0.0.1:1\b|unknown flag|see `rutter help", output)
+            assert not is_misdirected, f"`{command}` fails: {output}"
 
 
 def save(shop, answer, text, truth):

@@ -1,9 +1,8 @@
 #!/usr/bin/env python3
 """Stages incidents on a cluster of its own, and judges the answers of `rutter why`. See README.md.
-Standard library only."""
+Standard library only, unless `recorded.py` runs it."""
 
 import contextlib
-import importlib
 import os
 import subprocess
 import sys
@@ -15,32 +14,26 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path += [str(HERE.parent), str(HERE.parents[1] / "testing")]
-import clusters  # noqa: E402 (the path must be set first)
+import catalog  # noqa: E402 (the path must be set first)
+import clusters  # noqa: E402
 import shop_images  # noqa: E402
 import tap  # noqa: E402
-from catalog import INCIDENTS  # noqa: E402
 from manifests import IMAGE  # noqa: E402
+from own_cluster import OwnCluster  # noqa: E402
 from shop import Shop  # noqa: E402
 
 # A shop has about four pods during a rollout, and the node runs at most 110.
 CONCURRENT_INCIDENTS_MAX = 20
+# With more, a kubelet on two cores reports its pods half a minute late.
+CONCURRENT_RECORDED_MAX = 9
 # The start of its pods is the expensive part of an incident, so the starts are spread out.
 START_PAUSE_SECONDS = 2
 REPORT_LOCK = threading.Lock()
 
 
-def selected_incidents():
-    for module in sorted((HERE / "cases").glob("*.py")):
-        importlib.import_module(f"cases.{module.stem}")
-    names = os.environ.get("INCIDENTS", "").split() or list(INCIDENTS)
-    if unknown := set(names) - set(INCIDENTS):
-        sys.exit(f"no incident {', '.join(sorted(unknown))}: choose from {', '.join(INCIDENTS)}")
-    return sorted((INCIDENTS[name] for name in names), key=lambda incident: -incident.minutes)
-
-
 def prepare_environment(cluster):
     """Lets an offered command run as it is printed."""
-    home = Path(cluster.directory).parent
+    home = cluster.home
     tools = Path(os.environ["COMPAT_TOOLS"])
     (home / "rutter").symlink_to(Path(os.environ["RUTTER"]).resolve())
     (home / "kubectl").symlink_to((tools / "kubectl-1.35").resolve())
@@ -50,10 +43,28 @@ def prepare_environment(cluster):
     os.environ["KUBECONFIG"] = cluster.kubeconfig
 
 
-def run_incident(incident, cluster, proxy_url, output):
+def start_cluster(stack):
+    if home := os.environ.get("KUBERNETES_HOME"):
+        from real_kubernetes import RecordedKubernetes
+
+        return RecordedKubernetes(stack, Path(home))
+    return OwnCluster(stack)
+
+
+def start_proxy(stack, kubeconfig):
+    """Returns the URL at which this server takes requests without credentials."""
+    [port] = clusters.free_ports(1)
+    line = ["kubectl", "proxy", "--port", port, "--kubeconfig", kubeconfig]
+    proxy = stack.enter_context(clusters.Process(line, "Starting to serve"))
+    # In a background job of a shell, kubectl ignores the SIGINT that ends a Process.
+    stack.callback(proxy.terminate)
+    return f"http://127.0.0.1:{port}"
+
+
+def run_incident(incident, cluster, proxies, output):
     # The incident's name would match the patterns that an answer is searched for.
-    namespace = f"shop-{list(INCIDENTS).index(incident.name)}"
-    shop = Shop(namespace, cluster, proxy_url, output / incident.name)
+    namespace = f"shop-{list(catalog.INCIDENTS).index(incident.name)}"
+    shop = Shop(namespace, cluster, proxies, output / incident.name)
     began = time.monotonic()
     failure = None
     try:
@@ -85,29 +96,27 @@ def run_alone(incident):
 
 
 def main():
-    incidents = selected_incidents()
+    incidents = catalog.selected(has_kubernetes="KUBERNETES_HOME" in os.environ)
     with contextlib.ExitStack() as stack:
         output = Path(os.environ.get("OUT") or stack.enter_context(tempfile.TemporaryDirectory()))
         output.mkdir(parents=True, exist_ok=True)
-        up = clusters.up([os.environ["RUTTER"]], shop_images.REGISTRY_FLAG, members=1)
-        cluster = stack.enter_context(up)
+        cluster = start_cluster(stack)
         prepare_environment(cluster)
         shop_images.load(cluster, IMAGE)
-        [port] = clusters.free_ports(1)
-        proxy = clusters.Process(["kubectl", "proxy", "--port", port], "Starting to serve")
-        stack.enter_context(proxy)
-        # In a background job of a shell, kubectl ignores the SIGINT that ends a Process.
-        stack.callback(proxy.terminate)
-        proxy_url = f"http://127.0.0.1:{port}"
+        proxies = [
+            start_proxy(stack, it) for it in (cluster.kubeconfig, cluster.history_kubeconfig)
+        ]
 
-        pool = ThreadPoolExecutor(CONCURRENT_INCIDENTS_MAX)
+        pool = ThreadPoolExecutor(
+            CONCURRENT_RECORDED_MAX if cluster.is_recorded else CONCURRENT_INCIDENTS_MAX
+        )
         stack.callback(pool.shutdown, wait=False, cancel_futures=True)
         runs = []
         for incident in incidents:
             if incident.is_alone and len(incidents) > 1:
                 runs.append(pool.submit(run_alone, incident))
             else:
-                runs.append(pool.submit(run_incident, incident, cluster, proxy_url, output))
+                runs.append(pool.submit(run_incident, incident, cluster, proxies, output))
             time.sleep(START_PAUSE_SECONDS)
         for run in runs:
             run.result()

@@ -3,6 +3,12 @@
 import re
 from dataclasses import dataclass
 
+ONLY_READS = (
+    r"kubectl .*\b(logs|describe|get|top) "
+    r"|rutter (log|why|diff|blame) "
+    r"|helm .*\b(history|get|status) "
+)
+
 
 @dataclass
 class Truth:
@@ -81,13 +87,8 @@ def takes_back_innocent_change(answer, truth):
 
 def repair_commands(answer):
     """The commands of the offered repair that change the cluster."""
-    only_reads = (
-        r"kubectl .*\b(logs|describe|get|top) "
-        r"|rutter (log|why|diff|blame) "
-        r"|helm .*\b(history|get|status) "
-    )
     return [
         command
         for command in (answer["repair"] or {}).get("commands", [])
-        if re.match("(rutter|kubectl|helm) ", command) and not re.match(only_reads, command)
+        if re.match("(rutter|kubectl|helm) ", command) and not re.match(ONLY_READS, command)
     ]

@@ -38,18 +38,21 @@ class GuiltyChange:
 class Shop(contextlib.ExitStack):
     """The end of its `with` block removes the namespace, and stops the incident's threads."""
 
-    def __init__(self, namespace, cluster, proxy_url, output):
-        """The incident's files are `output` with various suffixes."""
+    def __init__(self, namespace, cluster, proxies, output):
+        """`proxies` are the URLs of the cluster, and of the server that has the debugger's
+        revisions. The incident's files are `output` with various suffixes."""
         super().__init__()
         self.namespace = namespace
         self.cluster = cluster
-        self.proxy_url = proxy_url
+        self.proxy_url, self.history_url = proxies
         self.output = output
         self.log = self.enter_context(open(f"{output}.log", "w", buffering=1))
         self.directory = Path(self.enter_context(tempfile.TemporaryDirectory()))
         self.guilty_changes = []
         self.scores = []
         self.has_controller = False
+        # The command that enters the old values, if a recording lacks them.
+        self.editor = "false"
         # An incident replaces these checks if its alert is not about the rollout of web.
         self.works = self.is_rolled_out
         self.fails = lambda: not self.works()
@@ -116,7 +119,11 @@ class Shop(contextlib.ExitStack):
             return json.load(response)
 
     def revision(self):
-        return int(self.get("limitranges")["metadata"]["resourceVersion"])
+        self.cluster.await_history()
+        with HTTP.open(
+            f"{self.history_url}/api/v1/limitranges", timeout=PATIENCE_SECONDS
+        ) as answer:
+            return int(json.load(answer)["metadata"]["resourceVersion"])
 
     def pods(self):
         return self.get("pods?labelSelector=app%3Dweb")["items"]

@@ -24,10 +24,9 @@ def layer(files):
 def load(cluster, name, files=None):
     """Gives the nodes an image with these further files."""
     with tempfile.NamedTemporaryFile() as archive:
-        archive.write(images.image(name, layer(files or {}), SETTINGS))
+        archive.write(images.image(cluster.image_name(name), layer(files or {}), SETTINGS))
         archive.flush()
-        line = [*cluster.rutter, "image", "load", archive.name, "--dir", cluster.directory]
-        subprocess.run(line, check=True, stdout=subprocess.DEVNULL)
+        cluster.load_image(archive.name)
 
 
 def registry_files(tag):

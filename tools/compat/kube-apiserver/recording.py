@@ -1,9 +1,11 @@
 """Records a real Kubernetes with `rutter record`, and uses the debugger on the recording."""
 
 import base64
+import contextlib
 import json
 import os
 import re
+import socket
 import subprocess
 import sys
 import tempfile
@@ -158,7 +160,7 @@ def incidents(source):
         has(shell("rutter log -n value --dir viewer.log"), "access was forbidden", "secrets")
         has(shell("rutter forecast drain n1 --dir viewer.log", 1), "needs nodes")
     with step("incident helm: Helm takes the upgrade back, and can upgrade again"):
-        rollback = "helm rollback --kube-context prod -n helm web 1"
+        rollback = f"helm --kube-context prod --kubeconfig {Path.cwd()}/all rollback -n helm web 1"
         soon(lambda: has(shell("rutter why -n helm deployment/web --dir all.log", None), rollback))
         shell(rollback)
         shell("kubectl -n helm rollout status deployment/web --timeout 60s")
@@ -279,6 +281,147 @@ def interruptions(source, relay, recorder):
         has(shell("rutter asof now --dir boxes -- kubectl -n value get boxes"), "first")
 
 
+def redeployments():
+    """After a printed repair, the tool that has made the bad change deploys again."""
+    Path("small/templates").mkdir(parents=True)
+    Path("small/Chart.yaml").write_text("{apiVersion: v2, name: small, version: 1.0.0}")
+    settings = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: app}\ndata: {WORKERS: '%s'}"
+    Path("small/templates/app.yaml").write_text(settings % "{{ .Values.workers }}")
+    config = json.loads(Path("admin").read_text())
+    config["clusters"].append({"name": "b", "cluster": {"server": "https://127.0.0.1:1"}})
+    config["contexts"].append({"name": "staging", "context": {"cluster": "b", "user": "a"}})
+    Path("both").write_text(json.dumps(config | {"current-context": "staging"}))
+    tools = {
+        "release": "helm upgrade --install app small --set workers={}",
+        "client-side": f'echo "{settings}" | sed s/%s/{{}}/ | kubectl apply -f -',
+        "server-side": f'echo "{settings}" | sed s/%s/{{}}/ | kubectl apply --server-side -f -',
+    }
+    for tool, template in tools.items():
+        with step(f"{tool}: the next deployment works after a repair from another context"):
+            first, bad, good = (f"{template.replace('{}', it)} -n {tool}" for it in "4x8")
+            shell(f"kubectl create namespace {tool}; {first}")
+            Path("deploy").write_text(bad)
+            shell(
+                f"rutter record --kubeconfig both --context prod -n {tool} --to {tool} -- sh deploy"
+            )
+            shell(f"rutter undo -n {tool} cm/app --dir {tool} --print | KUBECONFIG=both sh -e")
+            workers = f"kubectl -n {tool} get configmap app -o jsonpath={{.data.WORKERS}}"
+            equal(shell(workers), "4")
+            shell(good)
+            equal(shell(workers), "8")
+
+
+def exports():
+    masters = "--as-group system:masters"
+    Path("changes").write_text(f"""K='kubectl -n shared {masters}'
+        $K --as ana set env deployment/web TOKEN=first-{SECRET}; sleep 2
+        $K --as ben set env deployment/web TOKEN=second-{SECRET}; sleep 2
+        $K --as cho delete service web; sleep 2""")
+    shell("kubectl create namespace shared; kubectl apply -f -", stdin=application("shared"))
+    record = "rutter record -n shared --to shared --conceal pods:env.value,cm:nothing --omit events"
+    with step("rules leave out kinds and conceal fields, and cannot be forgotten later"):
+        has(shell(f"{record} -- sh -e changes"), "cm:nothing matches no field")
+        shell(f"grep -r -e {SECRET} -e ScalingReplicaSet shared", 1)
+        has(shell("rutter asof now --dir shared -- kubectl get pods -A"), "pods:env.value")
+        has(shell("rutter record -n shared --to shared --once", 1), "--conceal pods:env.value")
+        has(shell("rutter record --to misspelled --once --omit confgmaps", 1), "no kind")
+    with step("an export with the audit log names the users, and all readers open it"):
+        shell("gzip < audit > audit.gz")
+        shell("rutter record export --dir shared --audit-log audit.gz --to shared.tar.gz")
+        text = shell("rutter log -n shared --dir shared.tar.gz")
+        found = re.findall(r"(\w+)/web +admin as (\w+)", text)
+        equal(found, [("deployment", "ana"), ("deployment", "ben"), ("service", "cho")])
+        for line in ("blame deployment/web", "diff 3s", "undo service/web --dry-run"):
+            shell(f"rutter {line} -n shared --dir shared.tar.gz")
+        has(shell("rutter restore -n shared svc/web --print --dir shared.tar.gz"), "--context prod")
+        has(shell("rutter why -n shared deployment/web --dir shared.tar.gz", None), "web")
+        has(shell("rutter asof now --dir shared.tar.gz -- kubectl get deploy -A"), "shared")
+        shell("rutter replay --dir shared.tar.gz; rutter fork --from shared.tar.gz --to copy")
+        shell("mkdir unpacked; tar -xzf shared.tar.gz -C unpacked; rutter replay --dir unpacked")
+    with step("an export of a period has the same objects, and nothing from outside it"):
+        revision = re.search(r"^ *(\d+) .*ben ", text, re.MULTILINE)[1]
+        period = f"--since {int(revision) - 1} --until {revision}"
+        shell(f"rutter record export --dir shared.tar.gz {period} --to part.tar.gz")
+        text = has(shell("rutter log -n shared --dir part.tar.gz"), "ben")
+        assert "ana" not in text and "cho" not in text, text
+        objects = f"rutter asof {revision} --dir %s -- kubectl get all -A -o yaml 2>/dev/null"
+        equal(shell(objects % "part.tar.gz"), shell(objects % "shared"))
+    with step("a cut or foreign export, or a wrong audit log, gets one line and changes nothing"):
+        shell("head -c -5 shared.tar.gz > cut.tar.gz; tar -czf foreign.tar.gz chart")
+        for file, text in {
+            "cut.tar.gz": "cut off",
+            "foreign.tar.gz": "no export",
+            "all": "no ex",
+        }.items():
+            for line in (
+                f"log --dir {file}",
+                f"console --no-open --dir {file}",
+                f"fork --from {file} --to new",
+                f"test run --from {file} -- true",
+                f"record export --dir {file} --to new",
+            ):
+                equal(len(has(shell(f"rutter {line}", 1), text).splitlines()), 1)
+        shell("head -c 2000 audit.gz > cut.gz")
+        for file in ("missing", "all", "cut.gz", "chart", "/dev/null"):
+            line = f"rutter record export --dir shared --audit-log audit {file} --to new"
+            equal(len(has(shell(line, 1), file).splitlines()), 1)
+        has(shell("rutter record export --dir shared --to shared.tar.gz", 1), "exists")
+        equal(list(Path().glob("new*")), [])
+
+
+def prepared_clusters():
+    """`rutter test` and `rutter check` start from a recording that names other servers."""
+    listener = socket.create_server(("127.0.0.1", 0))
+    listener.setblocking(False)
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"]}
+    hook = {"name": "guard.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"]}
+    hook["rules"] = [rule | {"resources": ["podtemplates"]}]
+    hook["clientConfig"] = {"url": f"https://127.0.0.1:{listener.getsockname()[1]}"}
+    guard = {"apiVersion": "admissionregistration.k8s.io/v1", "metadata": {"name": "guard"}}
+    guard |= {"kind": "ValidatingWebhookConfiguration", "webhooks": [hook]}
+    remote = {"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService"}
+    remote["metadata"] = {"name": "v1.far.example.com"}
+    remote["spec"] = {"group": "far.example.com", "version": "v1", "versionPriority": 1}
+    remote["spec"] |= {"groupPriorityMinimum": 1, "service": {"namespace": "far", "name": "far"}}
+    Path("servers").write_text(json.dumps(guard) + json.dumps(remote))
+    shell("""kubectl create -f servers; kubectl -n shared create quota few --hard secrets=1
+        rutter record --to prepared --once; kubectl delete -f servers""")
+    skipped = ["the admission webhooks of guard", "the aggregated server of v1.far.example.com"]
+    template = {"apiVersion": "v1", "kind": "PodTemplate", "metadata": {"name": "a"}}
+    template["template"] = {"spec": {"containers": [{"name": "a", "image": "a"}]}}
+    Path("template").write_text(json.dumps(template))
+
+    with step("a test starts with the recorded pods and nodes, and calls no recorded server"):
+        pods = "kubectl -n shared get pods -o name"
+        Path("scenario").write_text(f"""kubectl create -f template; kubectl api-resources >/dev/null
+            sleep 2; {pods}; kubectl -n shared scale deployment web --replicas 3
+            kubectl -n shared rollout status deployment/web --timeout 60s""")
+        has(shell("rutter test run --from prepared -- sh -e scenario"), *skipped, shell(pods))
+    with step("a check finds the recorded selectors, quotas and namespaces"):
+        Path("same").write_text(application("shared", "2"))
+        has(shell("rutter check same template --from prepared"), *skipped, "Errors: 0")
+        changed = application("shared").replace('"app"', '"name"').replace('"login"', '"second"')
+        Path("changed").write_text(changed + application("nowhere"))
+        text = shell("rutter check changed --from prepared", 5)
+        has(text, "changed:4: error: Secret second", "exceeded quota", "is immutable", "not found")
+    with step("concealed values turn no other error of an update into a warning"):
+        job = json.loads(shell("kubectl create job work --image a --dry-run=client -o json"))
+        job["spec"]["template"]["spec"]["containers"][0]["env"] = [{"name": "A", "value": "b"}]
+        Path("job").write_text(json.dumps(job))
+        shell("""kubectl -n shared create -f job
+            rutter record -n shared --to hashed --once --conceal pods:env.value""")
+        check = "rutter check -n shared --from hashed -"
+        has(shell(check, stdin=json.dumps(job)), "perhaps only because", "Errors: 0")
+        has(shell(check, 5, json.dumps(job).replace('"image": "a"', '"image": "c"')), "Errors: 1")
+        changed = application("shared").replace('"app"', '"name"')
+        changed = changed.replace('"stringData"', '"type": "other", "stringData"')
+        has(
+            shell(check, 5, changed), "error: Secret login: type", "error: Deployment web: spec.sel"
+        )
+    with step("the recorded webhook was never called"), contextlib.suppress(BlockingIOError):
+        assert not listener.accept()
+
+
 def bad_input(source, other_cluster):
     port = source.connection.port
     with step("an object that is too deep, and a source that is silent at the end, are named"):
@@ -317,8 +460,9 @@ def bad_input(source, other_cluster):
                 rutter asof now --dir disk/r -- kubectl get cm big-c"""
             has(shell("unshare -m sh -e", stdin=script), "cannot be written", "has a gap")
     with step("the source got only reads, and no file has a Secret's value"):
-        verbs = {json.loads(line)["verb"] for line in Path("audit").read_text().splitlines()}
-        equal(verbs, {"get", "list", "watch"})
+        events = map(json.loads, Path("audit").read_text().splitlines())
+        own = [it for it in events if it.get("userAgent", "").startswith("rutter-record/")]
+        equal({event["verb"] for event in own}, {"get", "list", "watch"})
         encoded = base64.b64encode(SECRET.encode()).decode()
         shell(f"grep -r -e {SECRET} -e {encoded} all.log", 1)
         shell("grep -rq password all.log")
@@ -337,10 +481,15 @@ def main(home):
         for user in ("all", "viewer"):
             write_kubeconfig(home / user, relay.port, shell(f"kubectl create token {user}").strip())
         with record("all") as recorder:
+            with step("the watches of some sixty kinds share their connections"):
+                assert relay.accepted < 25, relay.accepted
             with record("viewer", "-n", "value"):
                 incidents(source)
             readers()
             interruptions(source, relay, recorder)
+        redeployments()
+        exports()
+        prepared_clusters()
         bad_input(source, other_cluster)
 
 

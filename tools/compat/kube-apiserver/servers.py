@@ -132,7 +132,7 @@ def command_lines(home, port, etcd_port):
 
 
 @contextlib.contextmanager
-def kube_apiserver(production=False, flags=()):
+def kube_apiserver(production=False, flags=(), has_watch_cache=False):
     """Runs a kube-apiserver without controllers. Raises Unavailable if it cannot be installed.
     With `production`, it has its watch cache and default features, and etcd writes to the disk.
     `flags` are added to kube-apiserver's own.
@@ -143,6 +143,7 @@ def kube_apiserver(production=False, flags=()):
         port, etcd_port = free_ports(2)
         processes = []
         omitted = ("--unsafe-no-fsync", "--watch-cache", "--feature-gates") if production else ()
+        omitted += ("--watch-cache",) if has_watch_cache else ()
         etcd, kubernetes = command_lines(home, port, etcd_port)
         for line in (etcd, [*kubernetes, *flags]):
             line = [word for word in line if not str(word).startswith(omitted)]

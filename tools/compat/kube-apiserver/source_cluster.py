@@ -17,7 +17,10 @@ ADDRESSES = (f"10.244.{number // 250}.{number % 250 + 1}" for number in itertool
 AUDIT_POLICY = {
     "apiVersion": "audit.k8s.io/v1",
     "kind": "Policy",
-    "rules": [{"level": "Metadata", "userGroups": ["system:serviceaccounts"]}],
+    "rules": [
+        {"level": "Metadata", "userGroups": ["system:serviceaccounts"]},
+        {"level": "Metadata", "verbs": ["create", "update", "patch", "delete"]},
+    ],
 }
 
 
@@ -141,6 +144,7 @@ class Relay:
         self.target = target
         self.is_open = True
         self.sockets = set()
+        self.accepted = 0
         threading.Thread(target=self.accept, daemon=True).start()
 
     def accept(self):
@@ -148,6 +152,7 @@ class Relay:
             if not self.is_open:
                 client.close()
                 continue
+            self.accepted += 1
             server = socket.create_connection(("127.0.0.1", self.target))
             for pair in ((client, server), (server, client)):
                 threading.Thread(target=self.copy, args=pair, daemon=True).start()

@@ -17,6 +17,7 @@ import servers
 NAMESPACE = "/api/v1/namespaces/default"
 PATIENCE = 120
 CNI_PLUGINS = Path("/usr/lib/cni")
+PAUSE_IMAGE = "example.com/plain:1"
 CGROUPS = Path("/sys/fs/cgroup")
 # A kubelet insists on these values. It gets files with them, so that it leaves the kernel alone.
 KERNEL_SETTINGS = {
@@ -34,7 +35,7 @@ root = "{home}/containerd"
 [plugins."io.containerd.internal.v1.opt"]
 path = "{home}/opt"
 [plugins."io.containerd.grpc.v1.cri"]
-sandbox_image = "example.com/plain:1"
+sandbox_image = "{pause}"
 disable_apparmor = true
 restrict_oom_score_adj = true
 disable_hugetlb_controller = true
@@ -128,24 +129,27 @@ def protect_machine(home):
 def start(home, program, *flags):
     """Starts a program that runs until the namespaces end."""
     with (home / f"{Path(program).name}.log").open("w") as log:
-        subprocess.Popen([program, *flags], stdout=log, stderr=log)
+        return subprocess.Popen([program, *flags], stdout=log, stderr=log)
 
 
-def start_containerd(home, archives):
+def start_containerd(home, archives, plugin="bridge"):
     """Starts containerd with a pod network, and imports the images."""
     addresses = {"type": "host-local", "subnet": "10.224.0.0/24"}
-    network = {"cniVersion": "0.4.0", "name": "pods", "type": "bridge", "isDefaultGateway": True}
+    if plugin != "bridge":
+        addresses["routes"] = [{"dst": "0.0.0.0/0"}]
+    network = {"cniVersion": "0.4.0", "name": "pods", "type": plugin, "isDefaultGateway": True}
     (home / "cni").mkdir()
     (home / "cni/pods.conf").write_text(json.dumps(network | {"ipam": addresses}))
-    (home / "containerd.toml").write_text(CONTAINERD.format(home=home, plugins=CNI_PLUGINS))
+    settings = CONTAINERD.format(home=home, plugins=CNI_PLUGINS, pause=PAUSE_IMAGE)
+    (home / "containerd.toml").write_text(settings)
     start(home, "containerd", f"--config={home}/containerd.toml")
     clusters.eventually("containerd", lambda: run("ctr", "version"), PATIENCE, 1, AssertionError)
     for archive in archives:
         run("ctr", "--namespace=k8s.io", "images", "import", archive)
 
 
-def start_kubelet(home, programs, port):
-    """Starts a kubelet for the API server at this port."""
+def start_kubelet(home, programs, port, settings=None):
+    """Starts a kubelet for the API server at this port. `settings` replace those given here."""
     server = {"server": f"https://127.0.0.1:{port}", "insecure-skip-tls-verify": True}
     kubeconfig = {
         "current-context": "peer",
@@ -176,9 +180,10 @@ def start_kubelet(home, programs, port):
         "nodeStatusUpdateFrequency": "2s",
     }
     (home / "kubeconfig").write_text(json.dumps(kubeconfig))
-    (home / "kubelet.json").write_text(json.dumps(config))
+    (home / "kubelet.json").write_text(json.dumps(config | (settings or {})))
     flags = [f"--config={home}/kubelet.json", f"--kubeconfig={home}/kubeconfig"]
-    start(home, programs / "kubelet", *flags, "--hostname-override=n1", "--node-ip=198.51.100.2")
+    flags += ["--hostname-override=n1", "--node-ip=198.51.100.2"]
+    return start(home, programs / "kubelet", *flags)
 
 
 @contextlib.contextmanager

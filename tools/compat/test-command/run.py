@@ -114,7 +114,7 @@ def skipped_version():
             kubectl create configmap first; kubectl get configmaps --watch"""
         flags = ["--fault=refused:create:configmaps:1", "--settle=60s", "--quiet=3s"]
         report = report_of(controller, "kubectl rollout status deployment/web", *flags)
-        equal((report["findings"], report["unconfirmed"]), ([], []))
+        equal((report["findings"], report["unconfirmed"], report["unsteady"]), ([], [], []))
 
 
 def injected(is_whole=True):
@@ -190,6 +190,66 @@ def clusters():
                 eventually("the daemon's start", is_running)
                 kill(process.pid, signal.SIGKILL)
             eventually("the daemon's end", lambda: not is_running())
+
+
+def prepared_clusters():
+    def test(script, *flags, code=0):
+        return run(RUTTER, "test", "run", *flags, "--", "sh", "-ec", script, code=code)
+
+    with step("a test starts from a saved cluster, and leaves that unchanged"):
+        script = """kubectl create secret generic login --from-literal password=private
+            kubectl create deployment web --image web --replicas 2
+            kubectl rollout status deployment/web --timeout 60s; kubectl get pods -o name > pods"""
+        test(script, "--nodes=2", "--save=base")
+        script = """sleep 2; kubectl get pods -o name | cmp - pods; kubectl get nodes -o name
+            kubectl get secret login -o jsonpath={.data.password} | base64 -d
+            kubectl delete secret login >&2; kubectl rollout restart deployment/web >&2
+            kubectl rollout status deployment/web --timeout 60s >&2"""
+        for _ in range(2):
+            assert test(script, "--from=base").startswith("node/n1\nnode/n2\nprivate")
+        assert "has files" in test("true", "--save=base", code=1)
+        assert "does not exist" in test("true", "--from=missing", code=1)
+    with step("with --faults, the objects of --from are compared too"):
+        controller = """kubectl create configmap first || kubectl label secret login broken=yes
+            kubectl get configmaps --watch"""
+        flags = ["--fault=refused:create:configmaps:1", "--from=base", "--settle=1s", "--quiet=2s"]
+        report = report_of(controller, "true", *flags)
+        assert "secrets/login  metadata.labels.broken" in str(report["findings"]), report
+    with step("nodes take their size, labels, taints and devices from manifests"):
+        large = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "gpu"}}
+        large["metadata"]["labels"] = {
+            "node-role.kubernetes.io/gpu": "",
+            "kubernetes.io/arch": "arm64",
+        }
+        large["spec"] = {"taints": [{"key": "gpu", "effect": "NoSchedule"}]}
+        size = {"cpu": "3500m", "memory": "7Gi", "pods": "17", "example.com/gpu": "2"}
+        large["status"] = {"capacity": size | {"cpu": "4"}, "allocatable": size}
+        Path("nodes").write_text(json.dumps(large))
+        container = {"name": "a", "image": "a", "resources": {"limits": {"example.com/gpu": "2"}}}
+        pod = {"tolerations": [{"key": "gpu", "operator": "Exists"}], "containers": [container]}
+        script = f"""for name in a b c; do
+              kubectl run $name --image a --overrides '{json.dumps({"spec": pod})}' > /dev/null
+            done; kubectl wait pod/a pod/b --for condition=Ready --timeout 60s > /dev/null
+            kubectl get node/gpu-2 pod/c -o json"""
+        node, pod = json.loads(test(script, "--nodes=2", "--nodes-from=nodes"))["items"]
+        equal({name: node["status"]["allocatable"][name] for name in size}, size)
+        assert large["metadata"]["labels"].items() <= node["metadata"]["labels"].items(), node
+        equal(
+            (node["spec"]["taints"], pod["status"]["phase"]), (large["spec"]["taints"], "Pending")
+        )
+        Path("nodes").write_text(json.dumps(large).replace("7Gi", "7 GB"))
+        assert "nodes:1: " in test("true", "--nodes-from=nodes", code=1)
+    with step("a cluster can have 1,000 nodes"):
+        equal(test("kubectl get nodes | grep -c ' Ready'", "--nodes=1000"), "1000\n")
+    with step("only the pods of Jobs end, unless a flag says how long pods run"):
+        script = """exec > /dev/null 3>&2; kubectl run plain --image a --restart OnFailure
+            kubectl create job work --image a; kubectl wait pod/plain --for condition=Ready
+            %s; kubectl get pods -o jsonpath={.items[*].status.phase} >&3"""
+        job = "kubectl wait job/work --for condition=Complete"
+        equal(test(script % job), "Running Succeeded")
+        equal(test(script % "sleep 3", "--pods-run-for=forever"), "Running Running")
+        plain = "kubectl wait pod/plain --for jsonpath={.status.phase}=Succeeded"
+        equal(test(script % f"{job}; {plain}", "--pods-run-for=5s"), "Succeeded Succeeded")
 
 
 @contextlib.contextmanager
@@ -271,6 +331,7 @@ with tempfile.TemporaryDirectory() as work:
         {"dask": dask, "deployment": deployment, "injected": injected}[chosen]()
     if not sys.argv[1:]:
         clusters()
+        prepared_clusters()
         assets()
         every_kind()
         skipped_version()

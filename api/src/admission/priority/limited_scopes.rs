@@ -62,7 +62,7 @@ fn selects_other_namespaces(spec: PodSpec<'_>, own: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use crate::admission::fake_cluster::FakeCluster;
-    use crate::admission::priority::{CLASSES, PLUGIN};
+    use crate::admission::priority::{CLASSES, LIMITED_SCOPES, PLUGIN};
     use serde_json::{Value, json};
 
     fn cluster(level: &str, scope: Option<Value>) -> FakeCluster {
@@ -113,12 +113,12 @@ mod tests {
             let cluster = cluster(level, scope.cloned());
             let metadata = json!({"name": "p", "namespace": "a"});
             let mut pod = json!({"metadata": metadata, "spec": spec});
-            let refusal = cluster.create(&[&PLUGIN], "pods", &mut pod).err();
+            let refusal = cluster.create(&[&PLUGIN, &LIMITED_SCOPES], "pods", &mut pod).err();
             assert_eq!(refusal.is_none(), admitted, "{level} {scope:?} {spec}");
             assert!(refusal.is_none_or(|status| status.message.contains("ResourceQuota")));
 
             let mut owner = json!({"metadata": metadata, "spec": {"template": {"spec": spec}}});
-            let response = cluster.create(&[&PLUGIN], "deployments.apps", &mut owner);
+            let response = cluster.create(&[&LIMITED_SCOPES], "deployments.apps", &mut owner);
             assert_eq!(response.expect("only a warning").warnings.is_empty(), admitted, "{spec}");
         }
     }

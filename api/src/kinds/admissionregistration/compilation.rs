@@ -5,7 +5,7 @@ use crate::typed::admissionregistration_v1::{
     MutatingAdmissionPolicy, MutatingWebhookConfiguration, ValidatingAdmissionPolicy,
     ValidatingAdmissionPolicySpec,
 };
-use crate::validation::errors::FieldErrors;
+use crate::validation::errors::{EXPRESSIONS_TOO_LARGE, FieldErrors};
 use cel::limits::{COMPILE_COST_MAX, EXPRESSION_COST_MAX};
 use cel::{Declarations, Declared, Effort, Environment, Type};
 use serde_json::Value;
@@ -131,9 +131,7 @@ impl Compiler<'_> {
             let detail = format!("must evaluate to {} but got {found}", results.join(" or "));
             self.errors.invalid_text(path, source, &detail);
         } else if self.cost > COMPILE_COST_MAX {
-            let detail = "the expressions of this object are too large to compile: shorten them, \
-                or spread them over several objects";
-            self.errors.forbidden(path, detail);
+            self.errors.forbidden(path, EXPRESSIONS_TOO_LARGE);
         }
         found
     }

@@ -46,7 +46,9 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     if bytes > DATA_BYTES_MAX {
         errors.too_long("[]", DATA_BYTES_MAX);
     }
-    crate::parts::validate(value, errors);
+    if errors.has_own_rules() {
+        crate::parts::validate(value, errors);
+    }
 }
 
 /// Returns the decoded length of a base64 value.

@@ -92,6 +92,7 @@ pub const STRATEGY: Strategy = Strategy {
     annotations: &[AnnotationRule {
         name: "scheduler.alpha.kubernetes.io/preferAvoidPods",
         problem: |_| Some("the scheduler does not read this annotation: use a taint".into()),
+        is_own: true,
     }],
     validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
     subresources: &[SubresourceStrategy {

@@ -32,6 +32,7 @@ pub const STRATEGY: Strategy = Strategy {
             let problem = "nodes do not read this annotation: use spec.mountOptions";
             (!options.is_empty()).then(|| problem.to_owned())
         },
+        is_own: true,
     }],
     validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
     internal_fields: &[

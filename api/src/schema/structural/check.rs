@@ -3,7 +3,7 @@
 use super::all_of::{NO_FIELD, check_subschemas};
 use super::format;
 use super::node::{AdditionalProperties, Constraints, SchemaNode, SchemaPattern, Unique};
-use crate::validation::errors::FieldErrors;
+use crate::validation::errors::{FieldErrors, MATCHES_TOO_LONG};
 use cel::limits::OBJECT_COST_MAX;
 use cel::{Budget, Effort};
 use serde_json::{Map, Value};
@@ -185,9 +185,8 @@ impl Validator<'_> {
     }
 
     fn is_match(&mut self, pattern: &SchemaPattern, text: &str) -> Result<bool, String> {
-        pattern.compiled().as_ref()?.is_match(text, &mut self.pattern_budget).map_err(|_| {
-            "the object's strings need too many steps; shorten them, or simplify the pattern".into()
-        })
+        let matched = pattern.compiled().as_ref()?.is_match(text, &mut self.pattern_budget);
+        matched.map_err(|_| MATCHES_TOO_LONG.into())
     }
 }
 

@@ -1,7 +1,7 @@
 //! Parses a structural schema from JSON into a tree of nodes.
 pub mod rule;
 
-use crate::validation::errors::FieldErrors;
+use crate::validation::errors::{FieldErrors, PATTERNS_TOO_LARGE};
 use cel::limits::SCHEMA_PATTERNS_COST_MAX;
 use cel::pattern::Pattern;
 use cel::{Budget, Effort};
@@ -113,7 +113,7 @@ impl SchemaPatterns {
         for source in self.sources.get().into_iter().flatten() {
             let pattern = Pattern::new(source, &mut budget).map_err(|error| {
                 if error.is_cost() {
-                    return "the schema's patterns are too large; simplify some of them".into();
+                    return PATTERNS_TOO_LARGE.into();
                 }
                 error.to_string()
             });

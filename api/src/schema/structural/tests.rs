@@ -149,7 +149,12 @@ fn patterns_are_not_matched_on_a_thread_that_serves_other_requests() {
     });
     let kind = &crate::kinds::custom::from_crd(&definition)[0];
     let new = json!({"metadata": {"name": "t"}, "s": "b"});
-    let change = crate::validation::Change { old: None, new: &new, subresource: "" };
+    let change = crate::validation::Change {
+        rules: Default::default(),
+        old: None,
+        new: &new,
+        subresource: "",
+    };
 
     let inline = cel::Effort::inline();
     assert!(crate::validation::check(kind, change, &inline).is_ok() && inline.is_exhausted());

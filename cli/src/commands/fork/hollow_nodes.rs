@@ -29,8 +29,9 @@ async fn start_agent(member: &RunningMember, view: &View, node: &Object) -> Resu
     let pods: Vec<_> = pods.map(|pod| pod.value()).collect();
     let node = node.value();
     let members = vec![member.link().to_string()];
+    let run_time = node::hollow::RunTime::default();
     let agent =
-        node::hollow::agent(Node::new(&node), &pods, members, Arc::new(endpoint), None).await;
-    rt::spawn("hollow node", agent.run());
+        node::hollow::agent(Node::new(&node), &pods, run_time, members, Arc::new(endpoint), None);
+    rt::spawn("hollow node", agent.await.run());
     Ok(())
 }

@@ -3,8 +3,9 @@
 use super::cluster::RunningCluster;
 use super::ignore::{IgnoreRule, is_result, is_result_field, plural};
 use api::format::base64;
+use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
 use api::typed::AnyObject;
-use api::typed::core_v1::{Namespace, Pod, Secret, Service};
+use api::typed::core_v1::{Namespace, Node, Pod, Secret, Service};
 use model::object::key::Key;
 use model::object::{Object, Uid};
 use model::revision::{Millis, Revision};
@@ -32,6 +33,8 @@ pub(super) struct Expectation {
     rules: Vec<IgnoreRule>,
     /// The keys that most runs have. All other names count as generated.
     fixed: BTreeSet<Key>,
+    /// The names in those keys.
+    fixed_names: BTreeSet<String>,
     /// The values of most runs.
     fields: Fields,
     /// The fields without such a value, which are not compared.
@@ -47,7 +50,7 @@ pub(super) struct Difference {
 }
 
 impl EndState {
-    /// Returns the results that were made after the cluster's own objects, as clients see them.
+    /// Returns the objects that are compared, as clients see them.
     pub(super) fn of(running: &RunningCluster) -> Self {
         let view = running.cluster.member.view();
         let results = view.all().filter(|object| is_compared(running, object));
@@ -88,9 +91,16 @@ impl EndState {
     }
 }
 
-/// Whether the object is a result, and the cluster has not started with it.
+/// Whether the object is a result, and none of Rutter's own. Those of `--from` count like those of
+/// `--setup`, apart from the Nodes, which their agents write, and the definitions, which are large.
 pub(super) fn is_compared(running: &RunningCluster, object: &Object) -> bool {
-    running.initial.get_key(&object.key).is_none() && is_result(object)
+    let key = &object.key;
+    let is_copied = || {
+        let origin = running.origin.as_ref();
+        origin.is_some_and(|origin| origin.view.get_key(key).is_some())
+            && !matches!(&*key.resource, Node::RESOURCE | DEFINITIONS)
+    };
+    (running.initial.get_key(key).is_none() || is_copied()) && is_result(object)
 }
 
 impl Expectation {
@@ -102,8 +112,9 @@ impl Expectation {
             *keys.entry(&object.key).or_default() += usize::from(is_named);
         }
         keys.retain(|_, count| is_majority(*count));
+        let fixed_names = keys.keys().map(|key| key.name.to_string()).collect();
         let fixed = keys.into_keys().cloned().collect();
-        let mut expectation = Self { rules: rules.to_vec(), fixed, ..Self::default() };
+        let mut expectation = Self { rules: rules.to_vec(), fixed, fixed_names, ..Self::default() };
 
         let all: Vec<Fields> = runs.iter().map(|run| expectation.fields_of(run)).collect();
         for place in all.iter().flat_map(Fields::keys) {
@@ -157,7 +168,7 @@ impl Expectation {
         };
         match object.facet.owners.first() {
             _ if self.fixed.contains(key) => format!("{plural}/{}{place}", key.name),
-            Some(owner) if self.fixed.iter().any(|fixed| *fixed.name == *owner.name) => {
+            Some(owner) if self.fixed_names.contains(&*owner.name) => {
                 format!("{plural} of {}{place}", owner.name)
             }
             _ => format!("other {plural}{place}"),
@@ -165,7 +176,7 @@ impl Expectation {
     }
 
     fn fields_of(&self, state: &EndState) -> Fields {
-        let is_fixed = |name: &&str| self.fixed.iter().any(|fixed| *fixed.name == **name);
+        let is_fixed = |name: &&str| self.fixed_names.contains(*name);
         let names = state.0.iter().map(|object| &*object.key.name);
         let addresses = state.addresses();
         let mut generated: BTreeSet<&str> = names.filter(|name| !is_fixed(name)).collect();

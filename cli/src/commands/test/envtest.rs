@@ -130,7 +130,7 @@ async fn serve(flags: &ServerFlags<'_>, stop: impl Future<Output = ()>) -> Resul
         controllers,
         disabled_plugins: disabled.map(Into::into).collect(),
         network: NetworkChoice { services, ..NetworkChoice::default() },
-        serves_nodes: false,
+        ..TestConfig::default()
     };
     let starting = TestCluster::start(config)
         .map(|started| started.map_err(|error| Failure::new(error, "correct the server's flags")));

@@ -35,7 +35,7 @@ pub(super) struct Symptom {
     /// Equal in two runs that are wrong in the same way.
     #[serde(skip)]
     pub(super) place: String,
-    text: String,
+    pub(super) text: String,
     writes: Vec<String>,
 }
 
@@ -54,7 +54,8 @@ impl Symptom {
         let Difference { place: (group, path), found, expected } = difference;
         let mut text = match (found.len(), expected.len()) {
             _ if path != COUNT => {
-                format!("{group}  {path}: {} instead of {}", shown(found), shown(expected))
+                let [found, expected] = shown(found, expected);
+                format!("{group}  {path}: {found} instead of {expected}")
             }
             (0, 1) if group.contains('/') => format!("{group} is missing"),
             (found, expected) => format!("{group}: {found} instead of {expected}"),
@@ -73,7 +74,7 @@ impl Symptom {
                 )
             };
             let [old, new] = [event.before.as_ref(), Some(&event.object)].map(value);
-            (old != new).then(|| line(change, &format!("{} -> {}", shown(&old), shown(&new))))
+            (old != new).then(|| line(change, &shown(&old, &new).join(" -> ")))
         };
         let own =
             changes.iter().rev().filter(|change| expectation.group(&change.event.object) == *group);
@@ -132,8 +133,9 @@ pub(super) async fn around_fault(trial: &Trial) -> Result<Vec<String>, Failure> 
     let (before, after) =
         writes.split_at(writes.partition_point(|change| Some(change.event.revision) <= injected));
     let before = before[before.len().saturating_sub(WRITES_MAX / 2)..].iter().map(summary);
+    let rest = (after.len() > WRITES_MAX).then(|| format!("and {} more", after.len() - WRITES_MAX));
     let after = after.iter().take(WRITES_MAX).map(summary);
-    Ok(before.chain(["the fault begins".into()]).chain(after).collect())
+    Ok(before.chain(["the fault begins".into()]).chain(after).chain(rest).collect())
 }
 
 /// This process's command line, for one fault.
@@ -170,7 +172,7 @@ impl FaultFinding {
         lines.extend(self.around_fault.iter().map(indented));
         lines.push(format!(
             "  See all: {}",
-            shell::Command::new("rutter log -A --dir").path(&self.log)
+            shell::Command::new("rutter log -A --all --dir").path(&self.log)
         ));
         let text: String = lines.iter().map(|line| escape(line) + "\n").collect();
         format!("{text}  Repeat it: {}\n\n", self.repeat)
@@ -193,11 +195,32 @@ fn line(change: &RecordedChange, what: &str) -> String {
     format!("{}  {author}  {what}", change.event.revision)
 }
 
-fn shown(values: &[String]) -> String {
-    let text = values.join(", ");
-    match text.char_indices().nth(VALUE_CHARS_MAX) {
-        _ if values.is_empty() => "nothing".into(),
-        Some((end, _)) => format!("{}...", &text[..end]),
-        None => text,
+/// Returns two values as short texts. Long ones begin shortly before their first difference.
+fn shown(one: &[String], other: &[String]) -> [String; 2] {
+    let texts = [one, other].map(|values| values.join(", "));
+    let common = texts[0].chars().zip(texts[1].chars()).take_while(|(one, other)| one == other);
+    let skipped = match common.count() {
+        count if count < VALUE_CHARS_MAX * 3 / 4 => 0,
+        count => count - VALUE_CHARS_MAX / 3,
+    };
+    [(one, &texts[0]), (other, &texts[1])].map(|(values, text)| {
+        if values.is_empty() {
+            return "nothing".into();
+        }
+        let part: String = text.chars().skip(skipped).take(VALUE_CHARS_MAX).collect();
+        let start = if skipped > 0 { "..." } else { "" };
+        let end = if text.chars().count() > skipped + VALUE_CHARS_MAX { "..." } else { "" };
+        format!("{start}{part}{end}")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn two_long_values_are_shown_where_they_differ() {
+        let long = |middle: &str| [format!("{0}{middle}{0}", "é".repeat(100))];
+        let [one, other] = super::shown(&long("one"), &long("other"));
+        assert!(one.contains("éone") && other.contains("éother"), "{one} {other}");
+        assert_eq!(super::shown(&["a".into()], &[]), ["a", "nothing"]);
     }
 }

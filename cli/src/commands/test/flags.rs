@@ -1,21 +1,36 @@
 //! The flags of `rutter test run`.
 use super::fault::Fault;
 use super::ignore::IgnoreRule;
+use super::limits::NODES_MAX;
 use clap::builder::PossibleValuesParser;
 use clap::{ArgGroup, value_parser};
 use control::single::test_cluster::controller_names;
+use node::hollow::RunTime;
 use std::path::PathBuf;
 use std::time::Duration;
 
 #[derive(Debug, clap::Args)]
 #[command(group(ArgGroup::new("injection").multiple(true).requires("controller")))]
 pub(crate) struct RunFlags {
-    /// Number of nodes.
-    #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(0..=250))]
-    pub(super) nodes: u8,
-    /// Number of zones over which the nodes are spread.
-    #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..))]
-    pub(super) zones: u8,
+    /// Start with the last objects of this log: one of --save, a recording or its export.
+    #[arg(long, value_name = "PATH")]
+    pub(super) from: Option<PathBuf>,
+    /// If the command succeeds, save the cluster in this new directory, for --from.
+    #[arg(long, value_name = "DIR", conflicts_with = "controller")]
+    pub(super) save: Option<PathBuf>,
+    /// Number of new nodes. Default: those of --nodes-from, or one unless --from has nodes.
+    #[arg(long, value_parser = value_parser!(u16).range(0..=NODES_MAX))]
+    pub(super) nodes: Option<u16>,
+    /// Manifests of Nodes, whose sizes, labels, taints and devices the new nodes take in turn.
+    #[arg(long, value_name = "PATH")]
+    pub(super) nodes_from: Vec<PathBuf>,
+    /// Number of zones over which the new nodes are spread. Default: one.
+    #[arg(long, value_parser = value_parser!(u8).range(1..))]
+    pub(super) zones: Option<u8>,
+    /// How long a pod runs before it succeeds, or `forever`, unless its restart policy is Always.
+    /// Default: those of Jobs succeed at once, and others run forever.
+    #[arg(long, value_name = "DURATION", value_parser = run_time)]
+    pub(super) pods_run_for: Option<RunTime>,
     /// A file or a directory of manifests that are applied first, such as definitions.
     #[arg(long, value_name = "PATH")]
     pub(super) setup: Vec<PathBuf>,
@@ -54,6 +69,14 @@ pub(crate) struct RunFlags {
     /// The test and its arguments.
     #[arg(last = true, required = true)]
     pub(super) command: Vec<String>,
+}
+
+fn run_time(text: &str) -> Result<RunTime, &'static str> {
+    if text == "forever" {
+        return Ok(RunTime::Forever);
+    }
+    let time = model::duration::parse(text);
+    time.map(RunTime::Fixed).ok_or("expected forever, or a duration such as 0s or 2m")
 }
 
 fn duration(text: &str) -> Result<Duration, &'static str> {

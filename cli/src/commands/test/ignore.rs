@@ -94,8 +94,10 @@ pub(super) fn is_result(object: &Object) -> bool {
         Endpoints::RESOURCE | EndpointSlice::RESOURCE if &*object.key.name == "kubernetes" => false,
         // An operator may write these itself, for a Service without a selector.
         Endpoints::RESOURCE => label("endpoints.kubernetes.io/managed-by").is_none(),
-        EndpointSlice::RESOURCE => label("endpointslice.kubernetes.io/managed-by")
-            .is_none_or(|manager| !manager.ends_with("-controller.k8s.io")),
+        EndpointSlice::RESOURCE => {
+            let manager = label("endpointslice.kubernetes.io/managed-by").unwrap_or_default();
+            !manager.ends_with("-controller.k8s.io") && !manager.ends_with(".rutter.dev")
+        }
         // No client sees Rutter's own records.
         resource => !resource.ends_with(".rutter.dev"),
     }

@@ -1,6 +1,8 @@
 //! The counts and waits of `rutter test`.
 use std::time::Duration;
 
+/// The nodes of one cluster. They all run in this process.
+pub(super) const NODES_MAX: i64 = 1_000;
 /// How often a condition is checked.
 pub(super) const POLL: Duration = Duration::from_millis(100);
 /// How long nodes may take to become ready, and a controller to open its first watch.

@@ -1,4 +1,5 @@
 //! `rutter test run --faults`: learns how a test ends without faults, and then tries each fault.
+use super::cluster::Preparation;
 use super::end_state::{Expectation, Place};
 use super::fault::{self, Fault};
 use super::findings::{self, FaultFinding, Symptom};
@@ -23,6 +24,7 @@ use tokio::sync::Semaphore;
 
 struct Search<'a> {
     flags: &'a RunFlags,
+    preparation: Preparation,
     /// Limit the runs, and those whose controller is starting.
     runs: Semaphore,
     starts: Semaphore,
@@ -40,6 +42,8 @@ struct SearchReport {
     findings: Vec<FaultFinding>,
     /// The faults after which only some runs have ended differently.
     unconfirmed: Vec<String>,
+    /// For each of these, the first difference of its first run.
+    unconfirmed_differences: Vec<String>,
     /// The faults whose request did not come.
     not_reached: Vec<String>,
     /// The fields that differ without faults: in each run, and in some.
@@ -62,17 +66,26 @@ pub(super) async fn run(flags: &RunFlags, output: Output) -> Result<(), Failure>
         };
         let random = match report.not_compared.len() {
             0 => String::new(),
-            count => format!(
-                "Fields that differ in each run, and were not compared: {count}
-"
-            ),
+            count => format!("Fields that differ in each run, and were not compared: {count}\n"),
         };
         let written = Vec::from_iter(report.uncompared_writes.iter().map(|name| escape(name)));
+        let mut unconfirmed = list("Ended differently in only some runs", &report.unconfirmed);
+        for (fault, difference) in report.unconfirmed.iter().zip(&report.unconfirmed_differences) {
+            unconfirmed += &format!("  {fault}: {}\n", escape(difference));
+        }
+        let mut patience = String::new();
+        if !report.findings.is_empty() {
+            patience = format!(
+                "The operator had {} s after each run. If it retries later, raise --settle.\n",
+                flags.settle.as_secs()
+            );
+        }
         random
             + &list("Written by the controller, but not compared", &written)
             + &list("Not compared because of --ignore", &report.ignored)
-            + &list("Ended differently in only some runs", &report.unconfirmed)
+            + &unconfirmed
             + &list("The controller did not make the request of", &report.not_reached)
+            + &patience
             + &format!("Faults tried: {}. Findings: {}.\n", report.tried, report.findings.len())
     });
     if report.not_reached.len() == report.tried {
@@ -91,6 +104,7 @@ pub(super) async fn run(flags: &RunFlags, output: Output) -> Result<(), Failure>
 async fn search(flags: &RunFlags, output: Output) -> Result<SearchReport, Failure> {
     let mut search = Search {
         flags,
+        preparation: Preparation::read(flags, output).await?,
         runs: Semaphore::new(flags.parallel.into()),
         starts: Semaphore::new(std::thread::available_parallelism().map_or(1, Into::into)),
         expectation: Expectation::default(),
@@ -136,6 +150,7 @@ impl Search<'_> {
         let _turn = self.runs.acquire().await;
         Box::pin(Trial::run(
             self.flags,
+            &self.preparation,
             &self.starts,
             fault.map(|fault| (fault, &self.expectation)),
         ))
@@ -203,17 +218,23 @@ impl Search<'_> {
             self.report.borrow_mut().not_reached.push(fault.to_string());
             return Ok(None);
         }
+        let uncompared = findings::uncompared_writes(&first).await?;
+        self.report.borrow_mut().uncompared_writes.extend(uncompared);
         let mut symptoms = self.symptoms(&first).await?;
         if symptoms.is_empty() {
             return Ok(None);
         }
 
+        let difference = symptoms[0].text.clone();
+        eprintln!("{} has ended differently. Repeating it.", escape(&fault.to_string()));
         for again in try_join_all((1..REPEATS).map(|_| self.trial(Some(fault)))).await? {
             let repeated = self.symptoms(&again).await?;
             symptoms.retain(|symptom| repeated.iter().any(|other| other.place == symptom.place));
         }
         if symptoms.is_empty() {
-            self.report.borrow_mut().unconfirmed.push(fault.to_string());
+            let mut report = self.report.borrow_mut();
+            report.unconfirmed.push(fault.to_string());
+            report.unconfirmed_differences.push(difference);
             return Ok(None);
         }
         Ok(Some(FaultFinding {

@@ -1,5 +1,5 @@
 //! One run of a controller and a test's command, in a cluster of its own.
-use super::cluster::{RunningCluster, keep_log, not_started};
+use super::cluster::{Preparation, RunningCluster, keep_log, not_started};
 use super::end_state::{EndState, Expectation};
 use super::fault::Fault;
 use super::flags::RunFlags;
@@ -52,12 +52,13 @@ impl Trial {
     /// Returns when the controller has ended. `starts` limits the controllers that start at once.
     pub(super) async fn run(
         flags: &RunFlags,
+        preparation: &Preparation,
         starts: &Semaphore,
         fault: Option<(&Fault, &Expectation)>,
     ) -> Result<Self, Failure> {
         let turn = starts.acquire().await;
         let (fault, expectation) = fault.unzip();
-        let running = RunningCluster::start(flags).await?;
+        let running = RunningCluster::start(flags, preparation).await?;
         let (proxy, kubeconfig) = FaultProxy::start(&running, fault.cloned()).await?;
         let trial =
             Self { running, proxy, output: TemporaryFile::new("")?, end: TrialEnd::default() };

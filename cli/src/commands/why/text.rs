@@ -8,9 +8,15 @@ use debugger::why::answer::{
     Weight,
 };
 use model::revision::Millis;
+use std::path::Path;
 
-/// `remark` follows the first line.
-pub(super) fn of(answer: &Explanation, remark: &str) -> String {
+/// `remark` follows the first line. `recording` and `at` are those of the question.
+pub(super) fn of(
+    answer: &Explanation,
+    remark: &str,
+    recording: Option<&Path>,
+    at: Option<&str>,
+) -> String {
     let mut sections = vec![headline(answer) + remark, state(answer)];
     sections.extend(answer.scheduling.iter().flat_map(scheduling::sections));
     sections.push(suspects(answer));
@@ -37,7 +43,8 @@ pub(super) fn of(answer: &Explanation, remark: &str) -> String {
     sections.extend(
         answer.repair.iter().filter(|repair| !is_repeated(repair)).map(|repair| step("", repair)),
     );
-    sections.push(titled("Also unhealthy:", answer.others.iter().map(other_finding)));
+    let others = answer.others.iter().map(|finding| other_finding(finding, recording, at));
+    sections.push(titled("Also unhealthy:", others));
     sections.retain(|section| !section.is_empty());
     sections.join("\n")
 }
@@ -151,9 +158,16 @@ fn step(indent: &str, step: &Repair) -> String {
     text
 }
 
-fn other_finding(finding: &Finding) -> String {
+fn other_finding(finding: &Finding, recording: Option<&Path>, at: Option<&str>) -> String {
     let namespace = finding.namespace.as_deref().unwrap_or_default();
-    let why = Command::new("rutter why").namespace(namespace).word(&finding.object);
+    let mut why = Command::new("rutter why").namespace(namespace).word(&finding.object);
+    if let Some(at) = at {
+        // An age needs no sign here, and a word must not look like a flag.
+        why = why.flags(&["--at"]).word(at.trim_start_matches('-'));
+    }
+    if let Some(dir) = recording {
+        why = why.flags(&["--dir"]).path(dir);
+    }
     line("  ", &finding.text) + &line("    ", &why.to_string())
 }
 

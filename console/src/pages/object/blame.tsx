@@ -7,7 +7,7 @@ import { useMemo, useState, type ReactNode } from "react";
 import { useHistory, type Blame, type Origin } from "../../api/history";
 import { objectName } from "../../api/objects";
 import { masked, toYaml } from "../../editor/yaml";
-import { commandLine, flag } from "../../model/shell";
+import { asOf, commandLine, flag } from "../../model/shell";
 import { programOf } from "../../model/operations";
 import { useScope } from "../../model/scope";
 import { useMayTravel } from "../../model/travel";
@@ -43,7 +43,7 @@ export default function Yaml({ reference, object }: Subject) {
   }, [isPlain, data, object, withStatus]);
   const blocks = useMemo(() => blame && toBlocks(blame), [blame]);
   const command = isPlain
-    ? commandLine("kubectl get", namespace, name, flag("-o"), "yaml")
+    ? asOf(at, commandLine("kubectl get", namespace, name, flag("-o"), "yaml"))
     : commandLine(
         "rutter blame",
         namespace,

@@ -65,7 +65,7 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
                 command("kubectl delete", &key.namespace, &inquiry.name(&pod.key), &[])
             };
             let mut commands: Vec<_> = awaited.iter().take(WHY_NAMES_MAX).map(delete).collect();
-            commands.push(inquiry.writing(inquiry.command("rutter restore", key)));
+            commands.push(inquiry.command("rutter restore", key).into());
             let text = "A deletion cannot be stopped. To finish it and bring the claim back".into();
             diagnosis.advice = Some(Repair { text, commands });
         }

@@ -45,6 +45,10 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
         diagnosis.advice = Some(if is_true(&value, "Ready") {
             let commands = vec![command("kubectl describe node", "", &key.name, &[])];
             Repair { text: "Free that resource on the machine. To see its pods".into(), commands }
+        } else if diagnosis.inquiry.is_recording() {
+            // Each distribution has its own name for the kubelet's service.
+            let text = format!("Start the kubelet of {} again. To see its last report", key.name);
+            Repair { text, commands: vec![command("kubectl describe node", "", &key.name, &[])] }
         } else {
             let text =
                 format!("Start the agent on the machine of {}. If systemd runs it", key.name);

@@ -36,7 +36,10 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
     let status = pod.status();
     let node = pod.spec().node_name();
 
-    if status.phase() == PodPhase::Succeeded {
+    // A kubelet reports the phase only when it has removed the pod's sandbox.
+    let is_completing = status.phase() == PodPhase::Running
+        && status.conditions().iter().any(|condition| condition.reason() == "PodCompleted");
+    if status.phase() == PodPhase::Succeeded || is_completing {
         diagnosis.state(key, "has completed");
         return Vec::new();
     }
@@ -263,7 +266,10 @@ fn report_unready(diagnosis: &mut Diagnosis<'_>, object: &Object, pod: Pod<'_>) 
         diagnosis.is_waiting = since <= container.state().running().started_at().millis();
         add_output(diagnosis, key, name, false);
     } else if status.phase() == PodPhase::Pending {
-        let warning = inquiry.newest_warning(object, &[]).unwrap_or_default();
+        // A failed probe shows that the container runs. A kubelet may report that seconds later.
+        let probes = Vec::from_iter(inquiry.warnings(object, &["Unhealthy"]));
+        let mut warnings = inquiry.warnings(object, &[]);
+        let warning = warnings.find(|warning| !probes.contains(warning)).unwrap_or_default();
         let node = pod.spec().node_name();
         let details = diagnosis.quote(&warning);
         let age = inquiry.since(object.created);

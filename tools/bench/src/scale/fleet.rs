@@ -166,7 +166,9 @@ impl Fleet {
         rt::spawn("hollow node", async move {
             let node = Node::new(&node);
             let sessions = Arc::new(endpoint);
-            node::hollow::agent(node, &[], members, sessions, Some(proxy)).await.run().await;
+            let run_time = node::hollow::RunTime::default();
+            let agent = node::hollow::agent(node, &[], run_time, members, sessions, Some(proxy));
+            agent.await.run().await;
         });
     }
 }

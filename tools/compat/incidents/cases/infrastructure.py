@@ -1,10 +1,8 @@
 """Nodes, admission or access rights break a workload that has not changed itself."""
 
-import contextlib
 import os
 import shutil
 import signal
-from pathlib import Path
 
 from catalog import incident
 from judge import judge
@@ -79,10 +77,11 @@ def policy_injects_a_limit(shop):
         "mutations": [{"patchType": "JSONPatch", "jsonPatch": {"expression": expression}}],
     }
     binding = {"policyName": "limits", "matchResources": only_namespace(shop)}
+    version = f"admissionregistration.k8s.io/{shop.cluster.mutating_policy_version}"
     with shop.guilty("mutatingadmissionpolicy"):
         shop.create(
-            manifest(ADMISSION, "MutatingAdmissionPolicy", "limits", spec=policy),
-            manifest(ADMISSION, "MutatingAdmissionPolicyBinding", "limits", spec=binding),
+            manifest(version, "MutatingAdmissionPolicy", "limits", spec=policy),
+            manifest(version, "MutatingAdmissionPolicyBinding", "limits", spec=binding),
             user="dana",
         )
     shop.replace_pod()
@@ -122,18 +121,8 @@ def node_freezes(shop):
     shop.wait_until_healthy()
 
     shop.make_noise()
-    agent = agent_process_id(shop.cluster)
+    agent = shop.cluster.agent_process_id()
     os.kill(agent, signal.SIGSTOP)
     shop.callback(os.kill, agent, signal.SIGCONT)
     fact = r"(?i)node.*(not ?ready|unreachable|lost|stopped|silent|heartbeat|not report)"
     judge(shop, "deployment/web", fact=fact)
-
-
-def agent_process_id(cluster):
-    for process in Path("/proc").glob("[0-9]*"):
-        # Another process may end while the list is read.
-        with contextlib.suppress(OSError):
-            line = (process / "cmdline").read_text()
-            if line.split("\0")[1:2] == ["node"] and cluster.directory in line:
-                return int(process.name)
-    raise AssertionError("the cluster has no process `rutter node`")

@@ -104,7 +104,8 @@ def certificate_expires(shop):
     shop.kubectl(f"create ingress warm --rule='warm.{host}/*=web:80'")
     shop.wait_until_healthy()
     address = shop.ingress_address("warm")
-    shop.run("kubectl -n kube-system rollout status deployment/rutter-ingress")
+    if not shop.cluster.is_recorded:
+        shop.run("kubectl -n kube-system rollout status deployment/rutter-ingress")
 
     write_certificate(shop, host, seconds=75)
     shop.kubectl("create secret tls shop-tls --cert=certificate --key=key")

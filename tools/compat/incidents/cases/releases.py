@@ -1,5 +1,7 @@
 """A change of the workload or of its configuration breaks it."""
 
+import base64
+
 from catalog import incident
 from judge import judge
 from manifests import (
@@ -125,5 +127,7 @@ def wrong_database_port(shop):
     with shop.guilty("secret/connection"):
         patch = {"stringData": {"DATABASE": f"{shop.host_address()}:5433"}}
         shop.patch("secret/connection", patch, "dana")
+    encoded = base64.b64encode(database.address.encode()).decode()
+    shop.editor = f"sed -i 's|DATABASE: .*|DATABASE: {encoded}|'"
     shop.kubectl("rollout restart deployment/web", "ana")
     judge(shop, "deployment/web")

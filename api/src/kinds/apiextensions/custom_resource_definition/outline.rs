@@ -47,6 +47,11 @@ pub fn served_versions(definition: &Object) -> Vec<String> {
     served.filter_map(|version| version["name"].as_str().map(str::to_owned)).collect()
 }
 
+/// Lets a decoded definition convert its objects by changing only their `apiVersion`.
+pub fn remove_conversion_webhook(definition: &mut Value) {
+    crate::unstructured::set(definition, &["spec", "conversion"], json!({"strategy": "None"}));
+}
+
 /// Returns `status.acceptedNames`.
 #[must_use]
 pub fn accepted_names(definition: &Object) -> Value {

@@ -13,8 +13,9 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// Internal storage resources, whose names no CRD may use.
-const RESERVED: [&str; 5] = [
+const RESERVED: [&str; 6] = [
     model::cluster::RESOURCE,
+    "containerlogs.rutter.dev",
     "memories.rutter.dev",
     "bindreviews.rutter.dev",
     "ingresshosts.rutter.dev",

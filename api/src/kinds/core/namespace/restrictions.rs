@@ -12,8 +12,16 @@ pub(crate) const NODE_SELECTOR: &str = "scheduler.alpha.kubernetes.io/node-selec
 pub(crate) const ALLOWED_TOLERATIONS: &str = "scheduler.alpha.kubernetes.io/tolerationsWhitelist";
 
 pub(super) const RULES: &[AnnotationRule] = &[
-    AnnotationRule { name: NODE_SELECTOR, problem: |value| parse_node_selector(value).err() },
-    AnnotationRule { name: ALLOWED_TOLERATIONS, problem: |value| parse_tolerations(value).err() },
+    AnnotationRule {
+        name: NODE_SELECTOR,
+        problem: |value| parse_node_selector(value).err(),
+        is_own: true,
+    },
+    AnnotationRule {
+        name: ALLOWED_TOLERATIONS,
+        problem: |value| parse_tolerations(value).err(),
+        is_own: true,
+    },
 ];
 
 /// Parses the value of [`NODE_SELECTOR`]. An empty text has no labels.

@@ -279,7 +279,9 @@ pub(crate) fn validate_create(pod: &Value, errors: &mut FieldErrors) {
             (path(PREFERRED, index) + ".podAffinityTerm", &term["podAffinityTerm"])
         }));
     }
-    if let Some((path, _)) = rules.get(POD_TOPOLOGY_RULES_MAX) {
+    if let Some((path, _)) = rules.get(POD_TOPOLOGY_RULES_MAX)
+        && errors.has_own_rules()
+    {
         let detail = format!(
             "a pod may have at most {POD_TOPOLOGY_RULES_MAX} pod affinity terms and spread \
              constraints"

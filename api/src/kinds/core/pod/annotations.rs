@@ -19,14 +19,15 @@ const POD_SECCOMP: &str = "seccomp.security.alpha.kubernetes.io/pod";
 const CONTAINER_SECCOMP: &str = "container.seccomp.security.alpha.kubernetes.io/";
 
 pub(super) const RULES: &[AnnotationRule] = &[
-    AnnotationRule { name: POD_SECCOMP, problem: seccomp_problem },
-    AnnotationRule { name: CONTAINER_SECCOMP, problem: seccomp_problem },
+    AnnotationRule { name: POD_SECCOMP, problem: seccomp_problem, is_own: false },
+    AnnotationRule { name: CONTAINER_SECCOMP, problem: seccomp_problem, is_own: false },
     AnnotationRule {
         name: "experimental.windows.kubernetes.io/isolation-type",
         problem: |value| {
             let problem = "nodes have no Hyper-V isolation: use a RuntimeClass such as gVisor's";
             (value == "hyperv").then(|| problem.to_owned())
         },
+        is_own: true,
     },
 ];
 
@@ -106,7 +107,7 @@ pub(super) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors
     let has_node = !is_missing(&old["spec"], "nodeName");
     for (name, value) in entries(&new["metadata"], "annotations") {
         let was_read = is_seccomp(name) || has_node && BANDWIDTH.contains(&name);
-        if was_read && before[name] != *value {
+        if was_read && before[name] != *value && errors.has_own_rules() {
             let detail = "would have no effect on this pod: create a new pod with the annotation";
             errors.forbidden(field(name), detail);
         }
@@ -126,7 +127,7 @@ fn seccomp_of<'a>(pod: &'a Value, container: &'a Value) -> (String, &'a Value) {
 fn require_profile(pod: &Value, name: &str, profile: &Value, errors: &mut FieldErrors) {
     let annotation = text(&pod["metadata"]["annotations"], name);
     let Some(wanted) = seccomp_profile(annotation) else { return };
-    if annotation != "unconfined" && *profile != wanted {
+    if annotation != "unconfined" && *profile != wanted && errors.has_own_rules() {
         let detail = "would have no effect: give the field seccompProfile the same profile";
         errors.forbidden(format!("metadata.annotations[{name}]"), detail);
     }

@@ -329,7 +329,7 @@ fn validate_ports(container: &Value, path: &str, errors: &mut FieldErrors) {
             errors.required(format!("{path}.containerPort"), "");
         }
         let ip = text(port, "hostIP");
-        if !ip.is_empty() {
+        if !ip.is_empty() && errors.has_own_rules() {
             ip::validate_legacy(ip, &format!("{path}.hostIP"), errors);
         }
         for field in ["containerPort", "hostPort"] {

@@ -68,6 +68,11 @@ fn validate_profiles(context: &Value, path: &str, errors: &mut FieldErrors) {
                 child_path(&path, "type"),
                 &format!("type is required when {field_name} is set"),
             ),
+            // Kubernetes requires only that the field is present.
+            "Localhost"
+                if field_name == "seccompProfile"
+                    && profile["localhostProfile"] == ""
+                    && !errors.has_own_rules() => {}
             "Localhost" if file.is_empty() => {
                 errors.required(field, &format!("must be set when {what} type is Localhost"));
             }

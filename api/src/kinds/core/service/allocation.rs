@@ -59,6 +59,12 @@ pub(super) fn allocate(
     Ok(added.map(allocation).collect())
 }
 
+/// Whether the allocation has refused this only because of the cluster's ranges and families.
+#[must_use]
+pub fn depends_on_addresses(cause: &Cause) -> bool {
+    cause.field.starts_with(ADDRESS_FIELD) || cause.field.starts_with("spec.ipFamil")
+}
+
 /// The keys that record the Service's address and node ports, each with its field.
 pub(super) fn allocated(service: &Value) -> BTreeMap<Key, String> {
     let spec = &service["spec"];

@@ -49,6 +49,7 @@ pub(super) const RULES: &[AnnotationRule] = &[AnnotationRule {
         let is_valid = split_ranges(value).all(|range| ip::parse_cidr(range).is_some());
         (!is_valid).then(|| problem.to_owned())
     },
+    is_own: false,
 }];
 
 /// Returns the ranges of the clients that may use the load balancer, in CIDR notation. An empty
@@ -79,6 +80,10 @@ pub fn unapplied(service: Service<'_>) -> Option<&'static str> {
 /// same and have none either. `old` is null for a new Service.
 pub(super) fn validate_source_ranges(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let Some((ranges, reason)) = ignored_ranges(new) else { return };
+    // Kubernetes lets the field of a load balancer override the annotation.
+    if new["spec"]["type"] == "LoadBalancer" && !errors.has_own_rules() {
+        return;
+    }
     if ignored_ranges(old).is_none_or(|(old_ranges, _)| old_ranges != ranges) {
         errors.forbidden(format!("metadata.annotations[{SOURCE_RANGES}]"), reason);
     }

@@ -5,7 +5,7 @@ use crate::schema::structural::check::ERRORS_MAX;
 use crate::schema::structural::node::rule::{Expression, ValidationRule};
 use crate::schema::structural::node::{self, AdditionalProperties, SchemaNode, Unique};
 use crate::status::CauseReason;
-use crate::validation::errors::FieldErrors;
+use crate::validation::errors::{FieldErrors, RULES_TOO_LARGE};
 use cel::limits::{COMPILE_COST_MAX, EXPRESSION_COST_MAX, RULE_ESTIMATE_MAX, SCHEMA_ESTIMATE_MAX};
 use cel::{Checked, Declarations, Declared, Effort, Program, Type};
 use serde_json::{Value, json};
@@ -142,9 +142,7 @@ impl<'l> RuleLinter<'l> {
             }
         }
         if self.compile_cost > COMPILE_COST_MAX {
-            let detail = "the rules of this definition are too large to compile: shorten them or \
-                their regular expressions";
-            self.errors.forbidden(&at, detail);
+            self.errors.forbidden(&at, RULES_TOO_LARGE);
         }
 
         match (

@@ -21,7 +21,7 @@ use debugger::describe::short_name;
 use debugger::undo::messages::{Topic, TransactionStatus};
 use debugger::undo::plan::{Step, too_large};
 use debugger::undo::{conflicts_of_apply, needs_token};
-use hyper::header::{CONTENT_TYPE, HeaderValue, USER_AGENT, WARNING};
+use hyper::header::{CONTENT_TYPE, HeaderValue, USER_AGENT};
 use hyper::{HeaderMap, Method};
 use model::object::key::Key;
 use serde_json::Value;
@@ -234,7 +234,7 @@ impl<'a> Staging<'a> {
             return Ok(());
         }
 
-        let warnings = warnings(&response).chain(request.origin.admission.take_warnings());
+        let warnings = response.warnings().chain(request.origin.admission.take_warnings());
         for warning in warnings.filter(|_| !is_withheld) {
             status.remark(Topic::Note, format!("{name}: {warning}"));
         }
@@ -377,15 +377,6 @@ fn withheld(error: &Status) -> Status {
         error.code, error.reason
     );
     Status::new(error.code, error.reason, message)
-}
-
-/// The texts of the response's `Warning` headers, whose quoting is that of JSON.
-fn warnings(response: &Response) -> impl Iterator<Item = String> {
-    let headers = response.headers.get_all(WARNING).iter();
-    // This server has written the headers, and a lost warning changes no result.
-    headers.filter_map(|header| {
-        serde_json::from_slice(header.as_bytes().strip_prefix(b"299 - ")?).ok()
-    })
 }
 
 fn path(target: &RequestInfo) -> String {

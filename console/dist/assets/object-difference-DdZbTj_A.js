@@ -1,2 +1,0 @@
-import{Gi as e,Ni as t,Rt as o,ai as r,mt as i,ua as a}from"./index-DMCwTNRb.js";import{n}from"./editor-CDpXbQkx.js";var s=a();function c(a){let{object:c,since:l,until:u,action:d,withStatus:f}=a,p=async e=>{let t={namespace:c.namespace,object:i(c),all:f},{items:o}=await r(`blames`,{...t,until:e});return o.flatMap(({lines:e})=>e.map(({text:e})=>e)).join(`
-`)},{data:m,error:h}=e({queryKey:[t(u),`texts`,a],queryFn:()=>Promise.all([d===`Created`?``:p(l),d===`Deleted`?``:p(u)])});return m?s.jsx(n,{before:m[0],after:m[1]}):s.jsx(o,{error:h})}export{c as default};

@@ -1,0 +1,1 @@
+"""The incidents, by their kind of cause."""
