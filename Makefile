@@ -29,7 +29,8 @@ build:
 release:
 	@tools/scripts/install build
 	@echo "building rutter with full optimisation (docs/internals/building.md has the time)"
-	@cargo build --locked --release -p rutter-cli
+	@cargo build --locked --release -p rutter-cli -p rutter-node-linux --bin rutter --bin rutter-shim
+	@tools/scripts/embed-shim $(TARGET)/release
 
 up:            ## build, then run three members and a node on this machine until Ctrl-C
 	@tools/scripts/install node
@@ -75,7 +76,9 @@ docs: $(if $(RUTTER),,build) ## build the documents as a searchable site, with a
 bench:         ## run the benchmarks and write their page; select with SECTIONS="dns parts"
 	@tools/scripts/install build
 	@tools/scripts/install bench
-	@cargo build --locked --release -p rutter-cli -p rutter-bench
+	@cargo build --locked --release -p rutter-cli -p rutter-node-linux -p rutter-bench \
+	  --bin rutter --bin rutter-shim --bin rutter-bench
+	@tools/scripts/embed-shim $(TARGET)/release
 	@tools/scripts/bench $(SECTIONS)
 
 simulate:      ## simulate SEEDS=10 clusters from FROM=1; options: SCENARIO=name NODES=3 RELEASE=1

@@ -1,4 +1,4 @@
-//! The program's allocator, and its settings for a member.
+//! The program's allocator, and its settings for a member and for an agent.
 use libmimalloc_sys::{mi_malloc, mi_option_set_default, mi_option_t};
 use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout};
@@ -48,6 +48,17 @@ const PURGE_DELAY: mi_option_t = 15;
 pub(crate) unsafe fn delay_purges() {
     // SAFETY: the caller is the only thread.
     unsafe { mi_option_set_default(PURGE_DELAY, 1_000) };
+}
+
+/// Returns freed memory to the kernel at once, unless `MIMALLOC_PURGE_DELAY` is set. After any
+/// delay, a thread returns its memory only when it allocates or frees much again. So an idle agent
+/// would keep what its last burst of work has needed.
+///
+/// # Safety
+/// No other thread may run.
+pub(crate) unsafe fn purge_at_once() {
+    // SAFETY: the caller is the only thread.
+    unsafe { mi_option_set_default(PURGE_DELAY, 0) };
 }
 
 /// Makes glibc, which allocates for RocksDB, return large blocks to the kernel. By default it

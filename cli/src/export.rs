@@ -113,6 +113,10 @@ fn read_entries(
             Some(name) if *has_begun => {
                 let mut bytes = Vec::new();
                 entry.read_to_end(&mut bytes).map_err(Flaw::Damaged)?;
+                // Such a file could be far larger than the limit for the unpacked export.
+                if store::disk::compressed_file::is_compressed(&bytes) {
+                    return Err(Flaw::Foreign);
+                }
                 files.insert(name.to_owned(), bytes);
             }
             None if path == RECORDING_FILE => *has_begun = true,

@@ -171,7 +171,7 @@ pub fn main() -> ExitCode {
     // These internal commands run without the tokio runtime: the shim forks, the DNS server starts
     // its own, and the others need none.
     let code = match arguments.first().map(String::as_str) {
-        Some("pod-shim") => Some(node_linux::shim::main(&arguments[1..])),
+        Some(node_linux::shim::COMMAND) => Some(node_linux::shim::main(&arguments[1..])),
         Some("pod-pause") => node_linux::shim::reap_forever(),
         Some("node-dns") => Some(node_linux::dns::server::main(&arguments[1..])),
         Some("hello") => Some(node_linux::hello_server::main(arguments.get(1).map(String::as_str))),
@@ -205,6 +205,10 @@ pub fn main() -> ExitCode {
         unsafe { allocator::delay_purges() };
         // SAFETY: no other thread has started yet.
         unsafe { allocator::return_large_blocks() };
+    }
+    if matches!(cli.command, Command::Node(_)) {
+        // SAFETY: no other thread has started yet.
+        unsafe { allocator::purge_at_once() };
     }
     log_format::choose(cli.log_format);
     // A server's standard output ends up in the same log.

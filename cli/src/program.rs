@@ -33,18 +33,21 @@ pub fn run(
     raise_open_file_limit();
     // The blocking threads get this stack too.
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let runtime =
-        match builder.enable_all().thread_stack_size(api::expressions::STACK_BYTES).build() {
-            Ok(runtime) => runtime,
-            Err(error) => {
-                Failure::new(
-                    format!("cannot start the async runtime: {error}"),
-                    "check the limits on threads and open files",
-                )
-                .print(name, output);
-                return ExitCode::FAILURE;
-            }
-        };
+    builder.enable_all().thread_stack_size(api::expressions::STACK_BYTES);
+    // Idle threads get new work in turn. With tokio's default of ten seconds, those of a burst
+    // would each get some in time, and never end.
+    builder.thread_keep_alive(std::time::Duration::from_secs(1));
+    let runtime = match builder.build() {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            Failure::new(
+                format!("cannot start the async runtime: {error}"),
+                "check the limits on threads and open files",
+            )
+            .print(name, output);
+            return ExitCode::FAILURE;
+        }
+    };
     let result = runtime.block_on(command);
     shut_down(runtime);
     if let Err(failure) = &result {

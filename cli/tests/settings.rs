@@ -16,3 +16,10 @@ fn a_node_pulls_from_real_registries_with_its_own_credentials_and_certificates()
         run("registries.py", &[]);
     }
 }
+
+#[test]
+fn a_release_gives_each_pod_a_small_shim() {
+    if require(&[Need::Containers, Need::Program("python3"), Need::Program("objcopy")]) {
+        run("small_shim.py", &[]);
+    }
+}

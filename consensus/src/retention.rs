@@ -74,6 +74,10 @@ impl RetentionTask {
             if let Err(error) = maintenance.round().await {
                 tracing::warn!(%error, "maintaining the log's old files failed, will retry");
             }
+            // This comes first, so that no history is deleted that would fit when it is compressed.
+            if let Err(error) = maintenance.compress(rt::now().after(self.keep.every)).await {
+                tracing::warn!(%error, "compressing an old file of the log failed, will retry");
+            }
             if let Err(error) = self.round(bytes_max, self.since(&mut elapsed)).await {
                 tracing::warn!(%error, "log retention failed, will retry: old segments are kept");
             }
@@ -146,7 +150,7 @@ impl RetentionTask {
         let retired = rt::blocking("retire", move || {
             // A base snapshot is as large as the state, so write one only if at least as many bytes
             // are freed.
-            if bytes < history.base_bytes().map_err(io_error)? {
+            if bytes < history.base_size().map_err(io_error)?.stored_bytes {
                 return Ok(0);
             }
             delete_old_segments(

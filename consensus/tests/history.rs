@@ -2,9 +2,12 @@
 use crate::net::{Network, Setup};
 use crate::retention::{left, small, write};
 use consensus::{Health, Member};
+use model::cluster::{Cluster, Format};
+use model::command::{Command, CommandId};
 use model::revision::Revision;
 use std::time::Duration;
 use store::disk::Disk as _;
+use store::disk::compressed_file::is_compressed;
 use store::disk::memory::MemoryDisk;
 use store::view::StateHash;
 use testing::eventually_async;
@@ -174,4 +177,39 @@ async fn an_old_checkpoint_is_replaced_without_a_new_segment() {
             .await;
     }
     assert_eq!(count(&disk, "segment-"), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_compress_old_files_once_the_format_is_raised_and_repair_them() {
+    let mut setup = keeping_all();
+    setup.tuning.verify_every = Duration::from_millis(100);
+    let (members, disks) = Network::default().three_with(&[(); 3].map(|()| setup.clone())).await;
+    let made = write(&members[0], 0..200).await;
+    members[1].reached(made[199].0).await;
+    members[1].checkpoint().await.expect("it is written");
+    let disk = &disks[1];
+    let plain_files = || {
+        let files = disk.contents().into_iter().filter(|(name, _)| name.contains('.'));
+        files.filter(|(_, bytes)| !is_compressed(bytes)).count()
+    };
+    // The round of maintenance that has written the snapshot, and the next, compress nothing.
+    eventually_async("a base snapshot is written", async || count(disk, "base-") == 1).await;
+    rt::sleep(2 * setup.tuning.keep.every).await;
+    assert!(!disk.contents().values().any(|bytes| is_compressed(bytes)));
+
+    raise_format(&members[0]).await;
+    eventually_async("only the active segment is plain", async || plain_files() == 1).await;
+    assert_eq!(unreadable(&members[1], &made).await, 0);
+
+    flip_bit(disk, "segment-", 2);
+    eventually_async("the entries are fetched", async || count(disk, "fetched-") > 0).await;
+    eventually_async("they are compressed too", async || plain_files() == 1).await;
+    eventually_async("all can be read", async || members[1].damaged_entries().is_empty()).await;
+    assert_eq!(members[1].log(0, 200).expect("reads").len(), 201);
+}
+
+pub(crate) async fn raise_format(member: &Member) {
+    let writes = vec![Cluster { format: Format::MAX, ..Cluster::default() }.write(None)];
+    let command = Command { id: CommandId(u128::MAX), writes, ..Command::default() };
+    crate::net::done(&member.submit(command).await.expect("is done"));
 }

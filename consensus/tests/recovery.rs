@@ -293,3 +293,43 @@ async fn a_member_stops_before_an_older_copy_overwrites_its_committed_entries() 
     let recovered = Recovery::of_member(&disk, None).expect("reads").view();
     assert!(recovered.get("configmaps", "default", "a4").is_some());
 }
+
+#[tokio::test]
+async fn a_compressed_backup_is_recovered_verified_and_repaired() {
+    let member = alone(&Setup::default()).await;
+    let disk = MemoryDisk::default();
+    for step in 0..6 {
+        write(&member, step * 10..step * 10 + 10).await;
+        assert!(back_up(&member, &disk).expect("continues").compression_due().is_none());
+    }
+    crate::history::raise_format(&member).await;
+    let mut log = back_up(&member, &disk).expect("continues");
+    let plain_bytes = log.bytes();
+    while let Some(compress) = log.compression_due() {
+        compress().expect("it is in memory");
+    }
+    assert!(log.bytes() < plain_bytes / 2, "{} of {plain_bytes} bytes", log.bytes());
+    assert_eq!(find_backup_damage(&disk), Ok(Vec::new()));
+
+    let early = member.view_at(Revision(15)).await.expect("reads").expect("it is kept").hash();
+    let recover_early =
+        || read(&disk, Some(Moment::Revision(Revision(15)))).map(|found| found.view().hash());
+    assert_eq!(recover_early(), Ok(early));
+
+    let name = "segment-0000000000000002.log";
+    let mut bytes = disk.contents()[name].clone();
+    bytes[100] ^= 1;
+    disk.overwrite(name, &bytes).expect("it is in memory");
+    assert_eq!(find_backup_damage(&disk).expect("reads").len(), 1);
+    assert!(recover_early().is_err());
+
+    let options = Options { segment_bytes: 2 << 10, ..Options::default() };
+    let mut verifier = BackupVerifier::new(Arc::new(disk.clone()), options);
+    while verifier.step(&disk, Some(&mut log)).expect("it is in memory") {
+        while let Some(RepairRequest::Entries(end)) = verifier.wanted() {
+            verifier.receive(member.export_entries(end, member.view().index()).expect("exports"));
+        }
+    }
+    assert_eq!(verifier.integrity(), Integrity::Intact);
+    assert_eq!(recover_early(), Ok(early));
+}

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use consensus::{AppendError, BackupLog, BackupVerifier, LogEnd, RecoveryError};
 use futures::FutureExt as _;
 use keys::{SealedKeys, SealingKey};
+use parking_lot::Mutex;
 use rt::IgnoreError as _;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -36,6 +37,8 @@ const DESCRIPTION: &str = "backup.json";
 const KEYS: &str = "keys.json";
 /// How often a backup that follows the cluster saves its revision in the description.
 const DESCRIBE_EVERY: Duration = Duration::from_secs(10);
+/// The pause after a failed compression, in which the verification can find a damaged file.
+const COMPRESS_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
 /// The reason why a backup cannot be read or continued.
 #[derive(Debug, thiserror::Error)]
@@ -182,7 +185,10 @@ pub struct Backup {
     verifier: Option<BackupVerifier>,
     /// The log cannot be opened until its damage is repaired.
     must_repair_first: bool,
+    /// The work on another thread: a snapshot is written, or a file is compressed.
     saving: Option<rt::JoinHandle<()>>,
+    /// When this process last failed to compress a file.
+    compression_failed_at: Arc<Mutex<Option<rt::Instant>>>,
     /// When this process last saved the revision in the description.
     described_at: Option<rt::Instant>,
 }
@@ -242,6 +248,7 @@ impl Backup {
             verifier: None,
             must_repair_first,
             saving: None,
+            compression_failed_at: Arc::default(),
             described_at: None,
         })
     }
@@ -370,6 +377,7 @@ impl Backup {
                 }
             }));
         }
+        self.start_compression();
         if caught_up {
             self.save_revision()?;
         }
@@ -425,8 +433,8 @@ impl Backup {
     }
 
     /// Verifies the next file that is due, and returns whether there was one. Call it when the
-    /// backup is complete, or must be repaired first. It does nothing while a snapshot is being
-    /// written.
+    /// backup is complete, or must be repaired first. It does nothing while a snapshot or a
+    /// compressed file is being written.
     ///
     /// # Errors
     /// If the disk fails, or the log cannot be opened even after its repair.
@@ -472,11 +480,40 @@ impl Backup {
         })
     }
 
-    /// Waits until a snapshot that is being written is complete.
-    pub async fn finish_snapshot(&mut self) {
+    /// Waits until the snapshot or the compressed file that is being written is complete.
+    pub async fn finish_saving(&mut self) {
         if let Some(saving) = self.saving.take() {
-            saving.await.ignore_error("a backup is complete without the snapshot");
+            saving.await.ignore_error("a backup is complete without that work");
         }
+    }
+
+    /// Compresses all old files that are not compressed yet. A failure is only logged.
+    pub async fn compress_all(&mut self) {
+        self.finish_saving().await;
+        while self.start_compression() {
+            self.finish_saving().await;
+        }
+    }
+
+    /// Begins to compress one old file on another thread. Returns false if there is none, if other
+    /// work runs there, or if the last attempt has failed recently.
+    fn start_compression(&mut self) -> bool {
+        let failed_at = self.compression_failed_at.clone();
+        let must_wait =
+            failed_at.lock().is_some_and(|at| rt::now().since(at) < COMPRESS_AGAIN_AFTER);
+        if self.saving.is_some() || must_wait {
+            return false;
+        }
+        let Some(compress) = self.log.as_ref().and_then(BackupLog::compression_due) else {
+            return false;
+        };
+        self.saving = Some(rt::blocking("backup compression", move || {
+            if let Err(error) = compress() {
+                tracing::warn!(%error, "cannot compress a file of the backup, will retry");
+                *failed_at.lock() = Some(rt::now());
+            }
+        }));
+        true
     }
 
     fn locked_disk(&mut self) -> Result<Arc<dyn Disk>, BackupError> {

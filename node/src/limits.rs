@@ -92,8 +92,9 @@ pub const TOKEN_CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 /// `EventSourceObjectSpamFilter`).
 pub const EVENTS_BURST: u32 = 25;
 pub const EVENT_EVERY: Duration = Duration::from_secs(300);
-/// The interval between listings of a pod's containers if nothing changes.
-pub const RELIST_EVERY: Duration = Duration::from_secs(10);
+/// The interval between listings of a pod's containers if nothing changes. Each probe begins with a
+/// listing too, so a pod with the default period of ten seconds needs no other.
+pub const RELIST_EVERY: Duration = Duration::from_secs(12);
 /// The interval between listings if the runtime does not send events.
 pub const RELIST_WITHOUT_EVENTS: Duration = Duration::from_secs(1);
 /// The time after which a listing of containers or images is cancelled.

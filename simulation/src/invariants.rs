@@ -180,7 +180,8 @@ pub const ALL: &[Invariant] = &[
     ),
     invariant!(
         history_kept,
-        "members fetch the history that they lack, or that is damaged, if another member has it"
+        "members fetch the history that they lack, or that is damaged, if another member has it; \
+         a crash or a power loss damages no old file"
     ),
     invariant!(full_disk, "a full disk never fails a member's log"),
     invariant!(

@@ -1,6 +1,7 @@
 //! Base snapshots: states beside the log, from which a replay starts after older segments were
 //! deleted. Each is one atomically written file with a snapshot and the caller's metadata. The
 //! caller decides when to write and delete them.
+use crate::disk::compressing::CompressingDisk;
 use crate::disk::stream::Stream;
 use crate::disk::{Disk, DiskError, remove_if_present};
 use crate::limits::{BASE_NOTE_BYTES_MAX, READ_BYTES};
@@ -29,7 +30,8 @@ impl BasePosition {
         format!("base-{:020}-{:020}.snap", self.index, self.revision.0)
     }
 
-    /// Adds the name of this snapshot to an error. An error of the device counts as damage.
+    /// Adds the name of this snapshot to an error. An error of the device counts as damage, and so
+    /// does a missing file.
     fn error(self, error: SnapshotError) -> HistoryError {
         let cause = match &error {
             SnapshotError::Io(error) => error.get_ref().and_then(|error| error.downcast_ref()),
@@ -37,6 +39,7 @@ impl BasePosition {
         };
         let error = match cause {
             Some(DiskError::Damaged(_)) => SnapshotError::Damaged("the disk cannot read it"),
+            Some(DiskError::Missing(_)) => SnapshotError::Damaged("its file is missing"),
             _ => error,
         };
         HistoryError::Base { name: self.name(), error }
@@ -82,7 +85,7 @@ pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<BasePosition>, DiskError> {
 
 /// Writes a base snapshot durably.
 pub(crate) fn save(
-    disk: &Arc<dyn Disk>,
+    disk: &Arc<CompressingDisk>,
     base: &BaseSnapshot,
 ) -> Result<BasePosition, HistoryError> {
     remove_if_present(&**disk, UNFINISHED)?;
@@ -112,7 +115,7 @@ fn write_all(base: &BaseSnapshot, mut out: impl Write) -> io::Result<()> {
 }
 
 pub(crate) fn read(
-    disk: &Arc<dyn Disk>,
+    disk: &Arc<CompressingDisk>,
     position: BasePosition,
 ) -> Result<BaseSnapshot, HistoryError> {
     let mut stream =
@@ -122,7 +125,7 @@ pub(crate) fn read(
 
 /// Returns a view without objects that has the snapshot's index, revision and time.
 pub(crate) fn read_position(
-    disk: &Arc<dyn Disk>,
+    disk: &Arc<CompressingDisk>,
     position: BasePosition,
 ) -> Result<View, HistoryError> {
     let mut stream = Stream::new(disk.clone(), position.name());
@@ -131,7 +134,7 @@ pub(crate) fn read_position(
 
 /// Calls `visit` with the key, the offset in the file and the encoded bytes of each object.
 pub(crate) fn locate_objects(
-    disk: &Arc<dyn Disk>,
+    disk: &Arc<CompressingDisk>,
     position: BasePosition,
     visit: &mut dyn FnMut(&Key, u64, &[u8]),
 ) -> Result<(), HistoryError> {
@@ -141,7 +144,11 @@ pub(crate) fn locate_objects(
 }
 
 /// Verifies all checksums of the file. The caller's metadata has the format of a block.
-pub(crate) fn verify(disk: &Arc<dyn Disk>, position: BasePosition) -> Result<(), HistoryError> {
+pub(crate) fn verify(
+    disk: &Arc<CompressingDisk>,
+    position: BasePosition,
+) -> Result<(), HistoryError> {
+    disk.forget(&position.name());
     let mut stream =
         io::BufReader::with_capacity(READ_BYTES, Stream::new(disk.clone(), position.name()));
     snapshot::verify(&mut stream).map_err(|error| position.error(error))
@@ -168,7 +175,22 @@ pub(crate) fn remove(disk: &dyn Disk, position: BasePosition) -> Result<(), Disk
     remove_if_present(disk, &position.name())
 }
 
-/// Returns the size of a base snapshot's file in bytes.
-pub(crate) fn bytes(disk: &dyn Disk, position: BasePosition) -> Result<u64, DiskError> {
-    disk.len(&position.name())
+/// The size of a base snapshot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BaseSize {
+    /// Its bytes before any compression.
+    pub content_bytes: u64,
+    /// The bytes that it takes on the disk.
+    pub stored_bytes: u64,
+}
+
+pub(crate) fn size(
+    disk: &CompressingDisk,
+    position: BasePosition,
+) -> Result<BaseSize, HistoryError> {
+    let name = position.name();
+    let with_name = |error| position.error(io::Error::from(error).into());
+    let content_bytes = disk.len(&name).map_err(with_name)?;
+    let compressed_bytes = disk.compressed_bytes(&name).map_err(with_name)?;
+    Ok(BaseSize { content_bytes, stored_bytes: compressed_bytes.unwrap_or(content_bytes) })
 }

@@ -1,9 +1,11 @@
 //! `Disk` is the interface to the files of one directory that only this process uses. `real`
 //! implements it with the file system, `memory` in memory, and the simulator with injected faults.
-//! All of them pass `contract_tests`.
+//! All of them pass `contract_tests`. The log wraps its disk in `compressing`.
 use std::ops::Range;
 use std::time::Duration;
 
+pub mod compressed_file;
+pub(crate) mod compressing;
 pub mod contract_tests;
 pub mod memory;
 #[cfg(feature = "files")]

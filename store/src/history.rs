@@ -9,13 +9,14 @@
 //!   as `index + 1 >= start`.
 mod bases;
 mod changes;
+pub mod compression;
 mod counts;
 pub mod index;
 pub mod query;
 mod views;
 mod walk;
 
-use crate::base_snapshot::{self, BasePosition, BaseSnapshot};
+use crate::base_snapshot::{self, BasePosition, BaseSize, BaseSnapshot};
 use crate::history::index::shared::Index;
 use crate::limits::{
     CACHED_STATE_INTERVAL, CACHED_STATES_BYTES_MAX, CACHED_STATES_MAX, DENSE_STATES,
@@ -295,13 +296,19 @@ impl History {
         Ok(())
     }
 
-    /// Returns the size of the newest base snapshot in bytes, or 0 if there is none.
+    /// Returns the size of the newest base snapshot, which is 0 if there is none.
     ///
     /// # Errors
-    /// If the disk fails.
-    pub fn base_bytes(&self) -> Result<u64, HistoryError> {
-        let newest = self.cache().bases.last().copied();
-        Ok(newest.map_or(Ok(0), |position| base_snapshot::bytes(&*self.reader.disk, position))?)
+    /// If the disk fails in another way than by losing data.
+    pub fn base_size(&self) -> Result<BaseSize, HistoryError> {
+        let bases = self.cache().bases.clone();
+        for base in bases.into_iter().rev() {
+            let size = base_snapshot::size(&self.reader.disk, base);
+            if let Some(size) = self.unless_damaged(base, size)? {
+                return Ok(size);
+            }
+        }
+        Ok(BaseSize::default())
     }
 
     /// Calls `Log::delete_old_segments`, but keeps all entries after the newest base snapshot. Then

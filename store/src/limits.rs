@@ -10,8 +10,24 @@ pub const FRAME_BYTES_MAX: usize = model::limits::ENTRY_BYTES_MAX + 1024 * 1024;
 pub const VOTE_BYTES_MAX: usize = 1024;
 /// Segments whose offsets are kept in memory: 4 bytes an entry.
 pub const SEGMENT_INDEXES_MAX: usize = 64;
-/// Bytes read at once when entries are read in order.
+/// Bytes read at once when a whole file is read.
 pub const READ_BYTES: usize = 1024 * 1024;
+/// Bytes that are read first for an entry, before its length is known.
+pub const FIRST_READ_BYTES: usize = 1024;
+/// Each further read of consecutive entries takes twice as many bytes, up to these.
+pub const READ_AHEAD_BYTES_MAX: usize = 128 * 1024;
+/// Files that a member keeps open, beside those with writes that are not synced yet.
+pub const OPEN_FILES_MAX: usize = 16;
+/// zstd's default level. Level 6 saves 8 % more, in four times the CPU time.
+pub const COMPRESSION_LEVEL: i32 = 3;
+/// A file with fewer blocks is compressed without a dictionary.
+pub const DICTIONARY_SAMPLES_MIN: u64 = 32;
+/// The blocks of a file on which its dictionary is trained.
+pub const DICTIONARY_SAMPLES_MAX: u64 = 512;
+/// A dictionary has at most one of this many parts of its file's size.
+pub const DICTIONARY_PARTS: u64 = 16;
+/// Compressed files whose dictionaries are kept in memory: about 100 KiB each.
+pub const DICTIONARIES_MAX: usize = 32;
 /// Events kept in memory for watchers.
 pub const RING_EVENTS_MAX: usize = 65_536;
 /// Bytes of the objects in those events. Large objects evict earlier events.

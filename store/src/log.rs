@@ -5,7 +5,8 @@
 //! An append only adds frames to a batch in memory, where readers see them at once. `flush` writes
 //! the batch to the last segment, which is called *active*, and syncs it. Earlier segments are
 //! *sealed*. Complete batches are never overwritten: even a truncation is one more frame, which
-//! says that earlier entries no longer count.
+//! says that earlier entries no longer count. A sealed segment may be compressed, which changes
+//! neither its name nor the offsets of its frames.
 //!
 //! What must stay true:
 //! - Each entry has the next index. Only a purge ahead of the log, for a snapshot, leaves a *gap*.
@@ -13,7 +14,9 @@
 //! - A segment's header has the log's state at that point, so a start scans only the last segment.
 //! - After a failed write or sync, the log refuses all writes, because the file's content is
 //!   unknown.
-use crate::disk::Disk;
+use crate::disk::compressing::CompressingDisk;
+use crate::disk::memory::MemoryDisk;
+use crate::disk::{Disk, compressed_file};
 use crate::limits::{FRAME_BYTES_MAX, LOG_CACHE_BYTES, SEGMENT_BYTES, VOTE_BYTES_MAX};
 use crate::log::end_mark::EndMark;
 use crate::log::error::LogError;
@@ -23,9 +26,11 @@ use crate::log::reader::Reader;
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
 use parking_lot::{Mutex, MutexGuard};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+mod compression;
 mod damage;
 mod end_mark;
 pub mod error;
@@ -76,7 +81,7 @@ impl Default for Options {
 pub struct Retention {
     /// Entries from this index on are kept regardless of the limits.
     pub needed_from: u64,
-    /// Old segments are deleted while the log is larger than this.
+    /// Old segments are deleted while the log takes more than this on the disk.
     pub bytes_max: Option<u64>,
     /// A segment is deleted if all its entries are older than this.
     pub since: Option<Millis>,
@@ -128,10 +133,10 @@ impl Log {
     /// # Errors
     /// If the last segment is damaged, or the log belongs to another cluster.
     pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<Self, LogError> {
+        let disk = Arc::new(CompressingDisk::new(disk));
         let reached = if options.guards_end { EndMark::read(&*disk)? } else { EndMark::default() };
-        let mut log_index =
-            recovery::recover(&*disk, options.cluster, reached, !options.read_only)?;
-        log_index.fetched = fetched::list(&*disk)?;
+        let mut log_index = recovery::recover(&disk, options.cluster, reached, !options.read_only)?;
+        log_index.fetched = fetched::list(&disk)?;
         let reader = Reader { disk, log_index: Arc::new(Mutex::new(log_index)) };
         let log = Self { reader, options, writing: Arc::default(), retiring: Arc::default() };
         log.mark_end();
@@ -453,19 +458,18 @@ impl Log {
         self.reader.disk.simulated_latency()
     }
 
-    /// Bytes of all segments and fetched entries.
+    /// The bytes that all segments and fetched entries take on the disk.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.bytes_from(0)
+        self.reader.log_index().files().map(Segment::stored_bytes).sum()
     }
 
-    /// Bytes of the files that begin at the entry `index` or later.
+    /// The uncompressed bytes of the files that begin at the entry `index` or later. They measure
+    /// the work of a replay.
     #[must_use]
-    pub fn bytes_from(&self, index: u64) -> u64 {
+    pub fn uncompressed_bytes_from(&self, index: u64) -> u64 {
         let log_index = self.reader.log_index();
-        let fetched = log_index.fetched.iter().map(|fetched| &fetched.file);
-        let files = fetched.chain(&log_index.segments);
-        files.filter(|file| file.header.next >= index).map(|file| file.bytes).sum()
+        log_index.files().filter(|file| file.header.next >= index).map(|file| file.bytes).sum()
     }
 
     /// Deletes the oldest segments that `retention` selects and that Raft has purged. Returns their
@@ -510,6 +514,11 @@ impl Log {
 /// Returns the index of the first entry of the segment with these bytes, if its header is intact.
 #[must_use]
 pub fn first_index_of(segment: &[u8]) -> Option<u64> {
+    if compressed_file::is_compressed(segment) {
+        let disk = MemoryDisk::from(BTreeMap::from([(String::new(), segment.to_vec())]));
+        let file = recovery::read_header(&CompressingDisk::new(Arc::new(disk)), "").ok()?;
+        return Some(file.header.next);
+    }
     segment::SegmentHeader::read("", segment).ok()?.map(|(header, _)| header.next)
 }
 
@@ -539,8 +548,7 @@ impl Retention {
         }
 
         // The list ends at the first file that must stay, because the log must have no hole.
-        let all = log_index.fetched.iter().map(|fetched| &fetched.file).chain(&log_index.segments);
-        let mut left: u64 = all.map(|file| file.bytes).sum();
+        let mut left: u64 = log_index.files().map(Segment::stored_bytes).sum();
         let mut start = first;
         let expired = files.into_iter().map_while(|(file, time)| {
             let large = self.bytes_max.is_some_and(|max| left > max);
@@ -562,7 +570,7 @@ fn deletable_files(log_index: &LogIndex) -> Vec<(Expired, u64)> {
     let last_gap = log_index.last_gap();
     let first = log_index.first();
     let file = |file: &Segment, end: u64, time: u64| {
-        (Expired { name: file.name.clone(), end, bytes: file.bytes }, time)
+        (Expired { name: file.name.clone(), end, bytes: file.stored_bytes() }, time)
     };
     let mut fetched = log_index.fetched.iter().peekable();
     let mut fetched_before = |start: u64| {

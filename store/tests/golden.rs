@@ -230,6 +230,31 @@ fn this_binary_writes_each_format_as_it_is_kept() {
     }
 }
 
+/// Another version of zstd may write other bytes, so the file is only read. It is large enough to
+/// have a dictionary.
+#[test]
+fn a_compressed_segment_is_read_as_it_was_written() {
+    let disk = MemoryDisk::default();
+    let log = Log::open(Arc::new(disk.clone()), Options::default()).expect("opens");
+    let repeated = (0..400).zip(frames(Format::V2).into_iter().take(6).cycle());
+    let entries: Vec<Frame> = repeated.map(|(index, frame)| Frame { index, ..frame }).collect();
+    log.append(&entries).and_then(|()| log.seal()).and_then(|()| log.flush()).expect("writes");
+    let plain = disk.contents().remove(FIRST).expect("a segment");
+    assert!(plain.len() > 128 << 10, "{} bytes", plain.len());
+
+    let path = path_of("v3-compressed.log");
+    if !path.exists() {
+        let history = store::history::History::open(log.reader().clone()).expect("opens");
+        let file = history.next_uncompressed(Format::V3).expect("the segment is sealed");
+        history.compress(file).expect("compresses");
+        std::fs::write(&path, &disk.contents()[FIRST]).expect("writes");
+        panic!("{} has been written: keep it", path.display());
+    }
+    let golden = [(FIRST.to_owned(), std::fs::read(path).expect("reads"))];
+    let golden = MemoryDisk::from(std::collections::BTreeMap::from(golden));
+    assert!(store::disk::compressed_file::read_content(&golden, FIRST, 0, usize::MAX) == Ok(plain));
+}
+
 /// Both files hold one state. Reading checks its hash.
 #[test]
 fn a_snapshot_of_each_version_is_read_and_written_as_the_newest() {

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """bench.py RUTTER PAGE [SECTION...]: runs the benchmarks and writes the page. With SECTIONs it runs
-only those, and keeps the rest of the page. If PAGE is -, it prints them instead. The section
-`kubernetes` also writes its chart beside the page. A section that fails is not written, and the
-others still run. All scripts here expect rutter-bench beside RUTTER.
+only those, and keeps the rest of the page. If PAGE is -, it prints them instead. It also draws
+the chart beside the page. A section that fails is not written, and the others still run. All
+scripts here expect rutter-bench beside RUTTER.
 
 To add a section, add a function to SECTIONS, or an executable bench-NAME.py that takes RUTTER and
 prints the section."""
@@ -210,11 +210,27 @@ def history_rows():
     each = found["index_bytes_per_revision"]
     return rows + [
         ["oldest get to newest get", f"{growth:.1f}"],
-        ["log per revision", f"{found['log_bytes_per_revision']:,} bytes"],
+        ["the slowest read, as a ratio to the uncompressed log", f"{slowdown(found):.2f}"],
+        ["log per revision, uncompressed", f"{found['log_bytes_per_revision']:,} bytes"],
+        ["log per revision", f"{found['compressed_bytes_per_revision']:,} bytes"],
+        ["compression CPU per revision", f"{found['compression_cpu_us_per_revision']:,} us"],
         ["index per revision", f"{each:,} bytes"],
         ["index CPU per revision", f"{found['index_cpu_us_per_revision']:,} us"],
         *index_share_rows(found["index_cpu_us_per_revision"]),
     ]
+
+
+def slowdown(found):
+    """The largest ratio of a read's median time in the compressed log to that before."""
+
+    def ratios(before, after):
+        if "p50_ms" in before:
+            yield after["p50_ms"] / before["p50_ms"]
+        for name, part in before.items():
+            if isinstance(part, dict):
+                yield from ratios(part, after[name])
+
+    return max(ratios(found["uncompressed"], found))
 
 
 def index_share_rows(index_us):
@@ -416,7 +432,7 @@ def script_sections():
 
 
 SCRIPTS = dict(script_sections())
-SECTIONS = {"kubernetes": SCRIPTS["kubernetes"]} | {
+SECTIONS = {name: SCRIPTS[name] for name in ("kubernetes", "nodes")} | {
     section.__name__: section
     for section in (log, api, failover, state, history, dns, network, simulation)
 }
@@ -481,11 +497,11 @@ def write(sections, when):
         if CHOSEN
         else f"{TITLE}\n\n`make bench` wrote this page on {when}.\n\n{INTRODUCTION}"
     )
+    new = merge(old, [*sections.values()])
     with open(PAGE, "w") as page:
-        page.write(merge(old, [*sections.values()]))
-    if "kubernetes" in sections:
-        with open(os.path.join(os.path.dirname(PAGE), CHART), "w") as file:
-            file.write(chart.draw(sections["kubernetes"]))
+        page.write(new)
+    with open(os.path.join(os.path.dirname(PAGE), CHART), "w") as file:
+        file.write(chart.draw(new))
     print(f"wrote {PAGE}")
 
 

@@ -1,18 +1,27 @@
-"""Draws the ratios in the table of the section `kubernetes` as bars on a logarithmic axis."""
+"""Draws the ratios of the comparisons with Kubernetes as bars on a logarithmic axis."""
 
 import html
 import math
+import re
 
 WIDTH, LABEL_WIDTH, MARGIN, TOP, BAR, GAP = 820, 345, 55, 62, 13, 9
 # The background is transparent, so each colour must be readable on white and on black.
 GREY = "#747c86"
 COLOURS = {"speed": "#2f81f7", "CPU time": "#cc6d1a", "memory": "#2a9648"}
+# The headings of the page's sections, and their titles in the chart.
+GROUPS = {
+    "Compared with Kubernetes": "The control plane, with three replicas",
+    "A whole cluster on one machine": "A whole cluster on one machine",
+}
 
 
-def read_cases(section):
-    """{case: {series: ratio}}. The speed is the first figure of a case."""
+def read_cases(page, heading):
+    """{case: {series: ratio}} from the first table of a section, if that was measured. The speed is
+    the first figure of a case."""
+    section = page.partition(f"## {heading}\n")[2].partition("\n## ")[0]
+    table = re.search(r"^(?:\|.*\n)+", section + "\n", flags=re.MULTILINE)
     cases = {}
-    for row in [line for line in section.splitlines() if line.startswith("|")][2:]:
+    for row in table[0].splitlines()[2:] if table else []:
         case, figure, _, _, ratio, *_ = (cell.strip() for cell in row.split("|")[1:-1])
         if case:
             bars = cases[case] = {}
@@ -37,19 +46,21 @@ def document(height, shapes):
     return "\n".join([head, *shapes, "</svg>\n"])
 
 
-def draw(section):
-    cases = read_cases(section)
-    if not cases:
+def draw(page):
+    groups = {title: read_cases(page, heading) for heading, title in GROUPS.items()}
+    groups = {title: cases for title, cases in groups.items() if cases}
+    if not groups:
         return document(30, [text(0, 20, "The comparison with Kubernetes was not measured.")])
 
-    ratios = [1, 2, *(ratio for bars in cases.values() for ratio in bars.values())]
+    all_bars = [bars for cases in groups.values() for bars in cases.values()]
+    ratios = [1, 2, *(ratio for bars in all_bars for ratio in bars.values())]
     least, most = min(ratios), max(ratios)
 
     def x(ratio):
         share = math.log(ratio / least) / math.log(most / least)
         return LABEL_WIDTH + share * (WIDTH - LABEL_WIDTH - MARGIN)
 
-    title = "Rutter compared with Kubernetes, three replicas each. Above 1×, Rutter is better."
+    title = "Rutter compared with Kubernetes. Above 1×, Rutter is better."
     shapes, y = [text(WIDTH / 2, 18, title, "middle", size=15)], TOP
     for at, (series, colour) in enumerate(COLOURS.items()):
         left = LABEL_WIDTH + 110 * at
@@ -57,14 +68,18 @@ def draw(section):
 
     shapes.append(text(WIDTH - 5, 43, "logarithmic axis", "end"))
 
-    for case, bars in cases.items():
-        shapes.append(text(LABEL_WIDTH - 10, y + BAR * len(bars) / 2 + 4, case, "end"))
-        for series, ratio in bars.items():
-            left, right = sorted((x(1), x(ratio)))
-            shapes.append(rectangle(left, y, right - left, BAR - 2, COLOURS[series]))
-            shapes.append(text(right + 5, y + 10, f"{ratio:g}×", colour=COLOURS[series], size=12))
-            y += BAR
-        y += GAP
+    for group, cases in groups.items():
+        shapes.append(text(5, y + BAR, group, size=15))
+        y += BAR + GAP
+        for case, bars in cases.items():
+            shapes.append(text(LABEL_WIDTH - 10, y + BAR * len(bars) / 2 + 4, case, "end"))
+            for series, ratio in bars.items():
+                left, right = sorted((x(1), x(ratio)))
+                shapes.append(rectangle(left, y, right - left, BAR - 2, COLOURS[series]))
+                label = text(right + 5, y + 10, f"{ratio:g}×", colour=COLOURS[series], size=12)
+                shapes.append(label)
+                y += BAR
+            y += GAP
 
     grid = []
     for tick in (step * 10**power for power in range(-2, 4) for step in (1, 2, 5)):

@@ -91,7 +91,7 @@ pub(crate) async fn run(flags: &BackupFlags, output: Output) -> Result<(), Failu
         Err(Failure::new("the backup is incomplete", "run the same command to continue it"))
     };
     let result = rt::race(stopped, client.copy(flags.follow, Some(&mut printer))).await;
-    client.backup.finish_snapshot().await;
+    client.backup.finish_saving().await;
     result
 }
 
@@ -99,7 +99,7 @@ pub(crate) async fn run(flags: &BackupFlags, output: Output) -> Result<(), Failu
 pub(crate) async fn copy_log(cluster: &ClusterFlags, to: &Path) -> Result<(), Failure> {
     let mut client = Client::open(cluster, to, None)?;
     let result = client.copy(false, None).await;
-    client.backup.finish_snapshot().await;
+    client.backup.finish_saving().await;
     result
 }
 
@@ -224,7 +224,7 @@ impl Client {
             // One file at a time, so that new entries do not wait for the whole backup to be read.
             self.verify_next().await?;
         } else {
-            self.backup.finish_snapshot().await;
+            self.backup.compress_all().await;
             while self.verify_next().await? {}
         }
 

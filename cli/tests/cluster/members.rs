@@ -128,7 +128,7 @@ impl Machines {
             json!({
                 "apiVersion": "v1", "kind": "ConfigMap",
                 "metadata": {"name": format!("{prefix}-{number}")},
-                "data": {"v": format!("{number:0bytes$}")},
+                "data": {"v": random_text(bytes)},
             })
         };
         let list = json!({
@@ -212,4 +212,12 @@ pub(crate) fn replay(home: &Path, more: &[&str]) -> Result<Value, String> {
     } else {
         Err(text(&output.stderr))
     }
+}
+
+/// Text of this length that a member can hardly compress, so that its log grows as a test expects.
+fn random_text(bytes: usize) -> String {
+    let random: Vec<u8> = (0..bytes.div_ceil(8)).flat_map(|_| rt::random().to_le_bytes()).collect();
+    let mut text = api::format::base64::encode(&random);
+    text.truncate(bytes);
+    text
 }

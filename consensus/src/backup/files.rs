@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use store::base_snapshot::BaseSnapshot;
+use store::disk::compressed_file::read_content;
 use store::disk::memory::MemoryDisk;
 use store::disk::{Disk, DiskError};
 use store::log::{Log, Options, first_index_of};
@@ -117,14 +118,14 @@ impl<'a> Files<'a> {
         later.find_map(|number| self.first_index(number).transpose()).transpose()
     }
 
-    /// Returns `None` if the file is missing, or the device has lost its data.
+    /// Returns the uncompressed content, or `None` if the file is missing or unreadable.
     pub(super) fn read(&self, file: BackupFile) -> Result<Option<Vec<u8>>, DiskError> {
         self.read_start(file, usize::MAX)
     }
 
     fn read_start(&self, file: BackupFile, length: usize) -> Result<Option<Vec<u8>>, DiskError> {
         let Some(name) = self.names.get(&file) else { return Ok(None) };
-        match self.disk.read_at(name, 0, length) {
+        match read_content(self.disk, name, 0, length) {
             Err(DiskError::Missing(_) | DiskError::Damaged(_)) => Ok(None),
             read => read.map(Some),
         }

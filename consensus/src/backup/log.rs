@@ -6,7 +6,7 @@ use super::export::{ExportError, decode_entries, unreadable};
 use super::recovery::{RecoveryError, Source, cover};
 use crate::limits::{BACKUP_BASE_BYTES_MIN, BACKUP_BASE_FACTOR, BACKUP_CHECKPOINT_REVISIONS};
 use crate::snapshot::checkpoint::Checkpoints;
-use crate::snapshot::rebuild::save_base;
+use crate::snapshot::rebuild::{io_error, save_base};
 use crate::snapshot::{LogEnd, StateSnapshot};
 use bytes::Bytes;
 use model::revision::Revision;
@@ -25,8 +25,8 @@ pub struct BackupLog {
     newest: StateSnapshot,
     /// The revision of the newest checkpoint or base snapshot.
     saved: Revision,
-    /// The log's size when the newest base snapshot was written. After `open` it may be up to one
-    /// segment too high.
+    /// The log's uncompressed size when the newest base snapshot was written. After `open` it may
+    /// be up to one segment too high.
     based_bytes: u64,
 }
 
@@ -59,7 +59,7 @@ impl BackupLog {
         let Source { log, history, .. } = source;
         let saved = start.state.view().revision();
         let after_base = history.base_indexes().pop().map_or(0, |base| base + 1);
-        let based_bytes = log.bytes().saturating_sub(log.bytes_from(after_base));
+        let based_bytes = log.uncompressed_bytes_from(0) - log.uncompressed_bytes_from(after_base);
         Ok(Self { log, history, checkpoints, newest, saved, based_bytes })
     }
 
@@ -75,7 +75,7 @@ impl BackupLog {
         self.newest.state.view()
     }
 
-    /// Bytes of the log's segments.
+    /// The bytes that the log's segments take on the disk.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.log.bytes()
@@ -143,6 +143,14 @@ impl BackupLog {
         self.checkpoints.write(&self.newest)
     }
 
+    /// Returns the work of compressing one old file, if there is one to compress. Entries may be
+    /// appended meanwhile.
+    pub fn compression_due(&self) -> Option<impl FnOnce() -> std::io::Result<()> + Send + use<>> {
+        let file = self.history.next_uncompressed(self.view().cluster().format)?;
+        let history = self.history.clone();
+        Some(move || history.compress(file).map_err(io_error))
+    }
+
     /// Returns the work of saving the state, if that is due. Call it after `commit`, and only when
     /// the previous work has ended. Entries may be appended meanwhile.
     pub fn snapshot_due(&mut self) -> Option<impl FnOnce() -> std::io::Result<()> + Send + use<>> {
@@ -155,11 +163,12 @@ impl BackupLog {
         self.saved = view.revision();
 
         // If the size is unknown, the minimum applies.
-        let base_bytes = self.history.base_bytes().unwrap_or(0);
-        let grown = self.log.bytes().saturating_sub(self.based_bytes);
+        let base_bytes = self.history.base_size().unwrap_or_default().content_bytes;
+        let log_bytes = self.log.uncompressed_bytes_from(0);
+        let grown = log_bytes.saturating_sub(self.based_bytes);
         let is_base = grown >= BACKUP_BASE_BYTES_MIN.max(BACKUP_BASE_FACTOR * base_bytes);
         if is_base {
-            self.based_bytes = self.log.bytes();
+            self.based_bytes = log_bytes;
         }
         let history = self.history.clone();
         let checkpoints = self.checkpoints.clone();

@@ -1,5 +1,6 @@
 //! Keeps damage to old files from costing more than their history. It writes regular checkpoints
-//! and base snapshots, verifies old files, and fetches what is missing from other members.
+//! and base snapshots, verifies old files, and fetches what is missing from other members. It also
+//! compresses the old files.
 use crate::config::Tuning;
 use crate::history::fetch::Fetcher;
 use crate::limits::{BASE_INTERVAL_FACTOR, VERIFY_ROUND_BYTES};
@@ -96,6 +97,28 @@ impl Maintenance {
         rt::now() >= *due && self.shared.applied.reached() > newest
     }
 
+    /// Compresses old files until none is left, or the time `until` has come.
+    pub(crate) async fn compress(&self, until: rt::Instant) -> io::Result<()> {
+        // A file and its compressed copy exist together for a moment.
+        if self.shared.disk_alarms.own() != DiskLevel::Available {
+            return Ok(());
+        }
+        let format = self.shared.published.view().cluster().format;
+        if self.history.next_uncompressed(format).is_none() {
+            return Ok(());
+        }
+        let history = self.history.clone();
+        blocking("compress", move || {
+            while rt::now() < until
+                && let Some(file) = history.next_uncompressed(format)
+            {
+                history.compress(file).map_err(io_error)?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
     /// Fetches one missing file. Returns whether there may be more to fetch at once.
     pub(crate) async fn fetch(&mut self, bytes_max: Option<u64>) -> io::Result<bool> {
         if self.shared.disk_alarms.own() != DiskLevel::Available {
@@ -112,7 +135,8 @@ impl Maintenance {
         let schedule = &mut self.schedule;
         if schedule.unverified.is_empty() && rt::now() >= schedule.verification_at {
             schedule.verification_at = rt::now().after(self.tuning.verify_every);
-            let base_bytes = self.history.base_bytes().unwrap_or(VERIFY_ROUND_BYTES);
+            let base_bytes =
+                self.history.base_size().map_or(VERIFY_ROUND_BYTES, |size| size.content_bytes);
             let bases = self.history.base_indexes().into_iter();
             let bases = bases.map(|index| (OldFile::Base(index), base_bytes));
             let files = self.log.reader().sealed_files().into_iter();
@@ -161,9 +185,9 @@ impl Maintenance {
         let is_needed = lacks_start || passes_damage;
 
         // Any other snapshot waits until it is small compared with the entries since the last one.
-        let since_base = self.log.bytes_from(base.map_or(0, |base| base + 1));
-        let log_bytes = since_base.saturating_sub(self.log.bytes_from(index + 1));
-        let base_bytes = self.history.base_bytes().map_err(io_error)?;
+        let since_base = self.log.uncompressed_bytes_from(base.map_or(0, |base| base + 1));
+        let log_bytes = since_base.saturating_sub(self.log.uncompressed_bytes_from(index + 1));
+        let base_bytes = self.history.base_size().map_err(io_error)?.content_bytes;
         let base_bytes = base_bytes.max(self.shared.sizes.total_bytes()).max(1);
         if !is_needed && log_bytes < BASE_INTERVAL_FACTOR * base_bytes {
             return Ok(());

@@ -30,7 +30,7 @@ impl Format {
     /// Record version 2, and encrypted Secrets. A log that names no format continues in this one.
     pub const V2: Self = Self(2);
     /// Controllers keep their memory in objects of its own, and the names of their Events have the
-    /// time. Records are those of format 2.
+    /// time. Old files of the log are compressed. Records are those of format 2.
     pub const V3: Self = Self(3);
     /// The highest format that this program reads.
     pub const MAX: Self = Self::V3;

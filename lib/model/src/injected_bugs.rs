@@ -246,6 +246,8 @@ bugs! {
         "a pod keeps an address from the old podCIDR after its Node has registered again",
     ReportUidIgnored "report-uid-ignored"
         "a node's report about a deleted pod is written to the new pod of the same name",
+    CompressedFileNotSynced "compressed-file-not-synced"
+        "a compressed copy replaces an old file of the log before it is synced",
 }
 
 thread_local! {

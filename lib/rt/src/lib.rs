@@ -17,6 +17,7 @@
 pub mod durable;
 pub mod fair;
 mod ignore_error;
+mod may_block;
 pub mod monitor;
 mod polling;
 mod print;

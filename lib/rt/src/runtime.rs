@@ -224,29 +224,13 @@ pub fn spawn_may_block<T: Send + 'static>(
     handle
 }
 
-fn start_may_block(name: &'static str, mut task: BoxedFuture) {
-    struct Woken(tokio::sync::Notify);
-    impl std::task::Wake for Woken {
-        fn wake(self: std::sync::Arc<Self>) {
-            self.0.notify_one();
+fn start_may_block(name: &'static str, task: BoxedFuture) {
+    match world() {
+        Some(world) => world.spawn(name, task),
+        None => {
+            tokio::spawn(crate::may_block::run(task));
         }
     }
-    if let Some(world) = world() {
-        return world.spawn(name, task);
-    }
-    tokio::spawn(async move {
-        let woken = std::sync::Arc::new(Woken(tokio::sync::Notify::new()));
-        loop {
-            let waker = Waker::from(woken.clone());
-            let poll = move || {
-                task.as_mut().poll(&mut Context::from_waker(&waker)).is_pending().then_some(task)
-            };
-            // After a panic, the task's handle returns `JoinError`.
-            let Ok(Some(unfinished)) = tokio::task::spawn_blocking(poll).await else { return };
-            task = unfinished;
-            woken.0.notified().await;
-        }
-    });
 }
 
 /// Runs a future that blocks often, such as the log writer, on its own thread. In a simulation it

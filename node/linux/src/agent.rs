@@ -29,6 +29,7 @@ use crate::runtime::cri::Cri;
 use crate::runtime::embedded::{Embedded, StartHealth};
 use crate::runtime::handler::{self, HandlerFlag};
 use crate::runtime::oci;
+use crate::runtime::shim_program;
 use crate::service_proxy::choice::ProxyChoice;
 use crate::service_proxy::presence;
 use crate::shim::protocol::Engine;
@@ -132,7 +133,7 @@ pub struct Config {
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
     /// `None` chooses 10250, and 0 opens no port.
     pub kubelet_port: Option<u16>,
-    /// The binary that runs as `pod-shim` and that the built-in image contains.
+    /// The binary that has the shim, and that the built-in image contains.
     pub binary: PathBuf,
 }
 
@@ -563,6 +564,8 @@ async fn open_embedded(
         None => pods.bridge.clone(),
     };
     let runtime = Embedded::open(&dir, &binary, engine, images, attaching, limitations).await?;
+
+    let runtime = runtime.with_small_shim(shim_program::install(&binary, &dir));
 
     let starts = runtime.starts.clone();
     let opened = OpenedRuntime {

@@ -11,6 +11,7 @@ mod context;
 mod devices;
 mod disk_usage;
 pub mod dns;
+mod elf;
 pub mod hello_server;
 pub mod host;
 pub mod image;

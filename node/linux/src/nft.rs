@@ -112,7 +112,17 @@ pub(crate) fn is_unavailable(error: &NftError) -> bool {
 /// Whether the table exists. Returns true if nft fails: the next write reports that error.
 pub(crate) async fn table_exists(family: &str, table: &str) -> bool {
     // `nft list tables` reads the elements of all sets, which takes seconds in a large cluster.
-    let probe = run(&["--check", "-f", "-"], &format!("add chain {family} {table} probe\n")).await;
+    has_all_that_is_named(&format!("add chain {family} {table} probe\n")).await
+}
+
+/// Like `table_exists`, for one chain of the table.
+pub(crate) async fn chain_exists(family: &str, table: &str, chain: &str) -> bool {
+    has_all_that_is_named(&format!("flush chain {family} {table} {chain}\n")).await
+}
+
+/// Lets the kernel check `script`, which changes nothing.
+async fn has_all_that_is_named(script: &str) -> bool {
+    let probe = run(&["--check", "-f", "-"], script).await;
     !matches!(probe, Err(NftError::Rejected { output }) if output.contains("No such file"))
 }
 

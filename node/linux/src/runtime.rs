@@ -19,6 +19,7 @@ pub mod process;
 mod se_linux;
 mod seccomp;
 mod shim_client;
+pub(crate) mod shim_program;
 pub(crate) mod stats;
 mod termination;
 pub mod user;

@@ -28,6 +28,9 @@ use protocol::{Engine, SandboxRecord};
 use rt::IgnoreError as _;
 use std::path::{Path, PathBuf};
 
+/// The first argument of a shim's process.
+pub const COMMAND: &str = "pod-shim";
+
 /// Runs the shim for the sandbox directory in `args`, and returns the exit code when the sandbox
 /// stops.
 #[must_use]
@@ -61,10 +64,11 @@ fn run(dir: &Path) -> Result<(), ShimError> {
     let _lock = protocol::lock(&dir.join(protocol::LOCK_FILE)).map_err(ShimError::Locked)?;
     let engine = engine::ShimEngine::open(dir, &record)?;
     let listener = protocol::listen(dir).cannot("listen on the shim's socket")?;
+    let exits = child::watch_exits().cannot("watch for the exits of children")?;
     // The agent waits for this line and reads no further output.
     println!("ready");
     discard_stdout().cannot("redirect stdout")?;
-    event_loop::EventLoop::new(dir.to_owned(), record, engine, listener).run()
+    event_loop::EventLoop::new(dir.to_owned(), record, engine, listener, exits).run()
 }
 
 /// Redirects stdout to `/dev/null`. Stderr stays connected to the log file.

@@ -1,5 +1,5 @@
 //! The agent removes the directories of a pod or an image however deeply they are nested.
-use crate::runtime_fixture::shim;
+use crate::runtime_fixture::binary;
 use nix::fcntl::{OFlag, openat};
 use nix::sys::stat::{Mode, mkdirat};
 use node::runtime::Runtime as _;
@@ -41,7 +41,7 @@ fn a_volume_of_50000_levels_is_removed() {
 #[test]
 fn an_unused_layer_of_50000_levels_is_removed() {
     let dir = scratch();
-    let images = ImageStore::open(dir.path(), &shim()).expect("opens");
+    let images = ImageStore::open(dir.path(), &binary()).expect("opens");
     nest(&dir.path().join("layers").join("0123456789abcdef".repeat(4)));
     assert_eq!(images.remove_unused(|| Ok(BTreeSet::new())).expect("removes"), 1);
     assert_eq!(std::fs::read_dir(dir.path().join("coming")).expect("lists").count(), 0);
@@ -50,10 +50,10 @@ fn an_unused_layer_of_50000_levels_is_removed() {
 #[tokio::test]
 async fn a_sandbox_with_a_writable_layer_of_50000_levels_is_removed() {
     let dir = scratch();
-    let images = Arc::new(ImageStore::open(&dir.path().join("images"), &shim()).expect("opens"));
+    let images = Arc::new(ImageStore::open(&dir.path().join("images"), &binary()).expect("opens"));
     let network = Arc::new(Bridge::new(dir.path(), "deep", "deep"));
     let runtime =
-        Embedded::open(dir.path(), &shim(), Engine::Process, images, network, vec![]).await;
+        Embedded::open(dir.path(), &binary(), Engine::Process, images, network, vec![]).await;
     let home = dir.path().join("sandboxes/pod");
     nest(&home.join(CONTAINERS).join("pod.container/upper"));
 

@@ -41,7 +41,7 @@ impl Node {
     }
 
     fn names(&self) -> DnsSupervisor {
-        let binary = Path::new(env!("CARGO_BIN_EXE_rutter-shim"));
+        let binary = Path::new(env!("CARGO_BIN_EXE_rutter-test-programs"));
         DnsSupervisor::new(self.0.path(), binary, &self.0.path().join("resolv.conf"), "test", false)
     }
 

@@ -3,7 +3,7 @@
 mod archive;
 mod stacks;
 
-use crate::runtime_fixture::{RuntimeFixture, shim};
+use crate::runtime_fixture::{RuntimeFixture, binary};
 use crate::runtimes::{sandbox, shell};
 use archive::{Entry, Layout, directory, file, layer, symlink};
 use contracts::runtime::until;
@@ -120,7 +120,7 @@ fn an_archive_of_docker_may_have_a_repeated_layer_as_a_symlink() {
     ]);
     std::fs::write(dir.path().join("saved.tar"), saved).expect("writes");
 
-    let store = ImageStore::open(&dir.path().join("images"), &shim()).expect("opens");
+    let store = ImageStore::open(&dir.path().join("images"), &binary()).expect("opens");
     let loaded = node_linux::image::archive::load(&store, &dir.path().join("saved.tar"), Some("a"));
     assert_eq!(loaded.expect("loads")[0].lowers.len(), 2);
 }
@@ -128,7 +128,7 @@ fn an_archive_of_docker_may_have_a_repeated_layer_as_a_symlink() {
 #[test]
 fn an_archive_with_a_damaged_configuration_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
-    let store = ImageStore::open(&dir.path().join("images"), &shim()).expect("opens");
+    let store = ImageStore::open(&dir.path().join("images"), &binary()).expect("opens");
     let load = |archive: &[u8]| {
         let path = dir.path().join("saved");
         std::fs::write(&path, archive).expect("writes");

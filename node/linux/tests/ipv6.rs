@@ -135,3 +135,71 @@ fn a_pod_can_neither_forge_ipv6_addresses_nor_reach_an_isolated_pod_of_its_bridg
     assert_eq!(arrivals(&node, &pods), [""; 0]);
     node.run(|| wait(bridge.purge()));
 }
+
+#[test]
+fn packets_for_unused_addresses_of_a_node_do_not_fill_its_table_of_neighbours() {
+    if !is_supported() {
+        return;
+    }
+    let ranges = Cidrs::parse(RANGES).expect("are valid");
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = NetworkNamespace::create();
+    let bridge = Bridge::new(dir.path(), "test", "rubtest").with_families(ranges.families());
+    bridge.set_pod_cidr(RANGES).expect("are valid");
+    let [_, victim] = ["first", "victim"].map(|id| {
+        let attached = node.run(|| wait(bridge.attach(id, &SandboxSpec::default()))).expect(id);
+        NetworkNamespace::of(std::fs::File::open(attached.netns).expect("a namespace"))
+    });
+    let receiver = victim.run(|| UdpSocket::bind("[::]:7000")).expect("a port");
+    receiver.set_nonblocking(true).expect("an open socket accepts this");
+
+    let outside = NetworkNamespace::create();
+    node.run(|| {
+        std::fs::write("/proc/sys/net/ipv6/conf/all/forwarding", "1").expect("writes");
+        must(&format!("ip link add uplink type veth peer name eth0 netns {}", outside.path()));
+        must("ip address add fd00:1::1/64 dev uplink nodad");
+        must("ip link set uplink up");
+    });
+    let sender = outside.run(|| {
+        must("ip address add fd00:1::2/64 dev eth0 nodad");
+        must("ip link set eth0 up");
+        must("ip -6 route add default via fd00:1::1");
+        UdpSocket::bind("[::]:0").expect("a port")
+    });
+
+    // A datagram that reaches the pod shows that the node has seen those before it.
+    testing::eventually("the node forwards to the pod", || {
+        for host in 0..20 {
+            sender.send_to(b"?", (format!("fd00:42::beef:{host}"), 7000)).expect("sends");
+        }
+        sender.send_to(b"end", (VICTIM, 7000)).expect("sends");
+        receiver.recv(&mut [0; 8]).is_ok()
+    });
+    let table = node.run(|| Command::new("ip").args(["-6", "neighbour"]).output()).expect("runs");
+    let table = String::from_utf8_lossy(&table.stdout);
+    assert!(table.contains(VICTIM) && !table.contains("beef"), "{table}");
+    node.run(|| wait(bridge.purge()));
+}
+
+#[test]
+fn deleted_rules_are_restored_although_a_pod_was_attached_meanwhile() {
+    if !is_supported() {
+        return;
+    }
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = NetworkNamespace::create();
+    let range = "fd00:42::/64";
+    let families = Cidrs::parse(range).expect("is valid").families();
+    let bridge = Bridge::new(dir.path(), "test", "rubtest").with_families(families);
+    bridge.set_pod_cidr(range).expect("is valid");
+    let rules = node.run(|| {
+        wait(bridge.attach("before", &SandboxSpec::default())).expect("attaches");
+        must("nft flush ruleset");
+        wait(bridge.attach("after", &SandboxSpec::default())).expect("attaches");
+        wait(bridge.restore()).expect("restores");
+        Command::new("nft").args(["list", "ruleset"]).output().expect("nft runs")
+    });
+    let rules = String::from_utf8_lossy(&rules.stdout);
+    assert!(rules.contains("masquerade") && rules.contains("addr-unreachable"), "{rules}");
+    node.run(|| wait(bridge.purge()));
+}

@@ -79,12 +79,29 @@ impl Tasks {
         name: &'static str,
         call: impl Future<Output = LoopEvent> + Send + 'static,
     ) {
+        rt::spawn_may_block(name, self.report(call));
+    }
+
+    /// Like `spawn`, for a call that waits only for sockets and timers. It needs no thread, so it
+    /// is cheaper, and does not queue behind the calls of starting pods.
+    pub(super) fn spawn_nonblocking(
+        &self,
+        name: &'static str,
+        call: impl Future<Output = LoopEvent> + Send + 'static,
+    ) {
+        rt::spawn(name, self.report(call));
+    }
+
+    fn report<Call: Future<Output = LoopEvent>>(
+        &self,
+        call: Call,
+    ) -> impl Future<Output = ()> + use<Call> {
         let events = self.0.clone();
-        rt::spawn_may_block(name, async move {
+        async move {
             let result = AssertUnwindSafe(call).catch_unwind().await;
             events
                 .send(result.unwrap_or_else(LoopEvent::Panicked))
                 .ignore_error("if the agent has stopped, the next one finds the effect");
-        });
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! The steps of one pod's sync that leave the loop: listings, actions and token requests (kubelet:
 //! `podWorkers`).
-use super::actions::{self, ActionRequest};
+use super::actions::{self, ActionRequest, ActionResult};
 use super::clock;
 use super::context::NodeContext;
 use super::events::Event;
@@ -10,7 +10,7 @@ use super::resolver::PodDefaults;
 use super::volume_requests::VolumeRequests;
 use super::{health, observe};
 use crate::limits::{RARE_DELAY, RELIST_EVERY, RELIST_WITHOUT_EVENTS};
-use crate::pod::plan::Action;
+use crate::pod::plan::{Action, Plan, plan};
 use crate::pod::spec::Pod;
 use crate::runtime::{RuntimeError, SandboxView};
 use messages::{FromNode, IssuedToken};
@@ -108,12 +108,13 @@ pub(super) fn spawn_action(
         action = action.name(),
         container = action.container(&state.observed),
     );
+    let is_network_probe = is_network_probe(pod, &action);
     let sandbox = state.observed.sandbox.clone().unwrap_or_default();
     let ip = if pod.spec.host_network { Some(&context.machine.ip) } else { sandbox.ips.first() };
     let request = ActionRequest {
         pod: pod.clone(),
         action,
-        sources: context.sources(state),
+        sources: if is_network_probe { Default::default() } else { context.sources(state) },
         volumes,
         defaults: PodDefaults { dns: context.dns_server(), ..context.defaults.clone() },
         pod_cidr: context.pod_cidr(),
@@ -126,13 +127,50 @@ pub(super) fn spawn_action(
 
     let interfaces = context.interfaces.clone();
     let uid = state.uid.clone();
-    context.tasks.spawn("pod action", async move {
+    let call = Box::pin(async move {
         if model::rare_branch!("pod-action-delayed") {
             rt::sleep(RARE_DELAY).await;
         }
         let result = actions::perform(interfaces, request).instrument(span).await;
         LoopEvent::ActionFinished(uid, result)
     });
+    if is_network_probe {
+        context.tasks.spawn_nonblocking("pod action", call);
+    } else {
+        context.tasks.spawn("pod action", call);
+    }
+}
+
+fn is_network_probe(pod: &Pod, action: &Action) -> bool {
+    let Action::Probe { container, kind, .. } = action else { return false };
+    let probe = pod.container(container).and_then(|container| kind.of(container));
+    probe.is_some_and(|probe| probe.handler.exec.is_none())
+}
+
+/// Handles the result of an action. It counts only with a new listing, which this requests.
+///
+/// The exception is a probe that passes as it did before, which is most of an idle node's work. It
+/// changes neither a container nor the status, so only the time of the next probe is planned.
+pub(super) fn handle_result(state: &mut PodState, result: ActionResult, context: &NodeContext) {
+    if !confirms_verdict(state, &result) {
+        state.listing.defer(result);
+        return request_sync(state, context);
+    }
+    let now = clock::now();
+    state.finish(result, now);
+    match state.pod.as_ref().map(|pod| plan(pod, &state.observed, now)) {
+        Ok(Plan { actions, wake_at: Some(wake_at), .. }) if actions.is_empty() => {
+            state.sync_at = state.sync_at.min(wake_at);
+        }
+        _ => request_sync(state, context),
+    }
+}
+
+/// Whether the result is that of a probe that has passed, and whose verdict was a success already.
+fn confirms_verdict(state: &PodState, result: &ActionResult) -> bool {
+    let ActionResult::Probed { container, id, kind, answer: Ok(()) } = result else { return false };
+    let probes = state.observed.probes.get(container).filter(|probes| probes.id == *id);
+    probes.is_some_and(|probes| kind.state(probes).verdict == Some(true))
 }
 
 /// Requests the service account tokens that are missing or due for renewal.

@@ -495,8 +495,7 @@ impl SyncLoop {
         }
     }
 
-    /// Keeps the result of an action until a new listing shows its effect, and requests that
-    /// listing.
+    /// Passes the result of an action to its pod. An unknown pod may be an orphan.
     fn handle_action_result(&mut self, uid: &str, result: ActionResult) {
         match &result {
             ActionResult::Started(_, Ok(())) => self.usage.report_soon(),
@@ -508,8 +507,10 @@ impl SyncLoop {
             }
             _ => {}
         }
-        self.with_pod(uid, |state, _| state.listing.defer(result));
-        self.request_sync(uid);
+        match self.pods.get_mut(uid) {
+            Some(state) => pod_worker::handle_result(state, result, &self.context),
+            None => self.orphans.schedule_search(Millis::EPOCH),
+        }
     }
 
     fn handle_network_result(&mut self, part: NetworkPart, result: Result<Applied, String>) {

@@ -63,7 +63,12 @@ struct DiskState {
 
 enum DirectoryChange {
     Create(String, u64),
-    Rename(String, String),
+    /// `synced` is the file, and the length up to which it was synced before.
+    Rename {
+        from: String,
+        to: String,
+        synced: (u64, usize),
+    },
     Remove(String),
 }
 
@@ -296,6 +301,13 @@ impl DiskState {
         for (_, change) in
             std::mem::take(&mut self.changes).into_iter().take(usize::try_from(kept).unwrap_or(0))
         {
+            // A sync returns here before it is done. On a real disk it has ended when the rename
+            // begins, so it survives if the rename does.
+            if let DirectoryChange::Rename { synced: (id, length), .. } = change
+                && let Some(file) = self.files.get_mut(&id)
+            {
+                file.kept = file.kept.max(length.min(file.bytes.len()));
+            }
             change.apply(&mut names);
         }
         let ids: BTreeSet<u64> = names.values().copied().collect();
@@ -390,7 +402,7 @@ impl DirectoryChange {
     fn apply(&self, names: &mut BTreeMap<String, u64>) -> Option<u64> {
         match self {
             Self::Create(name, id) => names.insert(name.clone(), *id),
-            Self::Rename(from, to) => {
+            Self::Rename { from, to, .. } => {
                 names.remove(from).and_then(|id| names.insert(to.clone(), id))
             }
             Self::Remove(name) => names.remove(name),
@@ -531,8 +543,10 @@ impl Disk for SimulatedDisk {
 
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
         let mut state = self.state()?;
-        state.file(from)?;
-        state.change("disk rename", from, DirectoryChange::Rename(from.to_owned(), to.to_owned()))
+        let length = state.file(from)?.pending_syncs.last().map_or(0, |(_, length)| *length);
+        let synced = (state.names[from], length);
+        let change = DirectoryChange::Rename { from: from.to_owned(), to: to.to_owned(), synced };
+        state.change("disk rename", from, change)
     }
 
     fn remove(&self, name: &str) -> Result<(), DiskError> {

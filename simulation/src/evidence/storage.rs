@@ -11,6 +11,8 @@ pub struct StorageEvidence {
     pub full_disk_stops: Vec<Timed<String>>,
     /// The members whose files had damage at the end that they had not found by themselves.
     pub unnoticed_damage: Vec<Node>,
+    /// The members whose files have damage, although no fault of the run damages synced data.
+    pub unexplained_damage: Vec<Node>,
     pub damaged_backups: Vec<DamagedBackup>,
 }
 

@@ -36,6 +36,11 @@ pub(super) fn run(
         let entries = entries.ok().filter(|entries| !entries.is_empty())?;
         log.append(entries).and_then(|()| log.commit()).expect("the entries continue the backup");
     }
+    // Half of the files are compressed, so that the damage hits both forms.
+    let compressed = disk.list().expect("a disk in memory does not fail").len() / 2;
+    for compress in std::iter::from_fn(|| log.compression_due()).take(compressed) {
+        compress().expect("a disk in memory does not fail");
+    }
     for _ in 0..faults {
         damage(&*disk, random).expect("a disk in memory does not fail");
     }

@@ -8,7 +8,10 @@ use crate::world::polling::until_timed;
 use crate::world::trace::Node;
 use consensus::{Health, Member, Tuning};
 use model::revision::Revision;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
+use store::disk::memory::MemoryDisk;
 
 /// How often members verify their old files in a run that damages them.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(15);
@@ -117,13 +120,34 @@ impl Harness {
         let incomplete_since = self.lock().history_incomplete_since;
         let mut unnoticed_damage = self.members();
         unnoticed_damage.retain(|node| self.damages_history() && self.finds_more_damage(*node));
+        let mut unexplained_damage = self.members();
+        unexplained_damage.retain(|node| !self.may_lose_synced_data() && self.has_damage(*node));
         StorageEvidence {
             unnoticed_damage,
+            unexplained_damage,
             damaged_backups,
             incomplete_since: incomplete_since.unwrap_or_else(|| self.world.time()),
             histories: self.histories(),
             full_disk_stops: stops,
         }
+    }
+
+    fn may_lose_synced_data(&self) -> bool {
+        let mut faults = self.scenario.plan.iter().map(|step| step.fault.name);
+        self.damages_history()
+            || faults.any(|name| name.starts_with("ignored-fsync"))
+            || self.scenario.from.is_some()
+    }
+
+    /// Returns whether a segment of the member is damaged, even if it has fetched those entries.
+    fn has_damage(&self, node: Node) -> bool {
+        let files = self.devices[&node].files().into_iter();
+        let own: BTreeMap<_, _> = files.filter(|(name, _)| !name.starts_with("fetched-")).collect();
+        let Ok(log) = store::replay::open(Arc::new(MemoryDisk::from(own))) else { return true };
+        let reader = log.reader();
+        let is_unreadable =
+            reader.sealed_files().iter().any(|(name, _)| reader.verify(name).is_err());
+        is_unreadable || !reader.missing().is_empty()
     }
 
     /// Verifies all sealed files of a member, and returns whether it then knows more damage.

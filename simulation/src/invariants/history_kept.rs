@@ -1,10 +1,15 @@
 //! Members find damage in their old files, and fetch what another member still has. A member that
-//! began with a snapshot gets the history before it.
+//! began with a snapshot gets the history before it. A crash or a power loss damages no old file,
+//! not even while it is being compressed.
 use crate::evidence::Evidence;
 use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use crate::evidence::storage::MemberHistory;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
+    if let Some(member) = evidence.storage.unexplained_damage.first() {
+        return Err(format!("the log of member {} has damage that no fault explains", member.0))
+            .at_time(evidence.storage.incomplete_since);
+    }
     if evidence.convergence_error.is_some() {
         return Ok(());
     }

@@ -1,5 +1,10 @@
 //! A `Disk` over one directory of the file system. It caches file handles, but no data.
+//!
+//! A disk that is open for writing keeps only a few handles, so that a member's descriptors do not
+//! grow with its history. One that only reads keeps all: another process may replace a file with
+//! its compressed form, and the reader must go on seeing the form with which it began.
 use crate::disk::{Disk, DiskError, DiskSpace};
+use crate::limits::OPEN_FILES_MAX;
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
 use parking_lot::{Mutex, MutexGuard};
@@ -20,11 +25,51 @@ const LOCK: &str = "lock";
 pub struct RealDisk {
     path: PathBuf,
     directory: File,
-    open: Mutex<BTreeMap<String, Arc<File>>>,
+    open: Mutex<OpenFiles>,
     /// Dropping the file releases the lock. A read-only directory may have no lock file.
     _lock: Option<File>,
     /// No file is opened for writing.
     read_only: bool,
+}
+
+#[derive(Debug, Default)]
+struct OpenFiles {
+    by_name: BTreeMap<String, OpenFile>,
+    /// A counter of uses, by which the least recently used file is found.
+    clock: u64,
+}
+
+#[derive(Debug)]
+struct OpenFile {
+    file: Arc<File>,
+    used: u64,
+    /// The kernel reports a failed write only to descriptors that were open when it failed
+    /// (fsync(2)). So a file stays open from an append until its sync.
+    is_unsynced: bool,
+}
+
+impl OpenFiles {
+    fn get(&mut self, name: &str) -> Option<&mut OpenFile> {
+        let open = self.by_name.get_mut(name)?;
+        self.clock += 1;
+        open.used = self.clock;
+        Some(open)
+    }
+
+    fn insert(&mut self, name: &str, file: File) {
+        self.clock += 1;
+        let open = OpenFile { file: Arc::new(file), used: self.clock, is_unsynced: false };
+        self.by_name.insert(name.to_owned(), open);
+    }
+
+    /// Closes the least recently used files, so that one more can be opened.
+    fn close_unused(&mut self) {
+        while self.by_name.len() >= OPEN_FILES_MAX {
+            let synced = self.by_name.iter().filter(|(_, open)| !open.is_unsynced);
+            let Some((oldest, _)) = synced.min_by_key(|(_, open)| open.used) else { return };
+            self.by_name.remove(&oldest.clone());
+        }
+    }
 }
 
 impl RealDisk {
@@ -88,7 +133,7 @@ impl RealDisk {
     }
 
     /// Like `open_read_only`, even while a process writes. It is only for a directory whose writer
-    /// never shortens or deletes a segment.
+    /// never shortens or deletes a segment. The writer may compress one.
     ///
     /// # Errors
     /// If the directory cannot be opened.
@@ -106,19 +151,32 @@ impl RealDisk {
         if self.read_only { Err(DiskError::ReadOnly) } else { Ok(()) }
     }
 
-    fn handles(&self) -> MutexGuard<'_, BTreeMap<String, Arc<File>>> {
+    fn handles(&self) -> MutexGuard<'_, OpenFiles> {
         self.open.lock()
     }
 
-    /// Returns the cached handle of a file, or opens the file. One that cannot be written is opened
-    /// for reading.
     fn file(&self, name: &str) -> Result<Arc<File>, DiskError> {
-        // Opened under the lock, so that a name removed and created again meanwhile cannot keep its
-        // old file.
-        let mut handles = self.handles();
-        if let Some(file) = handles.get(name) {
-            return Ok(file.clone());
+        Ok(self.open_file(&mut self.handles(), name)?.file.clone())
+    }
+
+    /// Returns the cached handle of a file, or opens the file. One that cannot be written is opened
+    /// for reading. That happens under the lock of `handles`, so that a name that is removed and
+    /// created again meanwhile cannot keep its old file.
+    fn open_file<'a>(
+        &self,
+        handles: &'a mut OpenFiles,
+        name: &str,
+    ) -> Result<&'a mut OpenFile, DiskError> {
+        if !handles.by_name.contains_key(name) {
+            if !self.read_only {
+                handles.close_unused();
+            }
+            handles.insert(name, self.open_uncached(name)?);
         }
+        Ok(handles.get(name).expect("the file was just opened"))
+    }
+
+    fn open_uncached(&self, name: &str) -> Result<File, DiskError> {
         let file = OpenOptions::new().read(true).append(!self.read_only).open(self.path.join(name));
         let file = match file {
             Err(error)
@@ -131,9 +189,7 @@ impl RealDisk {
             }
             other => other,
         };
-        let file = Arc::new(file.map_err(|error| disk_error(name, &error))?);
-        handles.insert(name.to_owned(), file.clone());
-        Ok(file)
+        file.map_err(|error| disk_error(name, &error))
     }
 
     fn sync_directory(&self) -> Result<(), DiskError> {
@@ -165,7 +221,8 @@ impl Disk for RealDisk {
             OpenOptions::new().read(true).append(true).create_new(true).open(self.path.join(name));
         let file = file.map_err(|error| disk_error(name, &error))?;
         file.sync_all().map_err(|error| disk_error(name, &error))?;
-        handles.insert(name.to_owned(), Arc::new(file));
+        handles.close_unused();
+        handles.insert(name, file);
         drop(handles);
         self.sync_directory()
     }
@@ -176,7 +233,13 @@ impl Disk for RealDisk {
 
     fn append(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
         self.writable()?;
-        (&*self.file(name)?).write_all(bytes).map_err(|error| disk_error(name, &error))
+        let file = {
+            let mut handles = self.handles();
+            let open = self.open_file(&mut handles, name)?;
+            open.is_unsynced = true;
+            open.file.clone()
+        };
+        (&*file).write_all(bytes).map_err(|error| disk_error(name, &error))
     }
 
     fn read_at(&self, name: &str, offset: u64, length: usize) -> Result<Vec<u8>, DiskError> {
@@ -198,7 +261,13 @@ impl Disk for RealDisk {
     }
 
     fn sync(&self, name: &str) -> Result<(), DiskError> {
-        self.file(name)?.sync_data().map_err(|error| disk_error(name, &error))
+        let file = {
+            let mut handles = self.handles();
+            let open = self.open_file(&mut handles, name)?;
+            open.is_unsynced = false;
+            open.file.clone()
+        };
+        file.sync_data().map_err(|error| disk_error(name, &error))
     }
 
     fn overwrite(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
@@ -223,13 +292,17 @@ impl Disk for RealDisk {
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
         self.writable()?;
         let mut handles = self.handles();
+        // Freeing the blocks of a large file takes time, and would block appends under this lock.
+        // The kernel frees them only when the last descriptor is closed.
+        let replaced = self.open_uncached(to);
         std::fs::rename(self.path.join(from), self.path.join(to))
             .map_err(|error| disk_error(from, &error))?;
-        handles.remove(to);
-        if let Some(file) = handles.remove(from) {
-            handles.insert(to.to_owned(), file);
+        handles.by_name.remove(to);
+        if let Some(file) = handles.by_name.remove(from) {
+            handles.by_name.insert(to.to_owned(), file);
         }
         drop(handles);
+        drop(replaced);
         self.sync_directory()
     }
 
@@ -237,7 +310,8 @@ impl Disk for RealDisk {
         self.writable()?;
         // Do not hold the lock: deleting a large file takes time, and would block appends.
         std::fs::remove_file(self.path.join(name)).map_err(|error| disk_error(name, &error))?;
-        self.handles().remove(name);
+        let closed = self.handles().by_name.remove(name);
+        drop(closed);
         self.sync_directory()
     }
 
@@ -377,6 +451,29 @@ mod tests {
             RealDisk::open_read_only(&directory.path().join("none")),
             Err(DiskError::Missing(_))
         ));
+    }
+
+    #[test]
+    fn descriptors_do_not_grow_with_the_files_but_an_unsynced_file_stays_open() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let disk = RealDisk::open(directory.path()).expect("opens");
+        disk.create("active").and_then(|()| disk.append("active", b"x")).expect("writes");
+        let names: Vec<String> = (0..3 * OPEN_FILES_MAX).map(|number| number.to_string()).collect();
+        for name in &names {
+            disk.create(name).and_then(|()| disk.append(name, name.as_bytes())).expect("writes");
+            disk.sync(name).expect("syncs");
+        }
+        for name in &names {
+            assert_eq!(disk.read_at(name, 0, 9), Ok(name.clone().into_bytes()));
+        }
+
+        let descriptors = std::fs::read_dir("/proc/self/fd").expect("lists").flatten();
+        let open: Vec<PathBuf> = descriptors
+            .filter_map(|descriptor| descriptor.path().read_link().ok())
+            .filter(|target| target.parent() == Some(directory.path()) && !target.ends_with(LOCK))
+            .collect();
+        assert_eq!(open.len(), OPEN_FILES_MAX);
+        assert!(open.contains(&directory.path().join("active")));
     }
 
     #[test]

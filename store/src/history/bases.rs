@@ -1,5 +1,6 @@
 //! Chooses and verifies the base snapshots of a history. A damaged one counts as missing.
 use crate::base_snapshot::{self, BasePosition, BaseSnapshot};
+use crate::disk::Disk as _;
 use crate::history::History;
 use crate::log_replay::{HistoryError, LogReplay};
 use std::ops::Range;
@@ -108,7 +109,10 @@ impl History {
     ) -> Result<Option<T>, HistoryError> {
         match read {
             Err(error) if error.damaged() => {
-                tracing::warn!(%error, "a base snapshot is damaged; using the other ones");
+                // Retention may just have deleted it.
+                if base.index + 1 >= self.reader.start() {
+                    tracing::warn!(%error, "a base snapshot is damaged; using the other ones");
+                }
                 let mut cache = self.cache();
                 cache.bases.retain(|other| *other != base);
                 cache.damaged_bases.push(base);

@@ -1,7 +1,7 @@
 //! Finds and records damage in sealed segments. It costs only the entries from the damage to the
 //! end of that segment: the next segment's header has all that is needed to go on.
-use crate::disk::DiskError;
-use crate::log::error::LogError;
+use crate::disk::{Disk as _, DiskError};
+use crate::log::error::{LogError, damaged};
 use crate::log::frame::{Kind, Position};
 use crate::log::index::{Damage, LogIndex, Offsets, Segment};
 use crate::log::reader::{Reader, truncated_to};
@@ -48,10 +48,8 @@ impl Reader {
     #[must_use]
     pub fn sealed_files(&self) -> Vec<(String, u64)> {
         let log_index = self.log_index();
-        let sealed = &log_index.segments[log_index.last_gap()..];
-        let sealed = sealed.split_last().map_or(&[][..], |(_, sealed)| sealed);
-        let files = log_index.fetched.iter().map(|fetched| &fetched.file).chain(sealed);
-        files
+        log_index
+            .sealed()
             .filter(|file| file.damage.as_ref().is_none_or(|damage| damage.from > file.header.next))
             .filter(|file| file.damage.is_none() || !injected(Bug::DamagedSegmentNotVerified))
             .map(|file| (file.name.clone(), file.bytes))
@@ -65,6 +63,7 @@ impl Reader {
     /// If the disk fails in another way than by losing data.
     pub fn verify(&self, name: &str) -> Result<(), LogError> {
         let Some((file, end)) = self.log_index().sealed_file(name) else { return Ok(()) };
+        self.disk.forget(name);
         let mut offsets = Offsets { first: file.header.next, at: Vec::new() };
         let mut committed_end = file.header.next;
         let scanned = self.scan_file(&file, &mut offsets, &mut committed_end).and_then(|()| {
@@ -200,8 +199,4 @@ impl LogIndex {
         });
         missing
     }
-}
-
-pub(super) fn damaged(name: &str, offset: u64, what: &str) -> LogError {
-    LogError::Damaged { segment: name.to_owned(), offset, what: what.to_owned() }
 }

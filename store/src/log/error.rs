@@ -99,3 +99,7 @@ impl LogError {
         }
     }
 }
+
+pub(super) fn damaged(name: &str, offset: u64, what: &str) -> LogError {
+    LogError::Damaged { segment: name.to_owned(), offset, what: what.to_owned() }
+}

@@ -1,7 +1,8 @@
 //! Entries that were fetched from another member: history from before this member's log began, or
 //! a replacement for damaged entries. They are kept in read-only files beside the segments, in the
 //! format of a segment with one batch. The hash chain proves that they belong to this log.
-use crate::disk::{Disk, remove_if_present};
+use crate::disk::compressing::CompressingDisk;
+use crate::disk::{Disk as _, remove_if_present};
 use crate::log::error::LogError;
 use crate::log::frame::{self, ChainHash, Frame, FrameHeader, Kind};
 use crate::log::index::{Damage, FetchedFile, Segment};
@@ -161,7 +162,7 @@ impl Reader {
 }
 
 /// Reads the headers of all files of fetched entries, ordered by their ends.
-pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<FetchedFile>, LogError> {
+pub(crate) fn list(disk: &CompressingDisk) -> Result<Vec<FetchedFile>, LogError> {
     let mut all = Vec::new();
     for name in disk.list()? {
         let Some(entries) = indexes_of(&name) else { continue };

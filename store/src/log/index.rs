@@ -19,6 +19,8 @@ pub(crate) struct Segment {
     pub(crate) header: SegmentHeader,
     /// Bytes of whole batches.
     pub(crate) bytes: u64,
+    /// The size of the file if it is compressed.
+    pub(crate) compressed_bytes: Option<u64>,
     /// The offsets of its entries. `None` until the segment is first read.
     pub(crate) offsets: Option<Offsets>,
     /// The value of `LogIndex::clock` when the offsets were last used.
@@ -28,7 +30,12 @@ pub(crate) struct Segment {
 
 impl Segment {
     pub(crate) fn new(name: String, header: SegmentHeader, bytes: u64) -> Self {
-        Self { name, header, bytes, offsets: None, used: 0, damage: None }
+        Self { name, header, bytes, compressed_bytes: None, offsets: None, used: 0, damage: None }
+    }
+
+    /// The bytes that the file takes on the disk.
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.compressed_bytes.unwrap_or(self.bytes)
     }
 
     /// Whether the header was read from the file. If that failed, the file counts as empty, and its
@@ -386,6 +393,18 @@ impl LogIndex {
             files.sort_by_key(|file| file.used);
             files[0].offsets = None;
         }
+    }
+
+    /// All files: those of fetched entries, and then the segments.
+    pub(crate) fn files(&self) -> impl Iterator<Item = &Segment> {
+        self.fetched.iter().map(|fetched| &fetched.file).chain(&self.segments)
+    }
+
+    /// The files that no longer change, without the segments that no replay can use.
+    pub(crate) fn sealed(&self) -> impl DoubleEndedIterator<Item = &Segment> {
+        let usable = &self.segments[self.last_gap()..];
+        let sealed = usable.split_last().map_or(&[][..], |(_, sealed)| sealed);
+        self.fetched.iter().map(|fetched| &fetched.file).chain(sealed)
     }
 
     /// The first retained entry: that of the segments, or of fetched entries that lead up to them.

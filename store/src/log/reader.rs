@@ -1,20 +1,18 @@
 //! Reads entries from any thread while the writer appends: recent entries from memory, and older
 //! ones from the segments. It verifies every checksum and never waits for a flush.
-use crate::disk::{Disk, DiskError};
-use crate::limits::{FRAME_BYTES_MAX, READ_BYTES};
-use crate::log::error::LogError;
+use crate::disk::compressing::CompressingDisk;
+use crate::disk::{Disk as _, DiskError};
+use crate::limits::{FIRST_READ_BYTES, READ_AHEAD_BYTES_MAX};
+use crate::log::error::{LogError, damaged};
 use crate::log::frame::{self, ChainHash, Frame, FrameError, Position};
 use crate::log::index::{LogIndex, Recent};
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 
-/// Bytes read for one entry before its length is known.
-const GUESS_BYTES: usize = 4096;
-
 /// A handle for reading the log.
 #[derive(Clone)]
 pub struct Reader {
-    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) disk: Arc<CompressingDisk>,
     pub(crate) log_index: Arc<Mutex<LogIndex>>,
 }
 
@@ -97,14 +95,7 @@ impl Reader {
     /// # Errors
     /// As `entry`.
     pub fn entry_and_chain(&self, index: u64) -> Result<Option<(Frame, ChainHash)>, LogError> {
-        Ok(match self.locate(index)? {
-            None => None,
-            Some(EntryLocation::Memory(found)) => Some(*found),
-            Some(EntryLocation::Disk { segment, offset }) => {
-                let read = self.read(&segment, offset, index);
-                Some(read.inspect_err(|error| self.note_failed_read(&segment, error))?)
-            }
-        })
+        self.next_entry(&mut Window::default(), index)
     }
 
     /// Returns the existing entries in `from..to`. Their payloads total at most `bytes_max`, unless
@@ -146,8 +137,7 @@ impl Reader {
             None => Ok(None),
             Some(EntryLocation::Memory(entry)) => Ok(Some(*entry)),
             Some(EntryLocation::Disk { segment, offset }) => {
-                let read = window.get(self, &segment, offset, index).transpose();
-                let read = read.unwrap_or_else(|| self.read(&segment, offset, index));
+                let read = window.entry(self, &segment, offset, index);
                 read.inspect_err(|error| self.note_failed_read(&segment, error)).map(Some)
             }
         }
@@ -167,7 +157,8 @@ impl Reader {
     /// Like `entry`, but first looks at `offset`, which saves reading a whole file for its offsets.
     pub(crate) fn entry_near(&self, index: u64, offset: u64) -> Result<Option<Frame>, LogError> {
         // `entry` reports any error.
-        match self.file_name(index).and_then(|name| self.read(&name, offset, index).ok()) {
+        let read = |name: String| Window::default().entry(self, &name, offset, index).ok();
+        match self.file_name(index).and_then(read) {
             Some((frame, _)) => Ok(Some(frame)),
             None => self.entry(index),
         }
@@ -221,22 +212,23 @@ impl Reader {
         }
     }
 
-    /// Reads the entry at `offset`. Its length is unknown, so a large entry needs a second read.
-    fn read(&self, segment: &str, offset: u64, index: u64) -> Result<(Frame, ChainHash), LogError> {
-        let mut length = GUESS_BYTES;
-        loop {
-            let bytes = self
-                .disk
-                .read_at(segment, offset, length)
-                .map_err(|error| missing_as_not_retained(error.into(), index))?;
-            match frame::read(&bytes) {
-                Err(FrameError::Short(needed))
-                    if needed > length && needed <= FRAME_BYTES_MAX + 2 * GUESS_BYTES =>
-                {
-                    length = needed
-                }
-                other => return checked(segment, offset, index, &bytes, other),
+    /// Reads a part of the file that has the entry at `index`.
+    fn read_at(
+        &self,
+        name: &str,
+        offset: u64,
+        length: usize,
+        index: u64,
+    ) -> Result<Vec<u8>, LogError> {
+        match self.disk.read_at(name, offset, length) {
+            Err(DiskError::Missing(_))
+                if self.log_index().files().any(|file| file.name == name) =>
+            {
+                Err(damaged(name, 0, "the file is missing"))
             }
+            // Retention deleted the file after the offset was looked up.
+            Err(DiskError::Missing(_)) => Err(LogError::NotRetained { index }),
+            read => Ok(read?),
         }
     }
 }
@@ -246,76 +238,57 @@ pub(crate) fn truncated_to(flags: u8, index: u64) -> u64 {
     if flags & 1 == 0 { 0 } else { index + 1 }
 }
 
-/// A read-ahead buffer over one segment, for consecutive entries.
+/// A read-ahead buffer over one file. Bytes of a compressed file take time, so the buffer reads
+/// none twice, and reads further ahead only as more entries are asked for.
 #[derive(Default)]
 struct Window {
     segment: String,
+    /// Where `bytes` begin in the file.
     offset: u64,
     bytes: Vec<u8>,
+    /// The least number of bytes that the last read has asked for.
+    step: usize,
 }
 
 impl Window {
-    /// Returns the entry, or `None` if it is larger than the buffer.
-    fn get(
+    /// Returns the entry `index`, which begins at `offset` of the file `segment`.
+    fn entry(
         &mut self,
         reader: &Reader,
         segment: &str,
         offset: u64,
         index: u64,
-    ) -> Result<Option<(Frame, ChainHash)>, LogError> {
-        // Try the buffered bytes first, and then a buffer that begins at the entry.
-        for fresh in [false, true] {
-            if fresh {
-                let bytes = reader
-                    .disk
-                    .read_at(segment, offset, READ_BYTES)
-                    .map_err(|error| missing_as_not_retained(error.into(), index))?;
-                *self = Self { segment: segment.to_owned(), offset, bytes };
-            }
-            if self.segment != segment {
-                continue;
-            }
-            let within = offset
-                .checked_sub(self.offset)
-                .and_then(|at| self.bytes.get(usize::try_from(at).ok()?..));
-            let Some(bytes) = within else { continue };
-            match frame::read(bytes) {
-                Err(FrameError::Short(_)) => {}
-                other => return checked(segment, offset, index, bytes, other).map(Some),
-            }
+    ) -> Result<(Frame, ChainHash), LogError> {
+        let buffered = self.offset..=self.offset + self.bytes.len() as u64;
+        if self.segment != segment || !buffered.contains(&offset) {
+            segment.clone_into(&mut self.segment);
+            self.offset = offset;
+            self.bytes.clear();
         }
-        Ok(None)
-    }
-}
 
-/// Returns the entry that `read` has found in `bytes`, or reports damage if it is not entry
-/// `index`.
-fn checked(
-    segment: &str,
-    offset: u64,
-    index: u64,
-    bytes: &[u8],
-    read: Result<frame::FrameHeader, FrameError>,
-) -> Result<(Frame, ChainHash), LogError> {
-    let damaged = |what: &str| LogError::Damaged {
-        segment: segment.to_owned(),
-        offset,
-        what: what.to_owned(),
-    };
-    match read {
-        Ok(head) if head.kind.is_entry() && head.index == index => {
-            Ok((head.frame(frame::payload(&head, bytes)), head.chain))
+        loop {
+            let start = usize::try_from(offset - self.offset).expect("it is within the buffer");
+            let bytes = &self.bytes[start..];
+            let lacking = match frame::read(bytes) {
+                Ok(head) if head.kind.is_entry() && head.index == index => {
+                    return Ok((head.frame(frame::payload(&head, bytes)), head.chain));
+                }
+                Ok(_) => {
+                    return Err(damaged(segment, offset, "the frame is not the expected entry"));
+                }
+                Err(FrameError::Damaged(what)) => return Err(damaged(segment, offset, what)),
+                Err(FrameError::Short(needed)) => needed - bytes.len(),
+            };
+
+            self.step = (2 * self.step).clamp(FIRST_READ_BYTES, READ_AHEAD_BYTES_MAX);
+            let end = self.offset + self.bytes.len() as u64;
+            let more = reader.read_at(segment, end, lacking.max(self.step), index)?;
+            if more.len() < lacking {
+                return Err(damaged(segment, offset, "the file ends within a frame"));
+            }
+            self.bytes.drain(..start);
+            self.bytes.extend(more);
+            self.offset = offset;
         }
-        Ok(_) => Err(damaged("the frame is not the expected entry")),
-        Err(FrameError::Damaged(what)) => Err(damaged(what)),
-        Err(FrameError::Short(_)) => Err(damaged("the file ends within a frame")),
-    }
-}
-
-fn missing_as_not_retained(error: LogError, index: u64) -> LogError {
-    match error {
-        // Retention deleted the segment after its offset was looked up.
-        LogError::Disk(DiskError::Missing(_)) => LogError::NotRetained { index },
-        other => other,
     }
 }

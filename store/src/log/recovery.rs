@@ -6,9 +6,9 @@
 //! silently.
 use crate::base_snapshot;
 use crate::disk::Disk;
-use crate::log::damage::damaged;
+use crate::disk::compressing::CompressingDisk;
 use crate::log::end_mark::EndMark;
-use crate::log::error::LogError;
+use crate::log::error::{LogError, damaged};
 use crate::log::frame::{self, Kind, Position};
 use crate::log::index::{Damage, LogIndex, Offsets, Segment};
 use crate::log::reader::truncated_to;
@@ -21,7 +21,7 @@ use crate::log::segment::{ScanEnd, SegmentHeader, later_batch, name, scan, seque
 /// With `repair`, it also removes what a crash has left unfinished. All checks come before the
 /// first such change, so a log that is refused stays as it was.
 pub(crate) fn recover(
-    disk: &dyn Disk,
+    disk: &CompressingDisk,
     cluster: Option<u128>,
     reached: EndMark,
     repair: bool,
@@ -70,6 +70,8 @@ pub(crate) fn recover(
         remove_incomplete_segment(disk, sequence, &bytes, end.batch, repair)?;
     }
     if repair {
+        // The last segment is compressed only if later ones were lost, as in a partial copy.
+        disk.expand(&name(last))?;
         if end.torn {
             model::mark!("torn-write-truncated");
             tracing::warn!(
@@ -130,7 +132,7 @@ fn read_whole(disk: &dyn Disk, name: &str) -> Result<Vec<u8>, LogError> {
 /// Reads only the headers of the sealed segments. Their entries are read on demand. `last` is the
 /// header of the last of `sequences`.
 fn read_headers(
-    disk: &dyn Disk,
+    disk: &CompressingDisk,
     sequences: &[u64],
     last: &SegmentHeader,
 ) -> Result<LogIndex, LogError> {
@@ -153,11 +155,12 @@ fn read_headers(
     Ok(log_index)
 }
 
-pub(crate) fn read_header(disk: &dyn Disk, name: &str) -> Result<Segment, LogError> {
+pub(crate) fn read_header(disk: &CompressingDisk, name: &str) -> Result<Segment, LogError> {
     let bytes = disk.read_at(name, 0, 4096)?;
     let (header, _) = SegmentHeader::read(name, &bytes)?
         .ok_or_else(|| damaged(name, 0, "the segment header is damaged"))?;
-    Ok(Segment::new(name.to_owned(), header, disk.len(name)?))
+    let compressed_bytes = disk.compressed_bytes(name)?;
+    Ok(Segment { compressed_bytes, ..Segment::new(name.to_owned(), header, disk.len(name)?) })
 }
 
 /// Adds a sealed segment that is missing or has a damaged header. It may have begun with a

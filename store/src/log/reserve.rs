@@ -1,6 +1,6 @@
 //! The reserve: disk space that is allocated after the end of the active segment. No other program
 //! can take it, so the log can still record deletions when the disk is full.
-use crate::disk::{DiskError, DiskSpace};
+use crate::disk::{Disk as _, DiskError, DiskSpace};
 use crate::limits::{BATCH_OVERHEAD_BYTES_MAX, RESERVE_STEPS};
 use crate::log::error::LogError;
 use crate::log::index::LogIndex;

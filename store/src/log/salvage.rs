@@ -1,6 +1,8 @@
 //! Reads what is left of a damaged log, for a recovery. It skips the bytes that are no frame, and
 //! accepts an entry only if it continues the hash chain. It writes nothing.
 use crate::base_snapshot::{self, BaseSnapshot};
+use crate::disk::compressed_file::{content_length, read_content};
+use crate::disk::compressing::CompressingDisk;
 use crate::disk::{Disk, DiskError};
 use crate::limits::READ_BYTES;
 use crate::log::error::LogError;
@@ -39,6 +41,7 @@ pub fn check_complete(disk: &dyn Disk) -> Result<(), LogError> {
 /// # Errors
 /// If the directory cannot be listed.
 pub fn newest_base(disk: &Arc<dyn Disk>) -> Result<Option<BaseSnapshot>, DiskError> {
+    let disk = &Arc::new(CompressingDisk::new(disk.clone()));
     let mut positions = base_snapshot::list(&**disk)?.into_iter().rev();
     // An older snapshot takes the place of a damaged one.
     Ok(positions.find_map(|position| base_snapshot::read(disk, position).ok()))
@@ -97,7 +100,7 @@ fn sequences(disk: &dyn Disk) -> Result<Vec<u64>, DiskError> {
 /// Whether the segment's header is readable, and says that it begins at or before entry `index`.
 fn begins_by(disk: &dyn Disk, sequence: u64, index: u64) -> bool {
     // Without this header the scan begins earlier, and reads the file again.
-    let bytes = disk.read_at(&name(sequence), 0, HEADER_BYTES_MAX).unwrap_or_default();
+    let bytes = read_content(disk, &name(sequence), 0, HEADER_BYTES_MAX).unwrap_or_default();
     let header = SegmentHeader::read(&name(sequence), &bytes);
     matches!(header, Ok(Some((header, _))) if header.next <= index)
 }
@@ -105,8 +108,8 @@ fn begins_by(disk: &dyn Disk, sequence: u64, index: u64) -> bool {
 /// Reads a file, with zeros for the parts that the device cannot read.
 fn readable_bytes(disk: &dyn Disk, name: &str) -> Result<Vec<u8>, DiskError> {
     let mut bytes = Vec::new();
-    for offset in (0..disk.len(name)?).step_by(READ_BYTES) {
-        match disk.read_at(name, offset, READ_BYTES) {
+    for offset in (0..content_length(disk, name)?).step_by(READ_BYTES) {
+        match read_content(disk, name, offset, READ_BYTES) {
             Ok(part) => bytes.extend(part),
             Err(DiskError::Damaged(_)) => bytes.resize(bytes.len() + READ_BYTES, 0),
             Err(error) => return Err(error),

@@ -1,4 +1,5 @@
 //! Flushed entries survive every crash, and the log never returns damaged data.
+mod compression;
 mod damage;
 
 use super::*;

@@ -69,23 +69,42 @@ fn measure(bench: HistoryBench, path: &Path) -> Result<Value, Failure> {
 
     let present = recording.view();
     let log_bytes = recording.log_bytes();
-    let (cpu_us, history) = recording.restart()?;
+    let (cpu_us, log, state) = recording.finish()?;
+    let history = recording::reopen(path, &log, &state)?;
     let each = |total: u64| round(ratio(total as f64, present.revision().0 as f64));
     let past = Past { history: &history, present: &present, now: present.time(), ..cluster.past() };
-    let mut result = json!({
-        "revisions": present.revision(),
-        "log_bytes_per_revision": each(log_bytes),
-        "index_bytes_per_revision": each(disk_usage(&path.join(recording::INDEX))),
-        "index_cpu_us_per_revision": each(cpu_us),
-        "get": gets(&history, &moments)?,
-        "changes": changes(&history, &moments)?,
-        "list": lists(&history, &moments)?,
-        "why": answers::why(past)?,
-        "why_in_outage": answers::why_in_outage(bench.pods, path.join("outage-index"))?,
-        "forecast": answers::forecast(bench.pods)?,
-    });
-    result["index_failures"] = history.index_status().failures.into();
+    let uncompressed = reads(past, &moments)?;
+    let mut failures = history.index_status().failures;
+    drop(history);
+
+    // A new history has no cached views, which would hide the cost of the compressed files.
+    let compression_us = recording::compress(&log)?;
+    let history = recording::reopen(path, &log, &state)?;
+    let past = Past { history: &history, present: &present, now: present.time(), ..cluster.past() };
+    let mut result = reads(past, &moments)?;
+    failures += history.index_status().failures;
+
+    result["uncompressed"] = uncompressed;
+    result["revisions"] = json!(present.revision());
+    result["log_bytes_per_revision"] = json!(each(log_bytes));
+    result["compressed_bytes_per_revision"] = json!(each(log.bytes()));
+    result["compression_cpu_us_per_revision"] = json!(each(compression_us));
+    result["index_bytes_per_revision"] = json!(each(disk_usage(&path.join(recording::INDEX))));
+    result["index_cpu_us_per_revision"] = json!(each(cpu_us));
+    result["index_failures"] = failures.into();
+    result["why_in_outage"] = answers::why_in_outage(bench.pods, path.join("outage-index"))?;
+    result["forecast"] = answers::forecast(bench.pods)?;
     Ok(result)
+}
+
+/// Times the reads that use the log's files.
+fn reads(past: Past<'_>, moments: &[Moment]) -> Result<Value, Failure> {
+    Ok(json!({
+        "get": gets(past.history, moments)?,
+        "changes": changes(past.history, moments)?,
+        "list": lists(past.history, moments)?,
+        "why": answers::why(past)?,
+    }))
 }
 
 /// What the fold had at one revision.

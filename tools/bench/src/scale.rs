@@ -38,6 +38,8 @@ pub(crate) async fn run(flags: &ScaleBench) -> Result<Value, Failure> {
     let home = dir.path().join("rutter");
     let layout = Layout {
         retention: RetentionFlags::with_state_gibibytes(limits::STATE_GIBIBYTES),
+        // The program of `make dist` has none, and this benchmark needs none.
+        load_generator: false,
         ..Cluster::default_layout(&home, 3, flags.api_port)
     };
     eprintln!("starting three members in {}", home.display());

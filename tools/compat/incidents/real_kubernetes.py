@@ -79,21 +79,11 @@ class RecordedKubernetes:
         # Without a bridge, all traffic between pods is routed, so that nftables sees it.
         nodes.start_containerd(self.home, [pause], plugin="ptp")
         # Without these defaults, files would change and failures be reported sooner than usual.
-        usual = {"syncFrequency": "1m", "nodeStatusUpdateFrequency": "10s", "featureGates": {}}
-        usual |= {"configMapAndSecretChangeDetectionStrategy": "Watch", "resolvConf": ""}
-        self.kubelet = nodes.start_kubelet(self.home, programs, port, usual)
+        self.kubelet = nodes.start_kubelet(self.home, programs, port, nodes.USUAL_SETTINGS)
 
     def start_parts(self, programs, coredns, traefik):
         home = self.home
-        login = f"--kubeconfig={self.kubeconfig}"
-        alone = [login, "--leader-elect=false", "--secure-port=0"]
-        authority = f"--root-ca-file={home}/apiserver.crt"
-        nodes.start(home, programs / "kube-controller-manager", *alone, authority)
-        nodes.start(home, programs / "kube-scheduler", *alone)
-        keeps_kernel = ["--conntrack-max-per-core=0", "--oom-score-adj=0"]
-        keeps_kernel += [f"--conntrack-tcp-timeout-{it}=0" for it in ("established", "close-wait")]
-        proxy = [login, "--proxy-mode=nftables", "--hostname-override=n1", *keeps_kernel]
-        nodes.start(home, programs / "kube-proxy", *proxy, "--cluster-cidr=10.224.0.0/24")
+        nodes.start_controllers_and_proxy(home, programs)
 
         (home / "Corefile").write_text(COREFILE.format(kubeconfig=self.kubeconfig))
         nodes.start(home, coredns / "coredns", f"-conf={home}/Corefile")

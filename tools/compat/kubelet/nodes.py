@@ -28,6 +28,14 @@ KERNEL_SETTINGS = {
     "kernel/keys/root_maxkeys": 1_000_000,
     "kernel/keys/root_maxbytes": 25_000_000,
 }
+# The kubelet's defaults, where `start_kubelet` has other values to make a comparison quick.
+USUAL_SETTINGS = {
+    "syncFrequency": "1m",
+    "nodeStatusUpdateFrequency": "10s",
+    "featureGates": {},
+    "configMapAndSecretChangeDetectionStrategy": "Watch",
+    "resolvConf": "",
+}
 # The two `enable` settings are the defaults from containerd 2.0 on.
 CONTAINERD = """
 version = 2
@@ -184,6 +192,19 @@ def start_kubelet(home, programs, port, settings=None):
     flags = [f"--config={home}/kubelet.json", f"--kubeconfig={home}/kubeconfig"]
     flags += ["--hostname-override=n1", "--node-ip=198.51.100.2"]
     return start(home, programs / "kubelet", *flags)
+
+
+def start_controllers_and_proxy(home, programs):
+    """Starts the controller manager, the scheduler and kube-proxy, after `start_kubelet`."""
+    login = f"--kubeconfig={home}/kubeconfig"
+    alone = [login, "--leader-elect=false", "--secure-port=0"]
+    authority = f"--root-ca-file={home}/apiserver.crt"
+    start(home, programs / "kube-controller-manager", *alone, authority)
+    start(home, programs / "kube-scheduler", *alone)
+    keeps_kernel = ["--conntrack-max-per-core=0", "--oom-score-adj=0"]
+    keeps_kernel += [f"--conntrack-tcp-timeout-{it}=0" for it in ("established", "close-wait")]
+    proxy = [login, "--proxy-mode=nftables", "--hostname-override=n1", *keeps_kernel]
+    start(home, programs / "kube-proxy", *proxy, "--cluster-cidr=10.224.0.0/24")
 
 
 @contextlib.contextmanager

@@ -91,6 +91,7 @@ const PURE_CRATES: [(&str, &[&str]); 10] = [
             "bytes",
             "blake3",
             "crc32c",
+            "zstd-safe",
             "imbl",
             "rkyv",
             "serde",

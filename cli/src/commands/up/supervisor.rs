@@ -4,6 +4,7 @@ use super::layout::{DirectoryState, Layout, POLL};
 use super::process::ChildProcess;
 use super::{kubeconfig, replace};
 use crate::failure::{EXIT_DATA_LOST, EXIT_REMOVED, Failure};
+use rt::IgnoreError as _;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -13,8 +14,9 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 /// Time for a new member to join and write its identity.
 const JOIN_WAIT: Duration = Duration::from_secs(30);
 
-/// Interval between checks for a renewed kubeconfig.
-const KUBECONFIG_EVERY: Duration = Duration::from_secs(1);
+/// Interval between checks for a renewed kubeconfig, a lost directory, or a request to replace a
+/// member. The exit of a child is noticed sooner.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// The retry state of a member's replacement.
 struct ReplacementRetry {
@@ -34,13 +36,15 @@ pub(crate) async fn supervise(
     let mut removed = Vec::new();
     let mut refreshed = rt::now();
     loop {
-        if rt::now().since(refreshed) > KUBECONFIG_EVERY {
+        if rt::now().since(refreshed) >= CHECK_EVERY {
             refreshed = rt::now();
             if let Err(error) = kubeconfig::refresh(layout) {
                 report("kubeconfig", format!("cannot renew the kubeconfig: {error}"));
             }
         }
         let round = std::pin::pin!(async {
+            rt::timeout(CHECK_EVERY, any_exit(&mut children)).await;
+            // A child that has exited may have to wait for its restart.
             rt::sleep(POLL).await;
             for child in &mut children {
                 let number = layout.number(&child.process.name);
@@ -75,6 +79,13 @@ pub(crate) async fn supervise(
     }
     report("stopped", "stopped; run the same command to resume".into());
     Ok(())
+}
+
+/// Returns when one of the children is not running.
+async fn any_exit(children: &mut [ChildProcess]) {
+    let exits: Vec<_> = children.iter_mut().map(|child| Box::pin(child.child.wait())).collect();
+    let (status, ..) = futures::future::select_all(exits).await;
+    status.ignore_error("the next round asks each child for its status");
 }
 
 fn restart_if_due(child: &mut ChildProcess, report: &impl Fn(&str, String)) {

@@ -1,18 +1,7 @@
-//! A small binary for tests with only the shim, the DNS server and the program of the built-in
-//! image.
+//! The shim as a program of its own, which a release carries inside `rutter`. Each pod pays for the
+//! writable pages of this program, so it must contain nothing else.
 fn main() {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let code = match args.first().map(String::as_str) {
-        Some("pod-shim") => node_linux::shim::main(&args[1..]),
-        Some("pod-pause") => node_linux::shim::reap_forever(),
-        Some("node-dns") => node_linux::dns::server::main(&args[1..]),
-        Some("hello") => node_linux::hello_server::main(args.get(1).map(String::as_str)),
-        _ => {
-            eprintln!(
-                "usage: rutter-shim pod-shim DIRECTORY | node-dns DIRECTORY RESOLV.CONF | hello"
-            );
-            2
-        }
-    };
-    std::process::exit(code);
+    let args = args.strip_prefix(&[node_linux::shim::COMMAND.to_owned()]).unwrap_or_default();
+    std::process::exit(node_linux::shim::main(args));
 }

@@ -3,11 +3,11 @@
 use super::integrity::{LayerSizes, LayerState};
 use super::{Image, ImageConfig};
 use crate::context::Context as _;
+use crate::elf::interpreter;
 use crate::tree;
 use node::image::ImageError;
 use node::image::reference::Reference;
 use std::fs::File;
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 /// Returns the same image for every tag.
@@ -112,34 +112,11 @@ fn libraries(listing: &str) -> Vec<PathBuf> {
     listing.lines().filter_map(path).collect()
 }
 
-/// The loader that an ELF file asks for (System V ABI: program header `PT_INTERP`, 3); `None` if it
-/// is static. Only the headers are read, because an idle process may keep freed memory.
-fn interpreter(elf: &File) -> std::io::Result<Option<PathBuf>> {
-    let number = |at: u64, length: usize| {
-        let mut bytes = [0; 8];
-        elf.read_exact_at(&mut bytes[..length], at).map(|()| u64::from_le_bytes(bytes))
-    };
-    if number(0, 5)?.to_le_bytes()[..5] != *b"\x7fELF\x02" {
-        return Ok(None);
-    }
-    let start = number(32, 8)?;
-    let size = number(54, 2)?;
-    let count = number(56, 2)?;
-    for head in (0..count).map(|at| start.saturating_add(at * size)) {
-        if number(head, 4)? == 3 {
-            let length = usize::try_from(number(head + 32, 8)?).unwrap_or(usize::MAX);
-            let mut path = vec![0; length.min(nix::libc::PATH_MAX as usize)];
-            elf.read_exact_at(&mut path, number(head + 8, 8)?)?;
-            return Ok(Some(String::from_utf8_lossy(&path).trim_end_matches('\0').into()));
-        }
-    }
-    Ok(None)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::io::Write as _;
+    use std::os::unix::fs::FileExt as _;
 
     #[test]
     fn a_damaged_image_is_made_again() {

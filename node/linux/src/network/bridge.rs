@@ -41,6 +41,8 @@ struct State {
     checked: Option<BTreeSet<Cidr>>,
     /// Whether the UDP flows of host ports are known to follow the rules.
     flows_match: bool,
+    /// Whether packets for unused IPv6 addresses are known to be refused.
+    refuses_unused: bool,
 }
 
 impl Bridge {
@@ -118,6 +120,7 @@ impl Bridge {
         let ip = self.allocate(id, range.pool(), spec.address)?;
         let ips = range.pod_addresses(ip);
         self.write_source_checks(&mut state, range).await?;
+        self.refuse_unused_addresses(&mut state, range).await?;
 
         let netns = self.dir.join("netns").join(id);
         netns::make(&netns, spec.first_host_id).await?;
@@ -188,7 +191,8 @@ impl Bridge {
         }
         let mut is_complete = true;
         for family in self.families.iter() {
-            is_complete &= nft::table_exists(nft::keyword(family), &self.table).await;
+            // A pod that was attached since the deletion has created the table, but not this chain.
+            is_complete &= nft::chain_exists(nft::keyword(family), &self.table, "post").await;
         }
         if !is_complete {
             tracing::warn!(
@@ -196,6 +200,7 @@ impl Bridge {
                  restoring it"
             );
             state.flows_match = false;
+            state.refuses_unused = false;
             self.write_rules().await?;
             nft::apply(&self.saved_port_rules()?).await?;
         }
@@ -207,11 +212,40 @@ impl Bridge {
         if has_checks && !nft::table_exists("bridge", &self.table).await {
             state.checked = None;
         }
-        match self.range() {
-            Ok(range) => self.write_source_checks(&mut state, range).await,
-            // The next call after the node has got its range writes them.
-            Err(_) => Ok(()),
+        // The next call after the node has got its range writes the rest.
+        let Ok(range) = self.range() else { return Ok(()) };
+        if !state.refuses_unused {
+            self.refuse_unused_addresses(&mut state, range).await?;
         }
+        self.write_source_checks(&mut state, range).await
+    }
+
+    /// Lets the node forward IPv6 packets only to those addresses of its range that pods have.
+    ///
+    /// Each other address would take an entry in the kernel's table of neighbours. A /64 has no end
+    /// of them, so any pod of the cluster could fill the table of every node (RFC 6583). The
+    /// address of a removed pod stays in the list until the next pod is attached.
+    async fn refuse_unused_addresses(
+        &self,
+        state: &mut State,
+        ranges: Cidrs,
+    ) -> Result<(), NetworkError> {
+        let Some(range) = ranges.of_family(IpFamily::Ipv6) else { return Ok(()) };
+        let all = self.addresses()?.into_iter().flat_map(|primary| ranges.pod_addresses(primary));
+        let used = all.filter(|ip| range.holds(*ip)).chain([range.gateway()]);
+        let used = Vec::from_iter(used.map(|ip| ip.to_string())).join(", ");
+        let table = &self.table;
+        let bridge = &self.bridge;
+        nft::apply(&format!(
+            "add table ip6 {table}
+            add chain ip6 {table} unused {{ type filter hook forward priority filter; }}
+            flush chain ip6 {table} unused
+            add rule ip6 {table} unused oifname \"{bridge}\" ip6 daddr {range} \
+            ip6 daddr != {{ {used} }} reject with icmpv6 type addr-unreachable\n"
+        ))
+        .await?;
+        state.refuses_unused = true;
+        Ok(())
     }
 
     /// The hostPort rules of all pods.

@@ -3,7 +3,7 @@
 use crate::context::Context as _;
 use crate::image::registry;
 use crate::image::store::ImageStore;
-use crate::limits::{SHIM_RUNTIME_WAIT, SHIM_WAIT};
+use crate::limits::SHIM_WAIT;
 use crate::runtime::handler::{self, DEFAULT_HANDLER, Handler};
 use crate::runtime::shim_client::{self, read_line, wait_for_exit};
 use crate::runtime::{
@@ -30,10 +30,9 @@ use parking_lot::Mutex;
 use rt::IgnoreError as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Notify, watch};
@@ -45,8 +44,12 @@ const UNFINISHED_FILE: &str = "unfinished.json";
 
 pub struct Embedded {
     dir: PathBuf,
-    /// The binary that is executed as `pod-shim`.
-    shim: PathBuf,
+    /// The program of the built-in image. It is also the shim, unless `small_shim` can be started.
+    binary: PathBuf,
+    small_shim: Option<PathBuf>,
+    /// The names in `dir`, so that a call about one pod need not list all. Only this process
+    /// changes them.
+    known_ids: Mutex<BTreeSet<String>>,
     engine: Engine,
     /// By name.
     handlers: BTreeMap<String, Handler>,
@@ -74,7 +77,7 @@ impl Embedded {
     /// If the directory cannot be used.
     pub async fn open(
         dir: &Path,
-        shim: &Path,
+        binary: &Path,
         engine: Engine,
         images: Arc<ImageStore>,
         network: Arc<dyn PodNetwork>,
@@ -88,7 +91,9 @@ impl Embedded {
         let (changed, changes) = unbounded_channel();
         let runtime = Self {
             dir,
-            shim: shim.to_owned(),
+            binary: binary.to_owned(),
+            small_shim: None,
+            known_ids: Mutex::default(),
             engine,
             handlers: BTreeMap::new(),
             images,
@@ -99,6 +104,7 @@ impl Embedded {
             starts: Arc::default(),
         };
         for id in runtime.ids()? {
+            runtime.known_ids.lock().insert(id.clone());
             match runtime.find_sandbox(&id) {
                 Ok(Some(record)) => runtime.watch_shim(&id, &record.spec),
                 Err(error) => tracing::warn!(id, %error, "cannot read a sandbox; will retry"),
@@ -110,7 +116,7 @@ impl Embedded {
                 Ok(None) => {
                     if runtime.keep_unfinished(&id).is_err() {
                         runtime.network.detach(&id).await?;
-                        remove_tree(&runtime.sandbox_dir(&id))?;
+                        runtime.remove_sandbox_dir(&id)?;
                     }
                 }
             }
@@ -122,6 +128,12 @@ impl Embedded {
     #[must_use]
     pub fn with_handlers(self, handlers: BTreeMap<String, Handler>) -> Self {
         Self { handlers, ..self }
+    }
+
+    /// Sets the program that new pods get as their shim.
+    #[must_use]
+    pub fn with_small_shim(self, small_shim: Option<PathBuf>) -> Self {
+        Self { small_shim, ..self }
     }
 
     /// The handler that runs the pod; `None` for plain processes.
@@ -153,6 +165,30 @@ impl Embedded {
         Ok(ids)
     }
 
+    /// The sandboxes of a pod, whose ids begin with its uid. For a pod without any it reads the
+    /// directory, so that the agent's health check notices a broken disk.
+    fn ids_of(&self, uid: &str) -> Result<Vec<String>, SystemError> {
+        let prefix = prefix(uid);
+        let is_own = |id: &String| id.starts_with(&prefix);
+        let known: Vec<String> = self
+            .known_ids
+            .lock()
+            .range(prefix.clone()..)
+            .take_while(|id| is_own(id))
+            .cloned()
+            .collect();
+        if !known.is_empty() {
+            return Ok(known);
+        }
+        Ok(self.ids()?.into_iter().filter(is_own).collect())
+    }
+
+    fn remove_sandbox_dir(&self, id: &str) -> Result<(), RuntimeError> {
+        remove_tree(&self.sandbox_dir(id))?;
+        self.known_ids.lock().remove(id);
+        Ok(())
+    }
+
     fn sandbox_dir(&self, id: &str) -> PathBuf {
         self.dir.join(id)
     }
@@ -169,7 +205,8 @@ impl Embedded {
     /// A container's sandbox and directory.
     fn container(&self, id: &str) -> Result<(String, PathBuf), RuntimeError> {
         let missing = || RuntimeError::NotFound(format!("container {id} not found"));
-        let sandbox = self.ids()?.into_iter().find(|one| container_id::is_in(id, one));
+        let sandbox =
+            self.known_ids.lock().iter().find(|one| container_id::is_in(id, one)).cloned();
         let sandbox = sandbox.ok_or_else(missing)?;
         let dir = self.sandbox_dir(&sandbox).join(CONTAINERS).join(id);
         if dir.try_exists().at(&dir)? { Ok((sandbox, dir)) } else { Err(missing()) }
@@ -193,33 +230,7 @@ impl Embedded {
     }
 
     async fn start_shim(&self, id: &str) -> Result<(), RuntimeError> {
-        let dir = self.sandbox_dir(id);
-        let log = std::fs::File::create(dir.join("shim.log")).cannot("create the shim's log")?;
-        let mut command = tokio::process::Command::new(&self.shim);
-        command
-            .arg("pod-shim")
-            .arg(&dir)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(log)
-            .env_clear()
-            .current_dir("/");
-        let mut child = command.spawn().cannot("start the pod's shim")?;
-        let mut line = String::new();
-        let out = child.stdout.take().expect("stdout is piped");
-        let read = rt::timeout(SHIM_RUNTIME_WAIT, BufReader::new(out).read_line(&mut line)).await;
-        if line.trim() != "ready" {
-            child.start_kill().ignore_error("the process may have exited already");
-            let stderr = std::fs::read_to_string(dir.join("shim.log")).unwrap_or_default();
-            let late = if read.is_none() { "it did not become ready in time" } else { "it exited" };
-            return Err(RuntimeError::Failed(format!(
-                "cannot start the pod's shim: {late}: {}",
-                stderr.trim()
-            )));
-        }
-        // Reap the child when it exits. It keeps running if the agent exits first.
-        rt::spawn("shim-wait", async move { child.wait().await });
-        Ok(())
+        shim_client::start(self.small_shim.as_deref(), &self.binary, &self.sandbox_dir(id)).await
     }
 
     async fn call_shim(
@@ -266,6 +277,7 @@ impl Embedded {
         handler::check_users(&spec, handler.as_ref())?;
         let id = format!("{}{:08x}", prefix(&spec.uid), rt::random() >> 32);
         let dir = self.sandbox_dir(&id);
+        self.known_ids.lock().insert(id.clone());
         std::fs::create_dir_all(dir.join(CONTAINERS)).cannot("create the sandbox's directory")?;
         let followed = spec.clone();
         let made = async {
@@ -307,7 +319,11 @@ impl Embedded {
                 tracing::warn!(id, %error, "processes of a failed sandbox may remain");
             }
             match self.network.detach(&id).await {
-                Ok(()) => tree::remove_or_warn(&dir),
+                Ok(()) => {
+                    if let Err(error) = self.remove_sandbox_dir(&id) {
+                        tracing::warn!(id, %error, "the files of a failed sandbox remain");
+                    }
+                }
                 Err(error) => {
                     tracing::warn!(id, %error, "cannot detach a failed sandbox; will retry");
                     self.keep_unfinished(&id).cannot("save the sandbox's record")?;
@@ -340,8 +356,8 @@ impl Embedded {
         gvisor::reclaim(&dir)?;
         // The pod's cgroup may hold the containers of the sandbox that replaced this one.
         let mut replaced = false;
-        for other in self.ids()? {
-            if other != id && other.starts_with(&prefix(&record.spec.uid)) {
+        for other in self.ids_of(&record.spec.uid)? {
+            if other != id {
                 replaced |= protocol::alive(&self.sandbox_dir(&other))?;
             }
         }
@@ -421,12 +437,12 @@ impl Embedded {
             }),
             Engine::Process => {
                 let dir = dir.clone();
-                let shim = self.shim.clone();
+                let binary = self.binary.clone();
                 let id = id.clone();
                 let created = rt::wall();
                 // Copying the image's files blocks.
                 let made = rt::blocking("container-files", move || {
-                    let run = process::resolve(&spec, &image, &dir, &shim)?;
+                    let run = process::resolve(&spec, &image, &dir, &binary)?;
                     Ok(ContainerRecord { id, spec, image_id: image.id, created, log, run })
                 });
                 made.await.unwrap_or_else(|_| {
@@ -557,7 +573,7 @@ impl Embedded {
 
     async fn delete_sandbox(&self, id: &str) -> Result<(), RuntimeError> {
         self.terminate_sandbox(id).await?;
-        remove_tree(&self.sandbox_dir(id))
+        self.remove_sandbox_dir(id)
     }
 
     async fn update_limits(&self, id: &str, limits: Limits) -> Result<(), RuntimeError> {
@@ -746,10 +762,8 @@ impl Runtime for Embedded {
 
     fn list<'a>(&'a self, uid: Option<&'a str>) -> RuntimeFuture<'a, Vec<SandboxView>> {
         Box::pin(async move {
-            // IDs start with the pod's UID, so other pods' files need not be read.
-            let mine = |id: &String| uid.is_none_or(|uid| id.starts_with(&prefix(uid)));
             let mut views = Vec::new();
-            for id in self.ids()?.into_iter().filter(mine) {
+            for id in uid.map_or_else(|| self.ids(), |uid| self.ids_of(uid))? {
                 views.extend(self.view(&id)?.filter(|view| uid.is_none_or(|uid| view.uid == uid)));
             }
             views.sort_by_key(|view| view.attempt);
@@ -759,8 +773,8 @@ impl Runtime for Embedded {
 
     fn disk_usage<'a>(&'a self, uid: &'a str) -> RuntimeFuture<'a, DiskUsage> {
         Box::pin(async move {
-            let ids = self.ids()?.into_iter().filter(|id| id.starts_with(&prefix(uid)));
-            let dirs: Vec<PathBuf> = ids.map(|id| self.sandbox_dir(&id)).collect();
+            let ids = self.ids_of(uid)?;
+            let dirs: Vec<PathBuf> = ids.iter().map(|id| self.sandbox_dir(id)).collect();
             Ok(embedded_storage::disk_usage(&dirs)?)
         })
     }

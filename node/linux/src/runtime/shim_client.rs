@@ -1,11 +1,58 @@
-//! The agent's side of the socket of a shim.
+//! Starts a shim, and is the agent's side of its socket.
+use crate::context::Context as _;
 use crate::limits::{SHIM_RUNTIME_WAIT, SHIM_WAIT};
 use crate::shim::protocol::{self, ShimReply, ShimRequest};
 use node::runtime::RuntimeError;
+use rt::IgnoreError as _;
 use std::path::Path;
+use std::process::Stdio;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
+use tokio::process::{Child, Command};
+
+const LOG_FILE: &str = "shim.log";
+
+/// Starts the shim of the sandbox in `dir`, and waits until it is ready. `binary` is the shim if
+/// the small program is missing or may not be executed, as on a disk that is mounted with `noexec`.
+pub(super) async fn start(
+    small_program: Option<&Path>,
+    binary: &Path,
+    dir: &Path,
+) -> Result<(), RuntimeError> {
+    let mut started = spawn(small_program.unwrap_or(binary), dir);
+    if let (Some(path), Err(error)) = (small_program, &started) {
+        tracing::warn!(
+            path = %path.display(), %error,
+            "cannot start the small shim; using the whole program, which needs about 3 MiB more"
+        );
+        started = spawn(binary, dir);
+    }
+    let mut child = started.cannot("start the pod's shim")?;
+
+    let mut line = String::new();
+    let out = child.stdout.take().expect("stdout is piped");
+    let read = rt::timeout(SHIM_RUNTIME_WAIT, BufReader::new(out).read_line(&mut line)).await;
+    if line.trim() != "ready" {
+        child.start_kill().ignore_error("the process may have exited already");
+        let stderr = std::fs::read_to_string(dir.join(LOG_FILE)).unwrap_or_default();
+        let late = if read.is_none() { "it did not become ready in time" } else { "it exited" };
+        return Err(RuntimeError::Failed(format!(
+            "cannot start the pod's shim: {late}: {}",
+            stderr.trim()
+        )));
+    }
+    // Reap the child when it exits. It keeps running if the agent exits first.
+    rt::spawn("shim-wait", async move { child.wait().await });
+    Ok(())
+}
+
+fn spawn(program: &Path, dir: &Path) -> std::io::Result<Child> {
+    let log = std::fs::File::create(dir.join(LOG_FILE))?;
+    let mut command = Command::new(program);
+    command.arg(crate::shim::COMMAND).arg(dir).env_clear().current_dir("/");
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log).spawn()
+}
 
 /// Sends a request to the shim in `dir`, and returns the connection after the reply.
 pub(super) async fn call(

@@ -1,6 +1,6 @@
 //! One call of an OCI runtime program, with the command line of runc. The program runs as a child
 //! of the shim, so the event loop goes on meanwhile.
-use super::child::{open_pidfd, reset_signals, send_signal};
+use super::child::{reset_signals, send_signal};
 use super::error::ShimError;
 use super::stdio::Pipes;
 use crate::context::Context as _;
@@ -11,7 +11,6 @@ use crate::tree;
 use node::system_error::SystemError;
 use rt::IgnoreError as _;
 use serde_json::Value;
-use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -81,14 +80,13 @@ pub(super) fn spawn(command: &mut Command) -> Result<i32, SystemError> {
 /// A running call.
 pub(super) struct Call {
     pub(super) pid: i32,
-    pub(super) pidfd: Option<OwnedFd>,
     until: rt::Instant,
 }
 
 impl Call {
     pub(super) fn start(mut command: Command) -> Result<Self, SystemError> {
         let pid = spawn(&mut command)?;
-        Ok(Self { pid, pidfd: open_pidfd(pid), until: rt::now().after(RUNTIME_CALL_WAIT) })
+        Ok(Self { pid, until: rt::now().after(RUNTIME_CALL_WAIT) })
     }
 
     /// Kills a call that takes too long. A container can make it hang, for example with a named

@@ -1,6 +1,9 @@
 //! A child process that an engine has started.
 use nix::libc;
-use std::os::fd::{FromRawFd as _, OwnedFd};
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use rt::IgnoreError as _;
+use std::os::fd::OwnedFd;
 
 /// A running process and the shim's ends of its standard streams.
 #[derive(Default)]
@@ -42,18 +45,18 @@ pub(super) fn send_signal(pid: i32, signal: i32) {
     unsafe { libc::kill(pid, signal) };
 }
 
-/// Opens a pidfd, which becomes readable when the process exits. Without one, the next tick detects
-/// the exit.
-pub(super) fn open_pidfd(pid: i32) -> Option<OwnedFd> {
-    // SAFETY: pidfd_open takes a pid and flags and returns a new descriptor or -1.
-    let fd = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
-    // SAFETY: the descriptor is new and has no other owner.
-    i32::try_from(fd).ok().filter(|fd| *fd >= 0).map(|fd| unsafe { OwnedFd::from_raw_fd(fd) })
+/// Returns a descriptor that becomes readable when a child exits, so that an idle shim never wakes.
+pub(super) fn watch_exits() -> nix::Result<SignalFd> {
+    let signals = SigSet::from(Signal::SIGCHLD);
+    signals.thread_block()?;
+    SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
 }
 
 /// Restores the default action of each signal, between fork and exec. A container would otherwise
-/// ignore the signals that the agent ignores, such as SIGHUP under `nohup`.
+/// ignore the signals that the agent ignores, such as SIGHUP under `nohup`, and never get the
+/// SIGCHLD that the shim blocks.
 pub(super) fn reset_signals() {
+    SigSet::empty().thread_set_mask().ignore_error("only an invalid argument is refused");
     // The kernel's `struct sigaction` with `SIG_DFL`. The C library refuses signals 32 and 33.
     let default = [0_u64; 4];
     for signal in 1..=64 {

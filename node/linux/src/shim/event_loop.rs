@@ -14,12 +14,13 @@ use crate::limits::{RUNTIME_CALLS_MAX, SHIM_REQUEST_MAX};
 use model::revision::Millis;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signalfd::SignalFd;
 use node::limits::STREAM_FRAME_MAX;
 use node::runtime::ContainerExit;
 use rt::IgnoreError as _;
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -29,10 +30,8 @@ const PENDING_MAX: usize = 256 * 1024;
 /// An attached client that is this far behind is disconnected, so that it never blocks the
 /// container.
 const ATTACH_PENDING_MAX: usize = 4 * 1024 * 1024;
-/// Orphans are reaped at least this often.
+/// How often deadlines are checked and finished sessions are closed, while there may be any.
 const TICK: Duration = Duration::from_secs(1);
-/// The tick during a call of the runtime, which may wait until an orphan is reaped.
-const CALL_TICK: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug)]
 enum Token {
@@ -58,7 +57,6 @@ struct Container {
 struct TrackedChild {
     role: Role,
     streams: ChildProcess,
-    pidfd: Option<OwnedFd>,
     to_stdin: Vec<u8>,
     close_stdin: bool,
     /// Set for an exec that has exited, but whose output is still open. Its pid is no longer valid.
@@ -104,6 +102,8 @@ pub(super) struct EventLoop {
     record: SandboxRecord,
     engine: ShimEngine,
     listener: UnixListener,
+    /// Readable when a child has exited.
+    exits: SignalFd,
     sessions: BTreeMap<u64, Session>,
     children: BTreeMap<u64, TrackedChild>,
     /// By the pid of the running call.
@@ -120,12 +120,14 @@ impl EventLoop {
         record: SandboxRecord,
         engine: ShimEngine,
         listener: UnixListener,
+        exits: SignalFd,
     ) -> Self {
         Self {
             dir,
             record,
             engine,
             listener,
+            exits,
             sessions: BTreeMap::new(),
             children: BTreeMap::new(),
             pending: BTreeMap::new(),
@@ -137,6 +139,8 @@ impl EventLoop {
 
     /// Runs until the sandbox is stopped.
     pub(super) fn run(mut self) -> Result<(), ShimError> {
+        // A process of gVisor may have exited before `exits` was opened.
+        self.reap();
         loop {
             for (token, flags) in self.wait()? {
                 self.handle_event(token, flags);
@@ -208,13 +212,9 @@ impl EventLoop {
                 }
             }
         }
-        let calls = self.pending.values().map(|pending| &pending.operation.call.pidfd);
-        for pidfd in self.children.values().map(|child| &child.pidfd).chain(calls).flatten() {
-            tokens.push(Token::Exit);
-            fds.push(PollFd::new(pidfd.as_fd(), PollFlags::POLLIN));
-        }
-        let tick = if self.pending.is_empty() { TICK } else { CALL_TICK };
-        match poll(&mut fds, PollTimeout::try_from(tick).unwrap_or(PollTimeout::MAX)) {
+        tokens.push(Token::Exit);
+        fds.push(PollFd::new(self.exits.as_fd(), PollFlags::POLLIN));
+        match poll(&mut fds, self.timeout()) {
             Ok(_) | Err(Errno::EINTR) => {}
             Err(error) => return Err(ShimError::Poll(error)),
         }
@@ -222,6 +222,20 @@ impl EventLoop {
             Some((token, fd.revents()?)).filter(|(_, flags)| !flags.is_empty())
         });
         Ok(ready.collect())
+    }
+
+    /// Containers that only run, and the agent's wait for their events, need no tick.
+    fn timeout(&self) -> PollTimeout {
+        let only_waits = |session: &Session| matches!(session.state, SessionState::Events);
+        let is_container = |child: &TrackedChild| matches!(child.role, Role::Container(_));
+        if !self.ending
+            && self.pending.is_empty()
+            && self.sessions.values().all(only_waits)
+            && self.children.values().all(is_container)
+        {
+            return PollTimeout::NONE;
+        }
+        PollTimeout::try_from(TICK).unwrap_or(PollTimeout::MAX)
     }
 
     /// Whether more input of the session can be buffered.
@@ -254,7 +268,7 @@ impl EventLoop {
                 }
                 self.read_output(key, is_stderr);
             }
-            Token::Exit => {}
+            Token::Exit => self.exits.read_signal().ignore_error("`reap` finds all exits"),
         }
     }
 

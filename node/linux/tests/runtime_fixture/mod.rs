@@ -63,7 +63,7 @@ impl RuntimeFixture {
         let dir = tempfile::tempdir_in(parent).expect("a directory");
         let archive_path = dir.path().join("busybox.tar");
         busybox(&archive_path).expect("writes the image");
-        let images = ImageStore::open(&dir.path().join("images"), &shim()).expect("opens");
+        let images = ImageStore::open(&dir.path().join("images"), &binary()).expect("opens");
         archive::load(&images, &archive_path, None).expect("loads the image");
 
         let network = Bridge::new(dir.path(), &format!("test{}", std::process::id()), bridge);
@@ -89,7 +89,7 @@ impl RuntimeFixture {
         if let Kind::Cri(containerd) = &self.kind {
             return containerd.import(path);
         }
-        let images = ImageStore::open(&self.dir().join("images"), &shim())
+        let images = ImageStore::open(&self.dir().join("images"), &binary())
             .map_err(|error| error.to_string())?;
         archive::load(&images, path, None).map(drop).map_err(|error| error.to_string())
     }
@@ -115,12 +115,13 @@ impl RuntimeFixture {
             }
         };
         let images = Arc::new(
-            ImageStore::open(&self.dir.path().join("images"), &shim())
+            ImageStore::open(&self.dir.path().join("images"), &binary())
                 .map_err(|error| error.to_string())?
                 .with_local_registries(),
         );
-        let made = Embedded::open(self.dir.path(), &shim(), engine, images, network, vec![]).await;
-        let made = made.map_err(|error| error.to_string())?;
+        let made =
+            Embedded::open(self.dir.path(), &binary(), engine, images, network, vec![]).await;
+        let made = made.map_err(|error| error.to_string())?.with_small_shim(Some(shim()));
         if engine == Engine::Process {
             return Ok(Box::new(made));
         }
@@ -134,6 +135,11 @@ impl RuntimeFixture {
             network.purge().await;
         }
     }
+}
+
+/// The program of the built-in image.
+pub(crate) fn binary() -> PathBuf {
+    PathBuf::from(env!("CARGO_BIN_EXE_rutter-test-programs"))
 }
 
 pub(crate) fn shim() -> PathBuf {

@@ -2,6 +2,12 @@
 //! power loss.
 use super::*;
 use crate::world::Order;
+use model::cluster::Format;
+use model::injected_bugs::{Bug, inject};
+use model::revision::Millis;
+use store::history::History;
+use store::log::frame::{Frame, Kind};
+use store::log::{Log, Options};
 
 fn device(seed: u64) -> (World, Device) {
     let world = World::new(seed, Order::Fifo);
@@ -187,4 +193,40 @@ fn a_scheduled_power_loss_interrupts_a_sync() {
     assert!(disk.sync("f").is_err(), "the power failed during the sync");
     assert_eq!(world.incarnation(Node(1)), 1, "the node was killed");
     assert!(disk.append("f", b"two").is_err());
+}
+
+/// Compresses the sealed segment of a small log, and loses power during the write with this number,
+/// or else after the last. Returns whether all entries can be read afterwards.
+fn log_survives_power_loss_during_compression(seed: u64, write: u32) -> bool {
+    let (world, device) = device(seed);
+    let disk = device.open();
+    let log = Log::open(disk.clone(), Options::default()).expect("opens");
+    let entry = |index| {
+        let payload = format!("entry {index} ").repeat(100).into();
+        Frame { index, term: 1, leader: 0, time: Millis(0), kind: Kind::Normal, flags: 0, payload }
+    };
+    log.append(&Vec::from_iter((0..20).map(entry))).expect("appends");
+    log.seal().and_then(|()| log.flush()).expect("flushes");
+    wait_for_latency(&world, &disk);
+
+    let history = History::open(log.reader().clone()).expect("opens");
+    let file = history.next_uncompressed(Format::MAX).expect("a segment is sealed");
+    device.lose_power_after(Some(write));
+    if history.compress(file).is_ok() {
+        device.lose_power();
+    }
+    let log = Log::open(device.open(), Options::default()).expect("opens");
+    (0..20).all(|index| log.reader().entry(index) == Ok(Some(entry(index))))
+}
+
+#[test]
+fn a_power_loss_at_any_write_of_a_compression_loses_nothing_unless_the_sync_is_left_out() {
+    let always_survives = || {
+        (0..6).all(|write| {
+            (0..30).all(|seed| log_survives_power_loss_during_compression(seed, write))
+        })
+    };
+    assert!(always_survives());
+    inject(Some(Bug::CompressedFileNotSynced));
+    assert!(!always_survives());
 }

@@ -5,6 +5,7 @@
 //! order. This list of versions is called a *chain* here, and has nothing to do with the log's hash
 //! chain.
 use crate::apply;
+use crate::disk::Disk as _;
 use crate::encoding::Decoder;
 use crate::history::index::rows::{self, ENTRIES, EntryItem, Extent, Origin, Version};
 use crate::history::index::shared::{Coverage, Index};

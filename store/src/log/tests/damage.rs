@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Like `filled`, and marks each batch as committed in the next.
-fn committed(disk: &MemoryDisk, count: u64) -> Log {
+pub(super) fn committed(disk: &MemoryDisk, count: u64) -> Log {
     let log = open(disk).expect("opens");
     for first in (0..count).step_by(3) {
         log.append(&entries(first..first + 3, 1)).expect("appends");
@@ -23,13 +23,13 @@ fn verified(disk: &MemoryDisk) -> Log {
     log
 }
 
-fn verify(log: &Log) {
+pub(super) fn verify(log: &Log) {
     for (name, _) in log.reader().sealed_files() {
         log.reader().verify(&name).expect("the disk works");
     }
 }
 
-fn fetch(to: &Log, from: &Log, indexes: Range<u64>) {
+pub(super) fn fetch(to: &Log, from: &Log, indexes: Range<u64>) {
     let chain = to.reader().chain_before(indexes.end).expect("the hash is known");
     let sent = from.reader().excerpt(indexes.clone(), usize::MAX).expect("it has them").encode();
     let excerpt = Excerpt::decode(&sent, indexes.end, chain).expect("they lead to the hash");

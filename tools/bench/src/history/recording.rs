@@ -1,10 +1,11 @@
 //! Writes and applies the log of `rutter-bench history`, and counts the CPU time of its index.
 use crate::process::{CpuMeter, thread_cpu_us};
 use cli::failure::Failure;
+use model::cluster::Format;
 use model::command::{Command, Entry};
 use model::record;
 use model::revision::Millis;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use store::apply::apply_entry;
@@ -25,7 +26,6 @@ const STEP_REVISIONS: u64 = 2_500;
 const COMMAND_INTERVAL_MS: u64 = 250;
 
 pub(super) struct Recording {
-    path: PathBuf,
     log: Log,
     state: State,
     history: History,
@@ -44,7 +44,6 @@ impl Recording {
         let log = Log::open(disk, Options::default()).map_err(failure)?;
         let (history, indexer) = open_history(path, &log)?;
         let mut recording = Self {
-            path: path.to_owned(),
             log,
             state: State::default(),
             history,
@@ -77,21 +76,15 @@ impl Recording {
         self.append_frame(&Frame { index, term: 1, leader: 0, time, kind, flags: 0, payload })
     }
 
-    /// Closes the index and opens it again, so that no cache is left. Returns the microseconds of
-    /// CPU that the index has taken, including RocksDB's threads, and the new history.
-    pub(super) fn restart(mut self) -> Result<(u64, History), Failure> {
+    /// Closes the index. Returns the microseconds of CPU that it has taken, including RocksDB's
+    /// threads, and the log with its newest state.
+    pub(super) fn finish(mut self) -> Result<(u64, Log, State), Failure> {
         self.index()?;
-        let Self { path, log, state, history, indexer, cpu: (process, thread), index_time, .. } =
-            self;
+        let Self { log, state, history, indexer, cpu: (process, thread), index_time, .. } = self;
         drop((history, indexer));
         let own_us = thread_cpu_us().saturating_sub(thread);
         let background_us = process.used_us().unwrap_or(0).saturating_sub(own_us);
-
-        let (history, mut indexer) = open_history(&path, &log)?;
-        history.note(&state, &[]);
-        history.queue_for_index(&state, None);
-        while indexer.step().map_err(failure)? == Progress::Behind {}
-        Ok((background_us + index_time.as_micros() as u64, history))
+        Ok((background_us + index_time.as_micros() as u64, log, state))
     }
 
     fn append_frame(&mut self, frame: &Frame) -> Result<(), Failure> {
@@ -119,6 +112,26 @@ impl Recording {
         self.unindexed = 0;
         Ok(())
     }
+}
+
+/// Opens the history of a finished recording, with empty caches.
+pub(super) fn reopen(path: &Path, log: &Log, state: &State) -> Result<History, Failure> {
+    let (history, mut indexer) = open_history(path, log)?;
+    history.note(state, &[]);
+    history.queue_for_index(state, None);
+    while indexer.step().map_err(failure)? == Progress::Behind {}
+    Ok(history)
+}
+
+/// Compresses the whole log, and returns the microseconds of CPU that this has taken.
+pub(super) fn compress(log: &Log) -> Result<u64, Failure> {
+    log.seal().and_then(|()| log.flush()).map_err(failure)?;
+    let history = History::open(log.reader().clone()).map_err(failure)?;
+    let started_us = thread_cpu_us();
+    while let Some(file) = history.next_uncompressed(Format::MAX) {
+        history.compress(file).map_err(failure)?;
+    }
+    Ok(thread_cpu_us().saturating_sub(started_us))
 }
 
 pub(super) fn failure(error: impl std::fmt::Display) -> Failure {

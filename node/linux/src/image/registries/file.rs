@@ -33,6 +33,9 @@ pub enum RegistriesError {
     Rewrite { host: String, source: regex::Error },
     #[error("{host}: {source}")]
     Tls { host: String, source: TlsError },
+    /// It leaves out the path, because somebody may have written a key itself there.
+    #[error("{host}: {field} must be the path of a file that the node can read: {source}")]
+    TlsFile { host: String, field: &'static str, source: std::io::Error },
     #[error(transparent)]
     System(#[from] SystemError),
 }
@@ -199,7 +202,7 @@ fn decode(encoded: &str) -> Option<Credentials> {
 }
 
 fn tls(host: &str, entry: &TlsEntry) -> Result<Tls, RegistriesError> {
-    let authority = read_pem(entry.ca_file.as_deref())?;
+    let authority = read_pem(host, "ca_file", entry.ca_file.as_deref())?;
     let trust = match &authority {
         _ if entry.insecure_skip_verify == Some(true) => Trust::Anyone,
         // A private registry may redirect to a public server that stores its blobs.
@@ -207,10 +210,8 @@ fn tls(host: &str, entry: &TlsEntry) -> Result<Tls, RegistriesError> {
         None => Trust::Machine,
     };
 
-    let certificate = read_pem(entry.cert_file.as_deref())?;
-    // The error would repeat the path, and somebody may have written the key itself there.
-    let key = read_pem(entry.key_file.as_deref())
-        .map_err(|_| invalid(host, "key_file must be the path of a file that the node can read"))?;
+    let certificate = read_pem(host, "cert_file", entry.cert_file.as_deref())?;
+    let key = read_pem(host, "key_file", entry.key_file.as_deref())?;
     let identity = match (&certificate, &key) {
         (Some(certificate), Some(key)) => Some(Identity { certificate, key }),
         (None, None) => None,
@@ -223,7 +224,13 @@ fn tls(host: &str, entry: &TlsEntry) -> Result<Tls, RegistriesError> {
     })
 }
 
-fn read_pem(path: Option<&Path>) -> Result<Option<Vec<u8>>, SystemError> {
+/// Reads the file that `field` names.
+fn read_pem(
+    host: &str,
+    field: &'static str,
+    path: Option<&Path>,
+) -> Result<Option<Vec<u8>>, RegistriesError> {
     let path = path.filter(|path| !path.as_os_str().is_empty());
-    path.map(|path| std::fs::read(path).cannot_on("read", path)).transpose()
+    let unreadable = |source| RegistriesError::TlsFile { host: host.to_owned(), field, source };
+    path.map(std::fs::read).transpose().map_err(unreadable)
 }

@@ -2,7 +2,7 @@
 //! and the exits of children.
 use super::{Container, EventLoop, Pending, Purpose, Role, TrackedChild};
 use crate::context::Context as _;
-use crate::shim::child::{ChildProcess, Exit, open_pidfd, reap_one, send_signal};
+use crate::shim::child::{ChildProcess, Exit, reap_one, send_signal};
 use crate::shim::connection::SessionState;
 use crate::shim::engine::Outcome;
 use crate::shim::log::LogWriter;
@@ -241,15 +241,8 @@ impl EventLoop {
             self.engine.kill(&streams);
         }
 
-        let pidfd = open_pidfd(pid);
-        let child = TrackedChild {
-            role,
-            streams,
-            pidfd,
-            to_stdin: Vec::new(),
-            close_stdin: false,
-            exit: None,
-        };
+        let child =
+            TrackedChild { role, streams, to_stdin: Vec::new(), close_stdin: false, exit: None };
         self.children.insert(self.next, child);
         self.next += 1;
         if let Some(exit) = early_exit {
@@ -266,7 +259,6 @@ impl EventLoop {
         };
         if matches!(child.role, Role::Exec { awaits_output: true, .. }) {
             child.exit = Some(exit);
-            child.pidfd = None;
             return;
         }
         if matches!(child.role, Role::Container(_)) && self.engine.oci().is_none() {
