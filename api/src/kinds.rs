@@ -303,7 +303,7 @@ pub fn facet(resource: &str, object: &Value) -> Facet {
             strategy.selectable_fields.iter().chain(strategy.internal_fields),
             object,
         ),
-        amounts: (strategy.amounts)(object),
+        amounts: (strategy.amounts)(object).into(),
         ..Facet::from_metadata(&object["metadata"])
     }
 }

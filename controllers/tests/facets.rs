@@ -40,7 +40,8 @@ fn put(cluster: &mut Cluster, resource: &str, value: &Value, is_old: bool) {
     let mut body = api::kinds::body(resource, value).expect("an object");
     let added = api::kinds::strategy_of(resource).internal_fields;
     let fields = &mut Arc::make_mut(&mut body.facet).fields;
-    fields.retain(|(path, _)| !is_old || added.iter().all(|field| field.path != &**path));
+    let is_known = |path| !is_old || added.iter().all(|field| field.path != path);
+    *fields = fields.iter().filter(|(path, _)| is_known(*path)).collect();
     let key = Key::new(resource, "default", value["metadata"]["name"].as_str().expect("a name"));
     let exists = cluster.view().get_key(&key).is_some();
     let condition = if exists { Condition::Exists } else { Condition::Absent };

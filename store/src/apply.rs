@@ -258,11 +258,8 @@ fn perform(
                 let (uid, created) = before
                     .as_ref()
                     .map_or_else(new_identity, |before| (before.uid, before.created));
-                // Keys share their texts, which saves memory for each object.
-                let key = before
-                    .as_ref()
-                    .map_or_else(|| state.shared(&write.key), |before| before.key.clone());
-                let object = Arc::new(body.join(key, uid, created, revision));
+                let object = body.join(write.key.clone(), uid, created, revision);
+                let object = state.shared(object, before.as_ref());
                 state.insert(object.clone(), before.as_ref());
                 (if before.is_some() { EventType::Modified } else { EventType::Added }, object)
             }

@@ -14,14 +14,12 @@ use crate::log::frame::ChainHash;
 use crate::snapshot::items::{self, StateSummary};
 use crate::state::State;
 use crate::view::StateHash;
-use model::object::Object;
 use model::object::key::Key;
 use rocksdb::{
     BlockBasedOptions, Cache, DB, Direction, IteratorMode, LogLevel, Options, WriteBatch,
     WriteOptions,
 };
 use std::path::Path;
-use std::sync::Arc;
 
 const VERSION: u32 = 4;
 const SUMMARY: &[u8] = b"m";
@@ -145,8 +143,7 @@ impl Checkpoint {
             let mut parts = Decoder(&value);
             let object = items::object(&mut parts)?;
             parts.end()?;
-            let key = state.shared(&object.key);
-            state.insert(Arc::new(Object { key, ..object }), None);
+            state.insert(state.shared(object, None), None);
         }
         for item in self.database.iterator(IteratorMode::From(b"k", Direction::Forward)) {
             let (key, value) = item?;

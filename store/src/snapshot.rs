@@ -18,7 +18,6 @@ use model::object::Object;
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use std::io::{self, BufRead, Read, Write};
-use std::sync::Arc;
 
 const MAGIC: [u8; 8] = *b"RUTTERSN";
 const VERSION: u32 = 3;
@@ -120,8 +119,7 @@ pub fn read(input: &mut dyn Read) -> Result<(State, ChainHash), SnapshotError> {
     read_items(input, summary.objects, &mut |parts| {
         let object = read_object(parts)?;
         newest = newest.max(object.revision);
-        let key = state.shared(&object.key);
-        state.insert(Arc::new(Object { key, ..object }), None);
+        state.insert(state.shared(object, None), None);
         Ok(())
     })?;
     if state.view.all().count() as u64 != summary.objects {

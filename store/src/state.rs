@@ -122,9 +122,19 @@ impl State {
         };
     }
 
-    /// Returns an equal key that shares its resource and namespace strings with existing objects,
-    /// to save memory.
-    pub(crate) fn shared(&self, key: &Key) -> Key {
+    /// Returns an equal object that shares parts of its key and facet with existing objects, to
+    /// save memory. `before` is the object that it will replace, if any.
+    pub(crate) fn shared(&self, mut object: Object, before: Option<&Arc<Object>>) -> Arc<Object> {
+        object.key = before.map_or_else(|| self.shared_key(&object.key), |old| old.key.clone());
+        // The objects of one controller usually come from one template.
+        let sibling = || self.view.list_by_owner(Uid(object.facet.controller()?.uid)).next();
+        if let Some(similar) = before.or_else(sibling) {
+            object.facet.share(&similar.facet);
+        }
+        Arc::new(object)
+    }
+
+    fn shared_key(&self, key: &Key) -> Key {
         let Some((resource, kind)) = self.view.kinds.get_key_value(&*key.resource) else {
             return key.clone();
         };

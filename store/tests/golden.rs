@@ -54,7 +54,8 @@ fn put(condition: Condition, resource: &str, value: &Value) -> Write {
     // Later versions add fields to a facet, which does not change the format.
     let mut facet = api::kinds::facet(resource, value);
     let added = api::kinds::strategy_of(resource).internal_fields;
-    facet.fields.retain(|(path, _)| added.iter().all(|field| field.path != &**path));
+    let is_original = |path| added.iter().all(|field| field.path != path);
+    facet.fields = facet.fields.iter().filter(|(path, _)| is_original(*path)).collect();
     let body = Body::new(value, facet).expect("a body");
     Write { key: Key::new(resource, namespace, name), condition, change: Change::Put(body) }
 }

@@ -127,7 +127,8 @@ impl Member {
             "apiVersion": "v1", "kind": "K", "metadata": {"name": &*key.name},
             "fixed": "x".repeat(120), "value": value,
         });
-        let fields = vec![("type".into(), ["Normal", "Warning"][usize::from(value % 2)].into())];
+        let fields =
+            [("type", ["Normal", "Warning"][usize::from(value % 2)])].into_iter().collect();
         let body = Body::new(&object, Facet { fields, ..Facet::default() }).expect("a body");
         let current = self.state.view().get_key(&key).map(|object| object.revision);
         let condition = current.map_or(Condition::Absent, Condition::Revision);

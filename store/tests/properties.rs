@@ -93,6 +93,36 @@ fn indexes_equal_rebuild(view: &View) {
     assert!(all.iter().all(|object| view.get_key(&object.key) == Some(object)));
 }
 
+#[test]
+fn objects_of_one_controller_share_their_equal_lists_also_after_a_restart() {
+    let put = |name: &str, app: &str, condition| {
+        let owner = json!({"uid": Uid(7).to_string(), "name": "set", "controller": true});
+        let metadata = json!({"name": name, "labels": {"app": app}, "ownerReferences": [owner]});
+        let value = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": app});
+        let body = Body::new(&value, Facet::from_metadata(&metadata)).expect("a body");
+        Write { key: Key::new("pods", "default", name), condition, change: Change::Put(body) }
+    };
+    let writes = [
+        put("a", "web", Condition::Absent),
+        put("b", "web", Condition::Absent),
+        put("c", "web", Condition::Absent),
+        put("c", "changed", Condition::Exists),
+    ];
+    let commands = (0..).zip(writes).map(|(id, write)| store::testing::command(id, vec![write]));
+    let (state, _) = fold(&[Entry::new(Millis(1), 1, commands.collect())]);
+    let mut bytes = Vec::new();
+    snapshot::write(&state, ChainHash::default(), &mut bytes).expect("writes");
+    let (restored, _) = snapshot::read(&mut &bytes[..]).expect("reads");
+
+    for view in [state.view(), restored.view()] {
+        let facet = |name| &view.get("pods", "default", name).expect("a pod").facet;
+        let [a, b, c] = ["a", "b", "c"].map(facet);
+        assert!(Arc::ptr_eq(&a.labels, &b.labels) && Arc::ptr_eq(&a.owners, &b.owners));
+        assert!(Arc::ptr_eq(&a.owners, &c.owners));
+        assert_eq!(c.label("app"), Some("changed"));
+    }
+}
+
 fn log_of(entries: &[Entry], segment_bytes: u64) -> (MemoryDisk, Log) {
     let disk = MemoryDisk::default();
     let options = Options { segment_bytes, cache_bytes: 0, ..Options::default() };

@@ -89,3 +89,13 @@ fn a_malformed_object_has_an_empty_facet() {
     });
     assert_eq!(facet("pods", &pod).amount("cpu"), 0);
 }
+
+#[test]
+fn the_facets_of_pods_and_events_store_no_path() {
+    for strategy in ["pods", "events"].map(crate::kinds::strategy_of) {
+        for field in strategy.selectable_fields.iter().chain(strategy.internal_fields) {
+            let is_common = model::object::fields::COMMON_PATHS.contains(&field.path);
+            assert!(is_common, "add {} to COMMON_PATHS", field.path);
+        }
+    }
+}

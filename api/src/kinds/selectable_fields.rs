@@ -2,6 +2,7 @@
 //! facet. `metadata.name` and `metadata.namespace` are not among them: selectors read those from
 //! the key.
 use model::object::Object;
+use model::object::fields::Fields;
 use serde_json::{Value, json};
 use std::borrow::Cow;
 
@@ -54,16 +55,11 @@ impl SelectableField {
 pub(crate) fn values<'a>(
     fields: impl IntoIterator<Item = &'a SelectableField>,
     object: &Value,
-) -> Vec<(Box<str>, Box<str>)> {
+) -> Fields {
     let values = fields.into_iter().map(|field| (field.path, field.read(object)));
-    let mut values: Vec<(Box<str>, Box<str>)> = values
-        .filter(|(_, value)| !value.is_empty())
-        .map(|(path, value)| (path.into(), value.into()))
-        .collect();
+    let mut values: Vec<_> = values.filter(|(_, value)| !value.is_empty()).collect();
     values.sort_unstable();
-    // A facet lives as long as its object.
-    values.shrink_to_fit();
-    values
+    values.into_iter().collect()
 }
 
 /// Formats a scalar, or returns `missing` for any other value.

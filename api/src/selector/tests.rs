@@ -7,8 +7,9 @@ use serde_json::json;
 
 fn facet() -> Facet {
     Facet {
-        labels: vec![("a".into(), "1".into()), ("b".into(), "2".into()), ("n".into(), "7".into())],
-        fields: vec![("spec.nodeName".into(), "n1".into())],
+        labels: vec![("a".into(), "1".into()), ("b".into(), "2".into()), ("n".into(), "7".into())]
+            .into(),
+        fields: [("spec.nodeName", "n1")].into_iter().collect(),
         ..Facet::default()
     }
 }

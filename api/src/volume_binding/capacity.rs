@@ -43,7 +43,7 @@ impl StorageCapacity {
                 && topology.is_object()
                 && let Ok(selector) = LabelSelector::of(&topology)
             {
-                let label = facet::labels(&topology["matchLabels"]).into_iter().next();
+                let label = facet::labels(&topology["matchLabels"]).first().cloned();
                 found.topologies.entry(label).or_default().push(selector);
                 found.hash = found.hash.wrapping_add(object.hash);
             }

@@ -62,4 +62,6 @@ with machine(sys.argv[1]):
             assert "rutter" in kubectl(f"exec {name} -- /rutter --version")
             assert get(f"pod {name}")["status"]["containerStatuses"][0]["restartCount"] == 0
         kubectl("delete pods --all")
-        within("all shims have exited", lambda: not whole.exists() and not small.exists())
+        # This script is the first process, and leaves the shim of the earlier agent a zombie.
+        programs = [whole / "exe", small / "exe"]
+        within("the shims have exited", lambda: not any(path.exists() for path in programs))

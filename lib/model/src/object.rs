@@ -3,6 +3,7 @@
 pub mod cursor;
 pub mod edit;
 pub mod facet;
+pub mod fields;
 pub mod key;
 pub mod raw;
 pub mod reader;

@@ -56,16 +56,17 @@ mod tests {
     fn entry() -> Entry {
         let value = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "x"}});
         let facet = Facet {
-            labels: vec![("a".into(), "b".into())],
-            fields: vec![("spec.x".into(), "y".into())],
-            amounts: vec![("cpu".into(), 1)],
+            labels: vec![("a".into(), "b".into())].into(),
+            fields: [("spec.x", "y")].into_iter().collect(),
+            amounts: vec![("cpu".into(), 1)].into(),
             owners: vec![Owner {
                 uid: 1,
                 controller: true,
                 block: false,
                 kind: "Job".into(),
                 name: "j".into(),
-            }],
+            }]
+            .into(),
             ..Facet::default()
         };
         let put = Change::Put(Body::new(&value, facet).expect("a body"));
@@ -94,7 +95,7 @@ mod tests {
         let put = command.writes[0].clone();
         let old = put.change.body().expect("a put");
         let facet = Facet {
-            amounts: vec![("cpu".into(), -1)],
+            amounts: vec![("cpu".into(), -1)].into(),
             deleting: Some(0),
             finalizers: true,
             generation: 300,

@@ -8,6 +8,7 @@ mod piece;
 use crate::limits::OBJECT_BYTES_MAX;
 use crate::object::Body;
 use crate::object::facet::{Facet, Owner};
+use crate::object::fields::Fields;
 use bytes::Bytes;
 pub use piece::Piece;
 use std::sync::Arc;
@@ -31,10 +32,10 @@ pub struct Splice {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the fields are those of `Facet`")]
 pub struct FacetChange {
-    pub labels: Option<Vec<(Box<str>, Box<str>)>>,
-    pub owners: Option<Vec<Owner>>,
-    pub fields: Option<Vec<(Box<str>, Box<str>)>>,
-    pub amounts: Option<Vec<(Box<str>, i64)>>,
+    pub labels: Option<Arc<[(Box<str>, Box<str>)]>>,
+    pub owners: Option<Arc<[Owner]>>,
+    pub fields: Option<Fields>,
+    pub amounts: Option<Arc<[(Box<str>, i64)]>>,
     pub deleting: Option<u64>,
     pub finalizers: bool,
     pub generation: u64,
@@ -115,8 +116,8 @@ impl Splice {
 
 impl FacetChange {
     fn between(old: &Facet, new: &Facet) -> Self {
-        fn changed<T: Clone + PartialEq>(old: &[T], new: &[T]) -> Option<Vec<T>> {
-            (old != new).then(|| new.to_vec())
+        fn changed<T: Clone + PartialEq>(old: &T, new: &T) -> Option<T> {
+            (old != new).then(|| new.clone())
         }
         Self {
             labels: changed(&old.labels, &new.labels),

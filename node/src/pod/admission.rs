@@ -29,7 +29,7 @@ impl Requests {
     #[must_use]
     pub fn of(pod: Pod<'_>) -> Self {
         Self {
-            amounts: api::kinds::facet(Pod::RESOURCE, pod.json()).amounts,
+            amounts: api::kinds::facet(Pod::RESOURCE, pod.json()).amounts.to_vec(),
             ports: host_ports(pod.json()),
         }
     }
@@ -198,7 +198,7 @@ fn check_resources(
     node: Node<'_>,
     others: &[&Requests],
 ) -> Result<(), Shortfall> {
-    let mut allocatable = api::kinds::facet(Node::RESOURCE, node.json()).amounts;
+    let mut allocatable = api::kinds::facet(Node::RESOURCE, node.json()).amounts.to_vec();
     // Other resources that the Node does not list may belong to the cluster, and are not checked.
     for (resource, _) in &requests.amounts {
         if resource.starts_with("hugepages-")

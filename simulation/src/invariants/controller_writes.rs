@@ -60,7 +60,7 @@ fn awaits_node(view: &View, pod: &Object) -> bool {
 /// Whether a dependent must still be orphaned, or blocks the owner's foreground deletion.
 fn awaits_dependents(view: &View, owner: &Object) -> bool {
     let has = |finalizer: &str| owner.mentions(&["metadata", "finalizers"], finalizer);
-    let references = view.list_by_owner(owner.uid).flat_map(|dependent| &dependent.facet.owners);
+    let references = view.list_by_owner(owner.uid).flat_map(|dependent| &*dependent.facet.owners);
     references
         .filter(|reference| reference.uid == owner.uid.0)
         .any(|reference| has("orphan") || (reference.block && has("foregroundDeletion")))

@@ -19,7 +19,7 @@ impl Wake for Count {
 }
 
 fn object(resource: &str, namespace: &str, name: &str, node: &str, revision: u64) -> Arc<Object> {
-    let fields = if node.is_empty() { vec![] } else { vec![("spec.nodeName".into(), node.into())] };
+    let fields = (!node.is_empty()).then_some(("spec.nodeName", node)).into_iter().collect();
     Arc::new(Object {
         key: Key::new(resource, namespace, name),
         uid: Uid(1),

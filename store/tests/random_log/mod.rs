@@ -48,13 +48,9 @@ fn body(resource: &str, name: &str, value: u8, node: usize) -> Body {
         name: "o".into(),
     };
     let facet = Facet {
-        labels: vec![("app".into(), name.into()), ("node".into(), node.to_string().into())],
-        owners: if node == 0 { vec![] } else { vec![owner(node as u128), owner(9)] },
-        fields: if node == 3 {
-            vec![]
-        } else {
-            vec![("spec.nodeName".into(), format!("n{node}").into())]
-        },
+        labels: vec![("app".into(), name.into()), ("node".into(), node.to_string().into())].into(),
+        owners: if node == 0 { [].into() } else { [owner(node as u128), owner(9)].into() },
+        fields: (node != 3).then(|| ("spec.nodeName", format!("n{node}"))).into_iter().collect(),
         ..Facet::default()
     };
     Body::new(&value, facet).expect("a body")

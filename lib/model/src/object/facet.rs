@@ -2,22 +2,24 @@
 //! `GetAttrs`). Indexes, selectors and the scheduler read it without parsing JSON. It is computed
 //! once, before the write enters the log, and is stored in the record.
 
+use crate::object::fields::Fields;
 use crate::object::uid::Uid;
 use crate::revision::Millis;
 use serde_json::Value;
+use std::sync::Arc;
 
-/// Labels, fields and amounts are sorted by key.
+/// Labels, fields and amounts are sorted by key. Similar objects [share](Self::share) their lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facet {
     /// `metadata.labels`.
-    pub labels: Vec<(Box<str>, Box<str>)>,
+    pub labels: Arc<[(Box<str>, Box<str>)]>,
     /// `metadata.ownerReferences` in their order, without those whose uid is not a UUID.
-    pub owners: Vec<Owner>,
+    pub owners: Arc<[Owner]>,
     /// Values that field selectors may name, as declared by the kind: `spec.nodeName`,
     /// `status.phase`. A kind may add values for its controllers.
-    pub fields: Vec<(Box<str>, Box<str>)>,
+    pub fields: Fields,
     /// Amounts by resource name, in thousandths: a pod's effective requests, a node's allocatable.
-    pub amounts: Vec<(Box<str>, i64)>,
+    pub amounts: Arc<[(Box<str>, i64)]>,
     /// `metadata.deletionTimestamp`, if deletion has begun (milliseconds since the epoch).
     pub deleting: Option<u64>,
     /// `metadata.finalizers` is not empty.
@@ -53,11 +55,25 @@ impl Facet {
                 .flatten()
                 .filter_map(owner)
                 .collect(),
-            fields: Vec::new(),
-            amounts: Vec::new(),
+            fields: Fields::default(),
+            amounts: Arc::default(),
             deleting: meta["deletionTimestamp"].as_str().and_then(Millis::parse).map(|time| time.0),
             finalizers: meta["finalizers"].as_array().is_some_and(|list| !list.is_empty()),
             generation: meta["generation"].as_u64().unwrap_or(0),
+        }
+    }
+
+    /// Replaces each list that equals that of `similar` by a reference to it. The value of the
+    /// facet stays the same. The pods of one ReplicaSet save 400 bytes each.
+    pub fn share(self: &mut Arc<Self>, similar: &Self) {
+        if is_copy(&self.labels, &similar.labels) {
+            Arc::make_mut(self).labels = similar.labels.clone();
+        }
+        if is_copy(&self.owners, &similar.owners) {
+            Arc::make_mut(self).owners = similar.owners.clone();
+        }
+        if is_copy(&self.amounts, &similar.amounts) {
+            Arc::make_mut(self).amounts = similar.amounts.clone();
         }
     }
 
@@ -70,7 +86,7 @@ impl Facet {
     /// Returns the value of a selectable field such as `spec.nodeName`, if the facet has it.
     #[must_use]
     pub fn field(&self, path: &str) -> Option<&str> {
-        find(&self.fields, path)
+        self.fields.get(path)
     }
 
     /// Returns the amount of `resource` in thousandths, or 0 if there is none.
@@ -100,13 +116,14 @@ pub fn label<'a>(labels: &'a [(Box<str>, Box<str>)], key: &str) -> Option<&'a st
     Some(&labels[at].1)
 }
 
-fn find<'a>(list: &'a [(Box<str>, Box<str>)], key: &str) -> Option<&'a str> {
-    list.iter().find(|(k, _)| &**k == key).map(|(_, v)| &**v)
+/// Whether two lists are equal, but each has its own memory.
+fn is_copy<T: PartialEq>(list: &Arc<[T]>, other: &Arc<[T]>) -> bool {
+    !Arc::ptr_eq(list, other) && list == other
 }
 
 /// A map of strings as a sorted list.
 #[must_use]
-pub fn labels(map: &Value) -> Vec<(Box<str>, Box<str>)> {
+pub fn labels(map: &Value) -> Arc<[(Box<str>, Box<str>)]> {
     let entries = map.as_object().into_iter().flatten();
     entries.filter_map(|(key, value)| Some((key.as_str().into(), value.as_str()?.into()))).collect()
 }

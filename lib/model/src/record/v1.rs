@@ -76,8 +76,7 @@ struct FacetV1<'a> {
     #[rkyv(with = AsVec)]
     labels: &'a [(Box<str>, Box<str>)],
     owners: Vec<OwnerV1<'a>>,
-    #[rkyv(with = AsVec)]
-    fields: &'a [(Box<str>, Box<str>)],
+    fields: Vec<(Box<str>, Box<str>)>,
     #[rkyv(with = AsVec)]
     amounts: &'a [(Box<str>, i64)],
     deleting: Option<u64>,
@@ -137,11 +136,9 @@ pub fn write_size(Write { key, change, .. }: &Write) -> usize {
 #[must_use]
 pub fn facet_size(facet: &Facet) -> usize {
     const TEXT: usize = size_of::<Archived<Box<str>>>();
-    let pairs = facet
-        .labels
-        .iter()
-        .chain(&facet.fields)
-        .map(|(key, value)| 2 * TEXT + key.len() + value.len());
+    let labels = facet.labels.iter().map(|(key, value)| (&**key, &**value));
+    let pairs =
+        labels.chain(facet.fields.iter()).map(|(key, value)| 2 * TEXT + key.len() + value.len());
     let owners = facet
         .owners
         .iter()
@@ -180,7 +177,7 @@ fn facet_v1(facet: &Facet) -> FacetV1<'_> {
     FacetV1 {
         labels: &facet.labels,
         owners: owners.collect(),
-        fields: &facet.fields,
+        fields: facet.fields.iter().map(|(path, value)| (path.into(), value.into())).collect(),
         amounts: &facet.amounts,
         deleting: facet.deleting,
         finalizers: facet.finalizers,
@@ -200,7 +197,7 @@ fn facet(v1: &ArchivedFacetV1<'_>) -> Facet {
     Facet {
         labels: v1.labels.iter().map(pair).collect(),
         owners: owners.collect(),
-        fields: v1.fields.iter().map(pair).collect(),
+        fields: v1.fields.iter().map(|field| (field.0.get(), field.1.get())).collect(),
         amounts: v1.amounts.iter().map(|amount| (amount.0.get().into(), amount.1.into())).collect(),
         deleting: v1.deleting.as_ref().map(u64::from),
         finalizers: v1.finalizers,

@@ -27,6 +27,7 @@ use super::error::RecordError;
 use crate::cluster::Format;
 use crate::command::{Change, Command, CommandId, Condition, Entry, Write};
 use crate::object::facet::{Facet, Owner};
+use crate::object::fields::Fields;
 use crate::object::key::Key;
 use crate::object::{Body, Identity, Uid};
 use crate::revision::{Millis, Revision};
@@ -164,14 +165,16 @@ impl Encoder {
             facet.finalizers,
         ]);
 
-        let pair = |out: &mut Self, (key, value): &Pair| out.texts([key, value]);
-        self.optional_list(labels, pair);
+        self.optional_list(labels, |out, (key, value)| out.texts([key, value]));
         self.optional_list(owners, |out, owner| {
             out.0.extend_from_slice(&owner.uid.to_le_bytes());
             out.flags([owner.controller, owner.block]);
             out.texts([&owner.kind, &owner.name]);
         });
-        self.optional_list(fields, pair);
+        if let Some(fields) = fields {
+            self.numbers([fields.len() as u64]);
+            fields.iter().for_each(|(path, value)| self.texts([path, value]));
+        }
         self.optional_list(amounts, |out, (name, amount)| {
             out.texts([name]);
             out.numbers([amount.cast_unsigned()]);
@@ -232,7 +235,7 @@ impl Encoder {
 struct FacetParts<'a> {
     labels: Option<&'a [Pair]>,
     owners: Option<&'a [Owner]>,
-    fields: Option<&'a [Pair]>,
+    fields: Option<&'a Fields>,
     amounts: Option<&'a [(Box<str>, i64)]>,
     deleting: Option<u64>,
     finalizers: bool,
@@ -247,7 +250,7 @@ impl<'a> FacetParts<'a> {
         Self {
             labels: filled(&facet.labels),
             owners: filled(&facet.owners),
-            fields: filled(&facet.fields),
+            fields: (!facet.fields.is_empty()).then_some(&facet.fields),
             amounts: filled(&facet.amounts),
             deleting: facet.deleting,
             finalizers: facet.finalizers,
@@ -259,7 +262,7 @@ impl<'a> FacetParts<'a> {
         Self {
             labels: change.labels.as_deref(),
             owners: change.owners.as_deref(),
-            fields: change.fields.as_deref(),
+            fields: change.fields.as_ref(),
             amounts: change.amounts.as_deref(),
             deleting: change.deleting,
             finalizers: change.finalizers,
@@ -363,14 +366,18 @@ impl<'a> Decoder<'a> {
         let pair = |input: &mut Self| Some((input.text()?.into(), input.text()?.into()));
         let amount = |input: &mut Self| Some((input.text()?.into(), input.number()?.cast_signed()));
         Some(FacetChange {
-            labels: if labels { Some(self.list(pair)?) } else { None },
-            owners: if owners { Some(self.list(Self::owner)?) } else { None },
-            fields: if fields { Some(self.list(pair)?) } else { None },
-            amounts: if amounts { Some(self.list(amount)?) } else { None },
+            labels: if labels { Some(self.list(pair)?.into()) } else { None },
+            owners: if owners { Some(self.list(Self::owner)?.into()) } else { None },
+            fields: if fields { Some(self.fields()?) } else { None },
+            amounts: if amounts { Some(self.list(amount)?.into()) } else { None },
             deleting: if deleting { Some(self.number()?) } else { None },
             finalizers,
             generation: self.number()?,
         })
+    }
+
+    fn fields(&mut self) -> Option<Fields> {
+        (0..self.number()?).map(|_| Some((self.text()?, self.text()?))).collect()
     }
 
     fn owner(&mut self) -> Option<Owner> {

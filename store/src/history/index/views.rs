@@ -16,7 +16,6 @@ use model::object::Object;
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// The revision, the log index and the time of a view.
 #[derive(Clone, Copy)]
@@ -117,8 +116,7 @@ impl IndexReader<'_> {
             let current = state.view.get_key(key).cloned();
             match (object, current) {
                 (Some(object), current) => {
-                    let object = Object { key: state.shared(key), ..object };
-                    state.insert(Arc::new(object), current.as_ref());
+                    state.insert(state.shared(object, current.as_ref()), current.as_ref());
                 }
                 (None, Some(current)) => state.remove(&current),
                 (None, None) => {}

@@ -138,8 +138,8 @@ impl Workload {
         status["containerStatuses"][0]["containerID"] =
             format!("rutter://{:064x}", self.count).into();
         let facet = Facet {
-            labels: vec![("app".into(), "web".into())],
-            fields: vec![("spec.nodeName".into(), node.into())],
+            labels: [("app".into(), "web".into())].into(),
+            fields: [("spec.nodeName", node)].into_iter().collect(),
             generation,
             ..Facet::default()
         };

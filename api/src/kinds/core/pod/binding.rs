@@ -23,11 +23,13 @@ pub fn bind(pod: &Object, node: &Object, now: Millis) -> Option<Write> {
     for label in LABELS {
         if let (None, Some(value)) = (pod.facet.label(label), node.facet.label(label)) {
             labels.push((label, Edit::Text(value)));
-            insert_sorted(&mut facet.labels, label, value);
+            let others = facet.labels.iter().cloned().collect();
+            facet.labels = with_sorted(others, (label.into(), value.into())).into();
         }
     }
-    facet.fields.retain(|(path, _)| !matches!(&**path, NODE_NAME | "status.nominatedNodeName"));
-    insert_sorted(&mut facet.fields, NODE_NAME, &node.key.name);
+    let is_replaced = |path| matches!(path, NODE_NAME | "status.nominatedNodeName");
+    let others = pod.facet.fields.iter().filter(|(path, _)| !is_replaced(*path)).collect();
+    facet.fields = with_sorted(others, (NODE_NAME, &*node.key.name)).into_iter().collect();
     let conditions =
         |old: &[u8], out: &mut Vec<u8>| push_conditions(old, pod.facet.generation, now, out);
     let metadata = [("labels", Edit::Within(&labels))];
@@ -75,9 +77,10 @@ pub fn is_bind(old: &Object, new: &Object) -> bool {
         && old.facet.field("status.phase") == new.facet.field("status.phase")
 }
 
-fn insert_sorted(list: &mut Vec<(Box<str>, Box<str>)>, key: &str, value: &str) {
-    let at = list.partition_point(|(other, _)| **other < *key);
-    list.insert(at, (key.into(), value.into()));
+/// Adds an item to a sorted list.
+fn with_sorted<T: Ord>(mut list: Vec<T>, item: T) -> Vec<T> {
+    list.insert(list.partition_point(|other| *other < item), item);
+    list
 }
 
 /// Appends the conditions `old`, changed as by `conditions::mark_scheduled`.
