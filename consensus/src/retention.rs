@@ -74,11 +74,15 @@ impl RetentionTask {
             if let Err(error) = maintenance.round().await {
                 tracing::warn!(%error, "maintaining the log's old files failed, will retry");
             }
-            // This comes first, so that no history is deleted that would fit when it is compressed.
-            if let Err(error) = maintenance.compress(rt::now().after(self.keep.every)).await {
+            let compressed = maintenance.compress(rt::now().after(self.keep.every)).await;
+            if let Err(error) = &compressed {
                 tracing::warn!(%error, "compressing an old file of the log failed, will retry");
             }
-            if let Err(error) = self.round(bytes_max, self.since(&mut elapsed)).await {
+            // No history is deleted that may fit once it is compressed. A full or failing disk ends
+            // the compression, and with it this wait.
+            let is_shrinking = matches!(compressed, Ok(true));
+            let limit = bytes_max.filter(|_| !is_shrinking);
+            if let Err(error) = self.round(limit, self.since(&mut elapsed)).await {
                 tracing::warn!(%error, "log retention failed, will retry: old segments are kept");
             }
 

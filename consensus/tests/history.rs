@@ -208,6 +208,33 @@ async fn members_compress_old_files_once_the_format_is_raised_and_repair_them() 
     assert_eq!(members[1].log(0, 200).expect("reads").len(), 201);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retention_waits_for_the_compression_of_a_long_history() {
+    let mut setup = keeping_all();
+    setup.tuning.keep.every = Duration::from_secs(3_600);
+    let disk = MemoryDisk::default();
+    let member = Network::default().try_start(1, disk.clone(), &setup).await.expect("starts");
+    member.bootstrap().await.expect("founds");
+    raise_format(&member).await;
+    write(&member, 0..900).await;
+    member.checkpoint().await.expect("it is written");
+    member.stop().await;
+
+    // Each round has time for only one file, and the log fits only when most are compressed.
+    let disk = left(&disk);
+    let plain_bytes: usize = disk.contents().values().map(Vec::len).sum();
+    setup.tuning.keep.bytes = Some(plain_bytes as u64 / 2);
+    setup.tuning.keep.every = Duration::from_nanos(1);
+    let member = Network::default().try_start(1, disk.clone(), &setup).await.expect("starts");
+    let plain_segments = || {
+        let segments = disk.contents().into_iter().filter(|(name, _)| name.starts_with("segment-"));
+        segments.filter(|(_, bytes)| !is_compressed(bytes)).count()
+    };
+    eventually_async("only the active segment is plain", async || plain_segments() == 1).await;
+    assert_eq!(member.oldest(), Revision(0));
+    member.stop().await;
+}
+
 pub(crate) async fn raise_format(member: &Member) {
     let writes = vec![Cluster { format: Format::MAX, ..Cluster::default() }.write(None)];
     let command = Command { id: CommandId(u128::MAX), writes, ..Command::default() };

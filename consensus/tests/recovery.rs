@@ -333,3 +333,23 @@ async fn a_compressed_backup_is_recovered_verified_and_repaired() {
     assert_eq!(verifier.integrity(), Integrity::Intact);
     assert_eq!(recover_early(), Ok(early));
 }
+
+#[tokio::test]
+async fn a_recovery_compresses_the_history_while_it_writes_it() {
+    let member = alone(&Setup::default()).await;
+    crate::history::raise_format(&member).await;
+    let disk = MemoryDisk::default();
+    // A recovery copies several mebibytes at once, and the last of them stay in the active segment.
+    for number in 1..=32 {
+        let command = put(number, &format!("a{number}"), &"x".repeat(512 << 10), Condition::Absent);
+        done(&member.submit(command).await.expect("is done"));
+        back_up(&member, &disk).expect("continues");
+    }
+
+    let options = Options { segment_bytes: 2 << 10, ..Options::default() };
+    let log = Log::open(Arc::new(MemoryDisk::default()), options).expect("opens");
+    let recovery = read(&disk, None).expect("reads");
+    recovery.write(&log, &Network::info(100), Vec::new()).expect("writes");
+    let plain_bytes = log.uncompressed_bytes_from(0);
+    assert!(log.bytes() < plain_bytes / 2, "{} of {plain_bytes} bytes", log.bytes());
+}

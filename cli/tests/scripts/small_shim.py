@@ -58,7 +58,11 @@ with machine(sys.argv[1]):
         assert (run_pod("fallback") / "exe").resolve() == release / "rutter"
         assert "cannot start the small shim" in Path("cluster/n1.log").read_text()
 
-        for name in ("whole", "small", "fallback"):
+        # A file that a running shim uses cannot be written, so it is replaced.
+        shell(f"head --bytes=20000 {program} >cut && chmod 700 cut && mv cut {program}")
+        assert (run_pod("damaged") / "exe").resolve() == release / "rutter"
+
+        for name in ("whole", "small", "fallback", "damaged"):
             assert "rutter" in kubectl(f"exec {name} -- /rutter --version")
             assert get(f"pod {name}")["status"]["containerStatuses"][0]["restartCount"] == 0
         kubectl("delete pods --all")

@@ -347,12 +347,17 @@ impl Recovery {
     ) -> Result<(), RecoveryError> {
         let history = History::open(to.reader().clone())?;
         let end = self.recovered.end().next;
+        let format = self.view().cluster().format;
         if let Some((from, start)) = self.history.as_ref().filter(|(_, at)| at.end().next < end) {
             cover(to, &history, start)?;
             while to.reader().next() < end {
                 let entries = read(from, to.reader().next(), end)?;
                 let frames: Vec<Frame> = entries.into_iter().map(|(frame, _)| frame).collect();
                 to.append(&frames).and_then(|()| to.flush())?;
+                // The disk may have space only for the compressed history.
+                while let Some(file) = history.next_uncompressed(format) {
+                    history.compress(file)?;
+                }
             }
         }
         // The member starts from this snapshot, without applying the entries once more.

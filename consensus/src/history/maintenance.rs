@@ -97,24 +97,26 @@ impl Maintenance {
         rt::now() >= *due && self.shared.applied.reached() > newest
     }
 
-    /// Compresses old files until none is left, or the time `until` has come.
-    pub(crate) async fn compress(&self, until: rt::Instant) -> io::Result<()> {
+    /// Compresses old files until none is left, or the time `until` has come. Returns whether it
+    /// has stopped only for lack of time.
+    pub(crate) async fn compress(&self, until: rt::Instant) -> io::Result<bool> {
         // A file and its compressed copy exist together for a moment.
         if self.shared.disk_alarms.own() != DiskLevel::Available {
-            return Ok(());
+            return Ok(false);
         }
         let format = self.shared.published.view().cluster().format;
         if self.history.next_uncompressed(format).is_none() {
-            return Ok(());
+            return Ok(false);
         }
         let history = self.history.clone();
         blocking("compress", move || {
-            while rt::now() < until
-                && let Some(file) = history.next_uncompressed(format)
-            {
+            while let Some(file) = history.next_uncompressed(format) {
                 history.compress(file).map_err(io_error)?;
+                if rt::now() >= until {
+                    return Ok(history.next_uncompressed(format).is_some());
+                }
             }
-            Ok(())
+            Ok(false)
         })
         .await
     }

@@ -172,11 +172,11 @@ fn push_unreadable(
     last: &SegmentHeader,
     error: LogError,
 ) -> Result<(), LogError> {
-    let header = match log_index.segments.last().map(|before| &before.header) {
+    let header = match log_index.segments.last() {
         Some(before) => {
-            let committed = before.committed.max(before.purged).map_or(0, |last| last.index + 1);
-            let next = committed.max(LogIndex::first_readable(&log_index.segments));
-            SegmentHeader { sequence, next, gap: false, ..before.clone() }
+            let next =
+                committed_end(disk, before)?.max(LogIndex::first_readable(&log_index.segments));
+            SegmentHeader { sequence, next, gap: false, ..before.header.clone() }
         }
         None => {
             let base = base_snapshot::list(disk)?.first().map(|base| base.index + 1);
@@ -189,6 +189,29 @@ fn push_unreadable(
     damage.warn();
     let segment = Segment { damage: Some(damage), ..Segment::new(name(sequence), header, 0) };
     push(log_index, sequence, segment)
+}
+
+/// The index after the last entry that a sealed segment shows to be committed. This reads the whole
+/// segment. If that is damaged too, only its header counts.
+fn committed_end(disk: &dyn Disk, segment: &Segment) -> Result<u64, LogError> {
+    let after = |last: Option<Position>| last.map_or(0, |last| last.index + 1);
+    let at_start = after(segment.header.committed.max(segment.header.purged));
+    if !segment.has_header() {
+        return Ok(at_start);
+    }
+
+    let mut alone = LogIndex::default();
+    let scanned = read_whole(disk, &segment.name).and_then(|bytes| {
+        let Some((header, start)) = SegmentHeader::read(&segment.name, &bytes)? else {
+            return Ok(());
+        };
+        read_last(&mut alone, header.sequence, &header, start, &bytes).map(drop)
+    });
+    match scanned {
+        Ok(()) => Ok(at_start.max(after(alone.now.committed).min(alone.now.next))),
+        Err(error) if error.lost() => Ok(at_start),
+        Err(error) => Err(error),
+    }
 }
 
 /// Adds a segment to the index, if its header fits its file's name and the segment before it.

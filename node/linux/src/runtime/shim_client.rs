@@ -14,31 +14,39 @@ use tokio::process::{Child, Command};
 const LOG_FILE: &str = "shim.log";
 
 /// Starts the shim of the sandbox in `dir`, and waits until it is ready. `binary` is the shim if
-/// the small program is missing or may not be executed, as on a disk that is mounted with `noexec`.
+/// the small program fails, for example because it is damaged or its disk is mounted with `noexec`.
 pub(super) async fn start(
     small_program: Option<&Path>,
     binary: &Path,
     dir: &Path,
 ) -> Result<(), RuntimeError> {
-    let mut started = spawn(small_program.unwrap_or(binary), dir);
-    if let (Some(path), Err(error)) = (small_program, &started) {
+    if let Some(path) = small_program {
+        let Err(error) = start_program(path, dir).await else { return Ok(()) };
         tracing::warn!(
             path = %path.display(), %error,
             "cannot start the small shim; using the whole program, which needs about 3 MiB more"
         );
-        started = spawn(binary, dir);
     }
-    let mut child = started.cannot("start the pod's shim")?;
+    start_program(binary, dir).await
+}
+
+async fn start_program(program: &Path, dir: &Path) -> Result<(), RuntimeError> {
+    let mut child = spawn(program, dir).cannot("start the pod's shim")?;
 
     let mut line = String::new();
     let out = child.stdout.take().expect("stdout is piped");
     let read = rt::timeout(SHIM_RUNTIME_WAIT, BufReader::new(out).read_line(&mut line)).await;
     if line.trim() != "ready" {
         child.start_kill().ignore_error("the process may have exited already");
+        // The next shim needs the lock that this one may hold.
+        let why = match (read, rt::timeout(SHIM_WAIT, child.wait()).await) {
+            (None, _) => "it did not become ready in time".to_owned(),
+            (_, Some(Ok(status))) => format!("it exited ({status})"),
+            _ => "it exited".to_owned(),
+        };
         let stderr = std::fs::read_to_string(dir.join(LOG_FILE)).unwrap_or_default();
-        let late = if read.is_none() { "it did not become ready in time" } else { "it exited" };
         return Err(RuntimeError::Failed(format!(
-            "cannot start the pod's shim: {late}: {}",
+            "cannot start the pod's shim: {why}: {}",
             stderr.trim()
         )));
     }

@@ -76,6 +76,19 @@ fn damage_in_a_sealed_segment_costs_few_entries_until_they_are_fetched() {
 }
 
 #[test]
+fn a_lost_segment_costs_only_the_uncommitted_entries_of_the_one_before() {
+    let disk = MemoryDisk::default();
+    let intact = committed(&disk, 90);
+    let first_entry =
+        |sequence: usize| intact.reader().log_index().segments[sequence - 1].header.next;
+    disk.remove(&segment::name(3)).expect("removes");
+
+    // The last batch of a segment is marked as committed only in the next.
+    let lost = first_entry(3) - 3..first_entry(4);
+    assert_eq!(verified(&disk).reader().missing(), [lost]);
+}
+
+#[test]
 fn verification_finds_new_damage_before_known_damage() {
     let _marks = model::marks::ExpectedMarks::new(&["damaged-segment-damaged-again"]);
     let intact = committed(&MemoryDisk::default(), 90);
