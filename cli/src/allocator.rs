@@ -1,5 +1,5 @@
 //! The program's allocator, and its settings for a member and for an agent.
-use libmimalloc_sys::{mi_malloc, mi_option_set_default, mi_option_t};
+use libmimalloc_sys::{mi_collect, mi_malloc, mi_option_set_default, mi_option_t};
 use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout};
 
@@ -59,6 +59,12 @@ pub(crate) unsafe fn delay_purges() {
 pub(crate) unsafe fn purge_at_once() {
     // SAFETY: the caller is the only thread.
     unsafe { mi_option_set_default(PURGE_DELAY, 0) };
+}
+
+/// Returns the free memory of this thread to the kernel now.
+pub(crate) fn return_free_memory() {
+    // SAFETY: it may be called at any time, and touches no block that is in use.
+    unsafe { mi_collect(true) };
 }
 
 /// Makes glibc, which allocates for RocksDB, return large blocks to the kernel. By default it

@@ -200,6 +200,8 @@ pub fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(code) => return code,
     };
+    // The definitions of all commands have needed over 2 MiB, which a server would keep.
+    allocator::return_free_memory();
     if matches!(cli.command, Command::Control(_)) {
         // SAFETY: no other thread has started yet.
         unsafe { allocator::delay_purges() };

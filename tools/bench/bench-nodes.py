@@ -24,6 +24,7 @@ from kubelet import images, nodes  # noqa: E402
 
 RUTTER = os.path.abspath(sys.argv[1])
 ISOLATED = Path(__file__).resolve().parents[1] / "scripts/isolated"
+HYBRID_CGROUPS = "/sys/fs/cgroup/unified"
 PODS = 50
 # These start one after another, and the others all at once.
 SINGLE_PODS = 5
@@ -41,6 +42,7 @@ METHOD = f"""Rutter is `rutter up` with one member and one node. Kubernetes is e
 the controller manager, the scheduler, a kubelet with containerd, and kube-proxy
 ({" and ".join(servers.PACKAGES)} from conda-forge). Both use the same runc. Only Rutter runs a DNS
 server. The last column has `--runtime-handler runc=crun`.
+[profile.md](../internals/profile.md#a-whole-cluster-on-one-machine) explains Rutter's figures.
 
 Each pod is BusyBox's HTTP server, with a probe every ten seconds. CPU time and memory (PSS) are
 sums over all processes, including the pods and programs that have ended. The kernel's own memory
@@ -81,11 +83,14 @@ def kubernetes(home):
         yield lambda: servers.Server(url, servers.unverified(), servers.TOKEN)
 
 
-SYSTEMS = {
-    "Rutter": rutter,
-    "crun": lambda home: rutter(home, "--runtime-handler=runc=crun"),
-    "Kubernetes": kubernetes,
-}
+def rutter_with_crun(home):
+    # crun refuses a machine that mounts cgroup v2 beside v1. The mount namespace is our own.
+    if os.path.ismount(HYBRID_CGROUPS):
+        nodes.run("umount", HYBRID_CGROUPS)
+    return rutter(home, "--runtime-handler=runc=crun")
+
+
+SYSTEMS = {"Rutter": rutter, "crun": rutter_with_crun, "Kubernetes": kubernetes}
 
 
 def role(pid):
@@ -198,6 +203,9 @@ def measure(system, home):
 
 
 def measure_in_namespaces(system):
+    # The namespaces have no route to a mirror of packages.
+    for package in servers.PACKAGES:
+        servers.install(package)
     print(f"measuring {system} for about three minutes", file=sys.stderr, flush=True)
     with tempfile.TemporaryDirectory(prefix="bench-") as home, nodes.cgroup(Path(home).name):
         line = [ISOLATED, sys.executable, "-B", __file__, RUTTER, system]
