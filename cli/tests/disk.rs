@@ -77,9 +77,10 @@ fn a_disk_that_turns_read_only_stops_one_member_and_loses_nothing() {
     tool(&["mount", "-o", "remount,abort", &home]).expect("the file system becomes read-only");
     let (more, message) = write_until_it_ends(&mut members, "m2", "before");
     println!("{message}");
-    // A sync that is in progress at that moment fails with EIO instead.
-    let has_cause = message.contains("read-only") || message.contains("Input/output error");
-    assert!(has_cause && message.contains("start the member again"), "{message}");
+    assert!(
+        message.contains("read-only") && message.contains("start the member again"),
+        "{message}"
+    );
     acknowledged.extend(more);
     acknowledged.extend(members.create("m1", "after", 20, 100));
     assert_all_exist(&members, "m3", &acknowledged);
