@@ -13,7 +13,7 @@ export CARGO_TARGET_DIR := $(TARGET)
 
 .PHONY: help build release up quick test-build test test-all compat check docs bench simulate
 .PHONY: test-part scheduler-equality fuzz cgroup2 install uninstall package package-test dist clean
-.PHONY: simulate-score
+.PHONY: simulate-score dist-test arm64-test upgrade-test
 
 help:          ## list the targets
 	@grep -E '^[a-z0-9-]+: .*##' $(MAKEFILE_LIST) | \
@@ -124,9 +124,23 @@ package-test: release ## test the package, the OOM killer and a shutdown in a VM
 	@tools/scripts/package-test
 	@tools/scripts/package-test node
 
-dist:          ## write to dist/ a program for other machines: tar file, Debian package, OCI image
+dist:          ## write a release's files to dist/; options: PLATFORMS=linux-amd64 URL=https://…
 	@tools/scripts/install dist
-	@tools/scripts/dist
+	@tools/scripts/dist $(PLATFORMS)
+
+dist-test:     ## try dist/'s script, wheel, index and action on a new Debian; needs root
+	@tools/scripts/install dist-test
+	@python3 -B tools/packaging/tests/downloads.py dist
+	@tools/scripts/install package-test
+	@tools/scripts/package-test installer
+
+arm64-test:    ## compare dist/'s programs for arm64 and x86-64, and take the tour in an arm64 VM
+	@tools/scripts/install arm64-test
+	@tools/scripts/arm64-test
+
+upgrade-test:  ## upgrade a working cluster from the last release to dist/'s program; needs root
+	@tools/scripts/install upgrade-test
+	@tools/scripts/upgrade-test
 
 clean:         ## remove the pods and data of `make up`, and the build output
 	@tools/scripts/install rust

@@ -246,11 +246,7 @@ async fn accept(listener: TcpListener, shared: Listener, stop: Arc<Notify>, api:
 /// How many file descriptors connections may use. Without a reserve, one client could keep the
 /// server from accepting others, and the log from opening its next segment.
 fn files_for_connections() -> usize {
-    // Without `/proc`, only the fixed limit applies.
-    let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
-    let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"));
-    let files = line.and_then(|line| line.split_whitespace().next()?.parse::<usize>().ok());
-    files.map_or(usize::MAX, |files| files - files / 4)
+    rt::process::open_file_limit().map_or(usize::MAX, |files| files - files / 4)
 }
 
 /// The other end of a connection.

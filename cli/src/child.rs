@@ -1,10 +1,11 @@
-//! Runs the command that a user has written after `--`.
+//! Runs the command that a user has written after `--`, and helps with other child processes.
 use crate::failure::{Failure, Output};
 use futures::future::{Either, select};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rt::IgnoreError as _;
 use std::os::unix::process::ExitStatusExt as _;
+use std::path::Path;
 use std::pin::pin;
 use std::process::ExitStatus;
 use tokio::process::{Child, Command};
@@ -56,6 +57,17 @@ pub(crate) fn not_started(program: &str, error: &std::io::Error) -> Failure {
             Failure::new(format!("cannot run {program}: {error}"), "give another program after --")
         }
     }
+}
+
+/// Returns the last line that a process has written to its log, for an error message.
+#[must_use]
+pub fn last_line(log: &Path) -> String {
+    let bytes = match std::fs::read(log) {
+        Ok(bytes) => bytes,
+        Err(error) => return format!("its log cannot be read: {error}"),
+    };
+    let text = String::from_utf8_lossy(&bytes);
+    text.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("its log is empty").to_owned()
 }
 
 /// Handlers for the signals that would terminate this process.

@@ -6,15 +6,21 @@ pub(crate) mod cloud;
 pub mod cluster;
 pub(crate) mod consent;
 pub mod election;
-pub(crate) mod images;
 pub(crate) mod join_token;
-pub(crate) mod network;
 pub(crate) mod object;
 pub(crate) mod parts;
 pub(crate) mod passphrase;
-pub(crate) mod registration;
-pub(crate) mod resources;
 pub mod retention;
 pub(crate) mod scope;
 pub mod tasks;
 pub(crate) mod when;
+
+// These configure a node.
+#[cfg(target_os = "linux")]
+pub(crate) mod images;
+#[cfg(target_os = "linux")]
+pub(crate) mod network;
+#[cfg(target_os = "linux")]
+pub(crate) mod registration;
+#[cfg(target_os = "linux")]
+pub(crate) mod resources;

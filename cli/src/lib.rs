@@ -1,11 +1,12 @@
 //! The command line of `rutter`. The public modules serve `rutter-bench` and the tests: the API
 //! client, and the processes of a local cluster.
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
+// The build for Linux finds the code that no command uses.
+#![cfg_attr(not(target_os = "linux"), allow(dead_code))]
 #[macro_use]
 extern crate rt;
 
-mod allocator;
-mod child;
+pub mod child;
 pub mod client;
 pub mod commands;
 mod config_file;
@@ -25,14 +26,14 @@ mod log_format;
 mod manifests;
 pub mod operator;
 mod origin;
+mod os;
 pub mod output;
 pub mod program;
 pub mod replay;
 mod stopped;
 
-use crate::commands::{
-    asof, control, image, log, manual, member, node, purge, simulate, status, token, up, why,
-};
+use crate::commands::test::supervisor;
+use crate::commands::{asof, log, manual, simulate, status, token, why};
 use crate::flags::{cluster, scope};
 use clap::{CommandFactory as _, Parser};
 use failure::{Failure, Output};
@@ -56,17 +57,8 @@ struct Cli {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Runs a whole cluster on this machine. Ctrl-C stops it, and the same command resumes it.
-    Up(Box<up::Up>),
-    /// Runs one control plane member.
-    Control(Box<control::Control>),
-    /// Runs one worker node.
-    Node(Box<node::Node>),
-    /// Runs the ingress proxy. The cluster starts it in a pod while an Ingress exists.
-    Ingress(commands::ingress::Ingress),
-    /// Imports, lists or removes the images of this machine's nodes.
-    #[command(subcommand)]
-    Image(image::Image),
+    #[command(flatten)]
+    Linux(os::LinuxCommand),
     /// Shows the leader, the health and state hash of each member, and the nodes.
     ///
     /// If the cluster is degraded, it says what to do and exits with 5.
@@ -119,10 +111,6 @@ enum Command {
     Kubeconfig(commands::kubeconfig::Export),
     /// Copies the cluster's log and keys into a directory, once or continuously.
     Backup(commands::backup::BackupFlags),
-    /// Brings back a cluster that has lost its majority, from a surviving member or a backup.
-    Recover(commands::recover::Recover),
-    /// Copies a cluster at any moment into a directory for `rutter up`, with hollow nodes.
-    Fork(commands::fork::Fork),
     /// Replays the log of a cluster or a backup, and prints the resulting revision and state hash.
     Replay(commands::replay::ReplayFlags),
     /// Runs deterministic simulations of clusters with injected faults.
@@ -142,17 +130,9 @@ enum Command {
     Check(commands::check::CheckFlags),
     /// Creates a join token for a node or a member.
     Token(token::Token),
-    /// Adds, removes, replaces or lists members.
-    #[command(subcommand)]
-    Member(member::MemberCommand),
     /// Rotates the cluster's certificate authority.
     #[command(subcommand)]
     Authority(commands::authority::AuthorityCommand),
-    /// Runs and operates the local cloud, which has zones, machines and load balancers.
-    #[command(subcommand)]
-    Cloud(commands::cloud::CloudCommand),
-    /// Removes the pods, networks and mounts that stopped nodes left on this machine.
-    Purge(purge::Purge),
     /// Prints the completion script for a shell: `source <(rutter completion bash)`.
     Completion {
         /// The shell to generate the script for.
@@ -165,20 +145,18 @@ enum Command {
     },
 }
 
+fn definition() -> clap::Command {
+    os::with_placeholders(Cli::command())
+}
+
 /// Runs the command that the arguments of this process name.
 pub fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    // These internal commands run without the tokio runtime: the shim forks, the DNS server starts
-    // its own, and the others need none.
-    let code = match arguments.first().map(String::as_str) {
-        Some(node_linux::shim::COMMAND) => Some(node_linux::shim::main(&arguments[1..])),
-        Some("pod-pause") => node_linux::shim::reap_forever(),
-        Some("node-dns") => Some(node_linux::dns::server::main(&arguments[1..])),
-        Some("hello") => Some(node_linux::hello_server::main(arguments.get(1).map(String::as_str))),
-        Some(commands::test::supervisor::COMMAND) => {
-            Some(commands::test::supervisor::main(&arguments[1..]))
-        }
-        _ => None,
+    // The internal commands run without the tokio runtime.
+    let code = match arguments.split_first() {
+        Some((name, rest)) if name == supervisor::COMMAND => Some(supervisor::main(rest)),
+        Some((name, rest)) => os::run_internal_command(name, rest),
+        None => None,
     };
     if let Some(code) = code {
         return ExitCode::from(u8::try_from(code).unwrap_or(1));
@@ -187,8 +165,12 @@ pub fn main() -> ExitCode {
         return code;
     }
     let name = if cluster::is_kubectl_plugin() { "kubectl rutter" } else { "rutter" };
-    let definition = help::with_groups(Cli::command()).bin_name(name);
+    let definition = help::with_groups(definition()).bin_name(name);
     let arguments = scope::move_behind_subcommands(&definition, &arguments);
+    if let Some(failure) = os::refusal(&definition, &arguments) {
+        failure.print("rutter", program::requested_output(&arguments));
+        return ExitCode::from(failure.code);
+    }
     let arguments = match config_file::add_settings(&definition, arguments) {
         Ok(arguments) => arguments,
         Err(failure) => {
@@ -200,18 +182,12 @@ pub fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(code) => return code,
     };
-    // The definitions of all commands have needed over 2 MiB, which a server would keep.
-    allocator::return_free_memory();
-    if matches!(cli.command, Command::Control(_)) {
-        // SAFETY: no other thread has started yet.
-        unsafe { allocator::delay_purges() };
-        // SAFETY: no other thread has started yet.
-        unsafe { allocator::return_large_blocks() };
-    }
-    if matches!(cli.command, Command::Node(_)) {
-        // SAFETY: no other thread has started yet.
-        unsafe { allocator::purge_at_once() };
-    }
+    let linux_command = match &cli.command {
+        Command::Linux(command) => Some(command),
+        _ => None,
+    };
+    // SAFETY: no other thread has started yet.
+    unsafe { os::tune_allocator(linux_command) };
     log_format::choose(cli.log_format);
     // A server's standard output ends up in the same log.
     if cli.log_format == LogFormat::Json && cli.output == Output::Text {
@@ -228,11 +204,7 @@ pub fn main() -> ExitCode {
 
 async fn run(cli: &Cli) -> Result<(), Failure> {
     match &cli.command {
-        Command::Up(up) => up::run(up, cli.output).await,
-        Command::Control(control) => control::run(control, cli.output).await,
-        Command::Node(node) => node::run(node, cli.output).await,
-        Command::Ingress(ingress) => commands::ingress::run(ingress, cli.output).await,
-        Command::Image(image) => image::run(image, cli.output).await,
+        Command::Linux(command) => command.run(cli.output).await,
         Command::Status(cluster) => status::run(cluster, cli.output).await,
         Command::Console(flags) => commands::console::run(flags, cli.output).await,
         Command::Authority(command) => commands::authority::run(command, cli.output).await,
@@ -251,28 +223,23 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::AsOf(asof) => asof::run(asof).await,
         Command::Kubeconfig(export) => commands::kubeconfig::run(export, cli.output),
         Command::Completion { shell } => {
-            manual::completion(Cli::command(), *shell, cli.output);
+            manual::completion(definition(), *shell, cli.output);
             Ok(())
         }
-        Command::Manual { folder } => manual::pages(Cli::command(), folder, cli.output),
+        Command::Manual { folder } => manual::pages(definition(), folder, cli.output),
         Command::Backup(backup) => commands::backup::run(backup, cli.output).await,
-        Command::Recover(recover) => commands::recover::run(recover, cli.output).await,
-        Command::Fork(fork) => commands::fork::run(fork, cli.output).await,
         Command::Replay(replay) => commands::replay::run(replay, cli.output).await,
         Command::Simulate(simulate) => simulate::run(simulate, cli.output),
         Command::Record(flags) => commands::record::run(flags, cli.output).await,
         Command::Test(command) => commands::test::run(command, cli.output).await,
         Command::Check(flags) => commands::check::run(flags, cli.output).await,
         Command::Token(token) => token::run(token, cli.output).await,
-        Command::Member(command) => member::run(command, cli.output).await,
-        Command::Cloud(command) => commands::cloud::run(command, cli.output).await,
-        Command::Purge(purge) => purge::run(purge, cli.output).await,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Cli, help, scope};
+    use super::{Cli, help, os, scope};
     use clap::{CommandFactory as _, Parser as _};
 
     #[test]
@@ -299,6 +266,14 @@ mod tests {
         }
         let up = definition.find_subcommand_mut("up").expect("a command").render_help();
         assert!(up.to_string().contains("\nAudit:\n"), "{up}");
+    }
+
+    #[test]
+    fn each_command_that_needs_linux_has_a_placeholder() {
+        use clap::Subcommand as _;
+        let real = os::LinuxCommand::augment_subcommands(clap::Command::new("rutter"));
+        let names: Vec<&str> = real.get_subcommands().map(clap::Command::get_name).collect();
+        assert_eq!(names, os::NEED_LINUX);
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub fn run(
     output: Output,
     command: LocalBoxFuture<'_, Result<(), Failure>>,
 ) -> ExitCode {
-    raise_open_file_limit();
+    rt::process::raise_open_file_limit();
     // The blocking threads get this stack too.
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.enable_all().thread_stack_size(api::expressions::STACK_BYTES);
@@ -108,20 +108,24 @@ pub fn init_logging(default: &str) {
     }
 }
 
-/// Asks the kernel for SIGTERM when the parent process exits.
-pub(crate) fn follow_parent(asked: bool) {
-    if asked {
-        nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGTERM)
-            .ignore_error("this fails only for an invalid signal");
-    }
-}
-
 /// RocksDB's threads may still use its global objects, whose destructors a normal exit would run.
 fn exit_without_destructors(code: u8) -> ! {
     std::io::Write::flush(&mut std::io::stdout())
         .ignore_error("`output::write` has flushed and checked each result");
     // SAFETY: `_exit` has no preconditions.
     unsafe { nix::libc::_exit(code.into()) }
+}
+
+/// Returns the format for an error that comes before the arguments are parsed.
+pub(crate) fn requested_output(arguments: &[String]) -> Output {
+    let in_one_word = |word: &String| matches!(&**word, "--output=json" | "-o=json" | "-ojson");
+    let in_two_words =
+        |pair: &[String]| matches!(&*pair[0], "--output" | "-o") && pair[1] == "json";
+    if arguments.iter().any(in_one_word) || arguments.windows(2).any(in_two_words) {
+        Output::Json
+    } else {
+        Output::Text
+    }
 }
 
 /// Reports an invalid command line in one line. `--help` and `--version` exit with success.
@@ -141,14 +145,8 @@ fn report_usage_error(
             _ => ExitCode::SUCCESS,
         };
     }
-    let json = arguments
-        .iter()
-        .any(|text| matches!(text.as_str(), "--output=json" | "-o=json" | "-ojson"))
-        || arguments
-            .windows(2)
-            .any(|pair| matches!(pair[0].as_str(), "--output" | "-o") && pair[1] == "json");
     let name = definition.get_name();
-    let output = if json { Output::Json } else { Output::Text };
+    let output = requested_output(arguments);
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         if output == Output::Text {
             error.print().ignore_error("the exit code reports the mistake");
@@ -165,16 +163,6 @@ fn report_usage_error(
     }
     Failure::from_clap(error, name, command.map(String::as_str)).print(name, output);
     ExitCode::from(EXIT_USAGE)
-}
-
-/// Raises the open file limit to the hard limit. Members and benchmarks with many watchers need it.
-fn raise_open_file_limit() {
-    use nix::sys::resource::{Resource, getrlimit, setrlimit};
-    if let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE)
-        && soft < hard
-    {
-        setrlimit(Resource::RLIMIT_NOFILE, hard, hard).ignore_error("the old limit remains");
-    }
 }
 
 #[cfg(test)]

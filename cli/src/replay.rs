@@ -29,7 +29,7 @@ pub struct Replay {
 /// Whether a `rutter up` or a member runs in `dir`.
 pub(crate) fn in_use(dir: &Path) -> bool {
     let is_locked = matches!(RealDisk::open_read_only(&dir.join("log")), Err(DiskError::Locked(_)));
-    crate::commands::up::lock::is_locked(dir) || is_locked && !is_backup(dir)
+    crate::os::lock::is_locked(dir) || is_locked && !is_backup(dir)
 }
 
 /// Whether `dir` is the directory of `rutter record`, or a file, which can only be an export.

@@ -1,12 +1,13 @@
 //! A member starts from the directory of an earlier version.
 //!
-//! The archives in `directories` are never written again. Each has the only member of a cluster.
-//! Their keys serve only these tests, and some of their credentials expire late in 2034.
+//! The archives in `directories` are never written again. Each has the only member of a cluster,
+//! and from version 0.2.0 on also a node. Their keys serve only these tests, and some of their
+//! credentials expire late in 2034.
 use crate::cluster::machines::Machines;
 use crate::cluster::members::{replay, tool};
 use crate::cluster::{rutter, text};
 use serde_json::{Value, json};
-use testing::eventually;
+use testing::{Need, eventually, require};
 
 /// What `rutter replay` printed when the directory of format 1 was written.
 const OLD_REVISION: &str = "211";
@@ -125,6 +126,13 @@ fn a_cluster_of_version_0_1_0_continues_unchanged() {
     members.join("m3", "m1");
     members.agree("m1", 3);
     assert_eq!(status(&members)["format"], 2);
+}
+
+#[test]
+fn a_member_and_a_node_of_version_0_2_0_continue_after_a_power_loss() {
+    if require(&[Need::Containers, Need::Program("python3")]) {
+        crate::fault_scripts::run("golden_node.py", &["0.2.0"]);
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! A member's data directory: its identity and the cluster's CA. Files are replaced atomically and
 //! are readable only by their owner. The log in it belongs to `store`.
-pub(crate) mod checkpoints;
+pub(crate) mod databases;
 pub(crate) mod recovery;
 pub(crate) mod wait_for_release;
 

@@ -7,7 +7,7 @@ pub mod traces;
 use crate::admin_kubeconfig::AdminKubeconfig;
 use crate::bootstrap::network;
 use crate::config::{Config, StartMode};
-use crate::directory::checkpoints::Checkpoints;
+use crate::directory::databases::Databases;
 use crate::directory::wait_for_release;
 use crate::directory::{Credentials, Directory, JoinCredentials, MemberIdentity};
 use crate::encryption::key_store::KeyStore;
@@ -40,7 +40,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use store::disk::real::RealDisk;
 use store::disk::{Disk as _, DiskError};
-use store::history::index::RocksDbIndex;
 use store::log::Log;
 use traces::TraceExporter;
 use traces::collector::Collector;
@@ -109,6 +108,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
 
         // 3. Assemble the member, and found or join the cluster.
         let info = advertised(config, &identity, link);
+        let Databases { checkpoints, index } = Databases::open(&directory);
         let parts = MemberParts {
             pid: std::process::id(),
             info: info.clone(),
@@ -120,8 +120,8 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             authority_store: Arc::new(directory.clone()),
             log,
             disk,
-            checkpoints: Some(Arc::new(Checkpoints::open(directory.state()))),
-            index: Some(Arc::new(RocksDbIndex::new(directory.index()))),
+            checkpoints,
+            index,
             sessions: Arc::new(endpoint.clone()),
             member_sessions: for_members.map(|endpoint| Arc::new(endpoint) as _),
             raft_tasks: raft.spawner(),

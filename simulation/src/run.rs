@@ -41,8 +41,8 @@ use crate::world::{Step, World};
 use consensus::Logged;
 use model::command::{Change, Command};
 use model::injected_bugs;
-use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
+use nix::time::ClockId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -196,8 +196,8 @@ pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
 
 /// Returns the CPU time of this thread so far.
 fn thread_cpu_millis() -> u64 {
-    let usage = getrusage(UsageWho::RUSAGE_THREAD).expect("a thread can read its own usage");
-    (usage.user_time() + usage.system_time()).num_milliseconds().unsigned_abs()
+    let time = ClockId::CLOCK_THREAD_CPUTIME_ID.now().expect("a thread can read its own clock");
+    time.num_milliseconds().unsigned_abs()
 }
 
 /// Drives the executor until the run's phases are over. Returns the evidence and the number of

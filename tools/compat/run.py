@@ -38,6 +38,7 @@ SUITES = {
     "aggregated": [PYTHON, str(HERE / "kube-apiserver/aggregated.py")],
     "record": [PYTHON, str(HERE / "kube-apiserver/recording.py")],
     "test-command": [PYTHON, str(HERE / "test-command/run.py")],
+    "portable": [sys.executable, str(HERE / "portable/run.py")],
     "check-command": [PYTHON, str(HERE / "kube-apiserver/check_command.py")],
     "ip-families": [PYTHON, str(HERE / "kube-apiserver/ip_families.py")],
     "cel": [PYTHON, str(HERE / "cel/run.py")],

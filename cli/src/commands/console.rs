@@ -56,8 +56,10 @@ pub(crate) async fn run(flags: &ConsoleFlags, output: Output) -> Result<(), Fail
              cluster. Ctrl-C stops the console.\n"
         )
     });
-    if !flags.no_open && has_display() {
-        open_browser(address, &proxy);
+    if !flags.no_open
+        && let Some(opener) = crate::os::browser_opener()
+    {
+        open_browser(opener, address, &proxy);
     }
     rt::race(crate::program::stopped(), proxy.accept(listener)).await;
     Ok(())
@@ -122,19 +124,14 @@ fn read_marks(dir: &Path) -> Result<Vec<simulation::Mark>, Failure> {
     serde_json::from_slice(&text).map_err(|error| unreadable(&error))
 }
 
-fn has_display() -> bool {
-    let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    is_set("DISPLAY") || is_set("WAYLAND_DISPLAY")
-}
-
 /// All users can read the browser's command line, so it gets a URL that works only once.
-fn open_browser(address: SocketAddr, proxy: &ConsoleProxy) {
-    let mut command = tokio::process::Command::new("xdg-open");
+fn open_browser(opener: &str, address: SocketAddr, proxy: &ConsoleProxy) {
+    let mut command = tokio::process::Command::new(opener);
     command.arg(format!("http://{address}{}", proxy.issue_ticket()));
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     // Ctrl-C must not close the browser.
     command.process_group(0);
     if let Err(error) = command.spawn() {
-        eprintln!("cannot run xdg-open: {error}; open the URL in a browser");
+        eprintln!("cannot run {opener}: {error}; open the URL in a browser");
     }
 }

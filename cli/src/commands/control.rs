@@ -72,7 +72,7 @@ pub(crate) struct Control {
 }
 
 pub(crate) async fn run(flags: &Control, output: Output) -> Result<(), Failure> {
-    crate::program::follow_parent(flags.with_parent);
+    crate::commands::up::process::follow_parent(flags.with_parent);
     node_linux::oom::protect();
     check_addresses(flags)?;
     let begin = begin(flags)?;

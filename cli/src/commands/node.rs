@@ -78,7 +78,7 @@ pub(crate) struct Node {
 }
 
 pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
-    crate::program::follow_parent(flags.with_parent);
+    crate::commands::up::process::follow_parent(flags.with_parent);
     node_linux::oom::protect();
     let binary = std::env::current_exe().map_err(|error| {
         Failure::new(

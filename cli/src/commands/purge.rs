@@ -1,6 +1,5 @@
 //! `rutter purge`: removes the shims, network namespaces, links, rules and mounts of one
 //! directory's nodes. It keeps the directory itself and does not affect other clusters.
-use crate::commands::up;
 use crate::directory::folders;
 use crate::failure::{Failure, Output};
 use crate::output;
@@ -25,7 +24,7 @@ pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
         ));
     }
     crate::flags::cluster::check_default_dir(&flags.dir)?;
-    let _lock = up::lock::lock(&flags.dir)?;
+    let _lock = crate::os::lock::lock(&flags.dir)?;
     let binary = std::env::current_exe().map_err(|error| {
         Failure::new(
             format!("cannot find the rutter executable: {error}"),

@@ -62,7 +62,7 @@ async fn run_once(flags: &RunFlags, output: Output) -> Result<(), Failure> {
         return Err(Failure::new(format!("{} has files", dir.display()), "choose another --save"));
     }
     let running = RunningCluster::start(flags, &Preparation::read(flags, output).await?).await?;
-    let command = supervisor::command(&flags.command, &running.kubeconfig.0);
+    let command = supervisor::command(&flags.command, &running.kubeconfig.0)?;
     let result = child::run(&mut child::keep_output_apart(command, output)).await;
     let code = result.as_ref().err().map_or(0, |failure| failure.code);
     let mut log = None;

@@ -1,9 +1,9 @@
 //! Finds the cluster for a command: from the flags, or else `$KUBECONFIG`, or else the clusters on
 //! this machine.
 use crate::client::ApiClient;
-use crate::commands::up::lock::is_locked;
 use crate::failure::Failure;
 use crate::kubeconfig::{self, KubeconfigFiles};
+use crate::os::lock::is_locked;
 use crate::replay;
 use crate::stopped::{self, TemporaryFile};
 use api::format::shell::Command;

@@ -10,7 +10,7 @@ use crate::directory::wait_for_release::retry_while_in_use;
 use crate::directory::{Credentials, Directory, MemberIdentity};
 use crate::error::ControlError;
 use crate::limits::PEER_ANSWER_WAIT;
-use consensus::{Checkpoint, Extent, MemberInfo, Recovery, RecoveryError};
+use consensus::{Extent, MemberInfo, Recovery, RecoveryError};
 use futures::future::join_all;
 use link::error::LinkError;
 use link::quic::Endpoint;
@@ -119,10 +119,7 @@ impl Prepared {
             opened => Arc::new(opened.map_err(RecoveryError::from)?),
         };
         // The log may do without a checkpoint that is missing or damaged.
-        let checkpoint = store::checkpoint::Checkpoint::open_read_only(&directory.state())
-            .and_then(|mut checkpoint| checkpoint.load())
-            .unwrap_or_default()
-            .map(|(state, chain, note)| Checkpoint { state, chain, note });
+        let checkpoint = crate::directory::databases::read_checkpoint(&directory);
         let recovery = Recovery::of_member(&disk, checkpoint)?;
         let cluster =
             pki::authority::cluster_of(authority.certificate_pem()).map_err(ControlError::from)?;

@@ -1,7 +1,7 @@
 //! A member that never has a peer, and so needs no identity and no link port: that of a recording,
 //! or of a cluster for tests.
 use crate::directory::Directory;
-use crate::directory::checkpoints::Checkpoints;
+use crate::directory::databases::Databases;
 use crate::error::ControlError;
 use crate::limits::RECORDING_RESERVE_BYTES;
 use crate::member::open_log;
@@ -10,7 +10,6 @@ use std::path::Path;
 use std::sync::Arc;
 use store::disk::Disk;
 use store::disk::real::RealDisk;
-use store::history::index::RocksDbIndex;
 use store::log::Log;
 
 pub(crate) const NAME: &str = "m1";
@@ -26,12 +25,8 @@ pub async fn open(path: &Path, keep: RetentionPolicy) -> Result<Member, ControlE
     let disk = RealDisk::open(&directory.log()).map_err(|error| ControlError::Log(error.into()))?;
     let disk = Arc::new(disk);
     let log = open_log(&directory, disk.clone(), RECORDING, keep.bytes, RECORDING_RESERVE_BYTES)?;
-    let options = Options {
-        checkpoints: Some(Arc::new(Checkpoints::open(directory.state()))),
-        index: Some(Arc::new(RocksDbIndex::new(directory.index()))),
-        ..options(log, disk, keep)
-    };
-    start(options).await
+    let Databases { checkpoints, index } = Databases::open(&directory);
+    start(Options { checkpoints, index, ..options(log, disk, keep) }).await
 }
 
 /// Returns the options of a member without peers, checkpoints, index or limits on writes.

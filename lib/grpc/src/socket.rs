@@ -1,8 +1,5 @@
 //! Unix sockets whose path may be longer than the address of a socket.
-use nix::fcntl::{OFlag, open};
-use nix::sys::stat::Mode;
 use std::io;
-use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
 use tokio::net::{UnixListener, UnixStream};
 
@@ -28,7 +25,16 @@ pub(crate) async fn connect(path: &Path) -> io::Result<UnixStream> {
 }
 
 /// The name is valid while the handle is open.
-fn short_name(path: &Path) -> io::Result<(PathBuf, OwnedFd)> {
-    let handle = open(path, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?;
+#[cfg(target_os = "linux")]
+fn short_name(path: &Path) -> io::Result<(PathBuf, impl Sized + use<>)> {
+    use nix::fcntl::{OFlag, open};
+    use std::os::fd::AsRawFd as _;
+    let handle = open(path, OFlag::O_PATH | OFlag::O_CLOEXEC, nix::sys::stat::Mode::empty())?;
     Ok((format!("/proc/self/fd/{}", handle.as_raw_fd()).into(), handle))
+}
+
+/// Other systems have no shorter name, so a long path fails there.
+#[cfg(not(target_os = "linux"))]
+fn short_name(path: &Path) -> io::Result<(PathBuf, impl Sized + use<>)> {
+    Ok((path.to_owned(), ()))
 }

@@ -3,12 +3,8 @@
 //! packet's connection id (`SO_ATTACH_REUSEPORT_CBPF` in socket(7); RFC 9000, section 17).
 //!
 //! The choice grants no rights: both sockets accept every peer, and check its certificate.
-use crate::datagrams::enlarge_receive_buffer;
-use nix::libc::{self, BPF_ABS, BPF_B, BPF_H, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_LD, BPF_RET};
-use nix::sys::socket::{setsockopt, sockopt};
 use quinn::{ConnectionId, ConnectionIdGenerator};
 use quinn_proto::InvalidCid;
-use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
 use std::net::UdpSocket;
 use std::time::Duration;
@@ -71,7 +67,11 @@ impl ConnectionIdGenerator for SocketRole {
 ///
 /// # Errors
 /// If the kernel cannot steer packets. `general` then receives all of them.
+#[cfg(target_os = "linux")]
 pub(crate) fn bind_for_members(general: &UdpSocket) -> io::Result<UdpSocket> {
+    use nix::sys::socket::{setsockopt, sockopt};
+    use socket2::{Domain, Protocol, Socket, Type};
+
     let address = general.local_addr()?;
     let members = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
     setsockopt(general, sockopt::ReusePort, &true)?;
@@ -80,18 +80,26 @@ pub(crate) fn bind_for_members(general: &UdpSocket) -> io::Result<UdpSocket> {
 
     let mut instructions = program();
     let len = instructions.len() as u16;
-    let program = libc::sock_fprog { len, filter: instructions.as_mut_ptr() };
+    let program = nix::libc::sock_fprog { len, filter: instructions.as_mut_ptr() };
     setsockopt(&members, sockopt::AttachReusePortCbpf, &program)?;
 
     let members = members.into();
-    enlarge_receive_buffer(&members);
+    crate::datagrams::enlarge_receive_buffer(&members);
     Ok(members)
+}
+
+/// Fails, because only Linux can steer packets. The general socket then receives all of them.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn bind_for_members(_: &UdpSocket) -> io::Result<UdpSocket> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 /// Returns the index of a packet's socket, in the order of binding. An unknown id in a long header
 /// begins a session of an earlier version. In a short header it may be a stateless reset, which
 /// only the members' socket needs.
-fn program() -> [libc::sock_filter; 8] {
+#[cfg(target_os = "linux")]
+fn program() -> [nix::libc::sock_filter; 8] {
+    use nix::libc::{self, BPF_ABS, BPF_B, BPF_H, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_LD, BPF_RET};
     const LONG_HEADER: u32 = 0x80;
     const LONG_ID_OFFSET: u32 = 6;
     const SHORT_ID_OFFSET: u32 = 1;

@@ -53,7 +53,7 @@ pub fn write_through(
 pub fn commit(temporary: &Path, path: &Path) -> io::Result<()> {
     if fs::metadata(temporary)?.is_dir() {
         // One call is much faster than one for each file of a large tree.
-        nix::unistd::syncfs(File::open(parent(temporary))?)?;
+        crate::os::sync_file_system(&File::open(parent(temporary))?)?;
     } else {
         File::open(temporary)?.sync_all()?;
     }

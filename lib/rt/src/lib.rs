@@ -10,6 +10,7 @@
 //! - `fair` shares a limit between the tasks of different clients, and `turns` shares CPU time.
 //! - `monitor` holds metrics and problems, and `process` measures the process for them.
 //! - `durable` writes files that survive a power loss.
+//! - `os` says whether the features of Linux are available.
 //!
 //! A change here rebuilds most of Rutter. So code that only one crate uses belongs to that crate.
 #![warn(missing_docs)]
@@ -19,6 +20,7 @@ pub mod fair;
 mod ignore_error;
 mod may_block;
 pub mod monitor;
+pub mod os;
 mod polling;
 mod print;
 pub mod process;

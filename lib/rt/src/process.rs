@@ -1,9 +1,34 @@
-//! Reads this process's resource usage from `/proc`.
+//! This process's architecture, its limit of open files, and its resource usage from `/proc`.
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::fs;
+
+/// `OPEN_MAX` of macOS. Its hard limit of open files is infinite, which it refuses as a soft limit.
+const OPEN_FILES_FALLBACK: u64 = 10_240;
+
+/// Raises the limit of open files as far as the system allows. Servers with many clients need it.
+pub fn raise_open_file_limit() {
+    let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return };
+    for wanted in [hard, OPEN_FILES_FALLBACK] {
+        if wanted <= soft || setrlimit(Resource::RLIMIT_NOFILE, wanted, hard).is_ok() {
+            return;
+        }
+    }
+}
+
+/// Returns how many files this process may open, or `None` if the system does not say.
+#[must_use]
+pub fn open_file_limit() -> Option<usize> {
+    let (soft, _) = getrlimit(Resource::RLIMIT_NOFILE).ok()?;
+    soft.try_into().ok()
+}
 
 /// This machine's architecture, as Go names it.
 #[must_use]
 pub fn architecture() -> &'static str {
+    // It is a label of each Node, and a seed must give the same run on every machine.
+    if crate::runtime::simulated() {
+        return "amd64";
+    }
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

@@ -2,13 +2,9 @@
 //! the load of a process must not delay.
 use crate::IgnoreError as _;
 use crate::runtime::{JoinHandle, simulated, spawn};
-use nix::libc;
 use std::future::Future;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
-
-/// The change of a `PriorityThread`'s nice value, which gives it nine times the share of a core.
-const NICE_INCREMENT: i32 = -10;
 
 /// Starts tasks on one runtime. The default uses the runtime of each caller, and so does every
 /// spawner of a simulation.
@@ -60,7 +56,7 @@ impl PriorityThread {
         let (running, dropped) = oneshot::channel();
         let thread = std::thread::Builder::new().name(name.to_owned()).stack_size(stack_bytes);
         let started = thread.spawn(move || {
-            raise_priority();
+            crate::os::raise_priority();
             runtime.block_on(dropped).ignore_error("the channel carries no value: it only closes");
         });
         started.expect("the operating system can create a thread");
@@ -71,20 +67,6 @@ impl PriorityThread {
     #[must_use]
     pub fn spawner(&self) -> Spawner {
         self.spawner.clone()
-    }
-}
-
-/// Raises the priority of this thread, but not of those that it creates. Has no effect without
-/// `CAP_SYS_NICE` or `RLIMIT_NICE` (sched(7)).
-fn raise_priority() {
-    let policy = libc::SCHED_OTHER | libc::SCHED_RESET_ON_FORK;
-    let static_priority: libc::c_int = 0;
-    // SAFETY: the kernel's `sched_param` is one integer, which outlives the call. musl has no
-    // wrapper for it. `nice` has no preconditions.
-    unsafe {
-        if libc::syscall(libc::SYS_sched_setscheduler, 0, policy, &raw const static_priority) == 0 {
-            libc::nice(NICE_INCREMENT);
-        }
     }
 }
 

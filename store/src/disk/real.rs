@@ -5,8 +5,6 @@
 //! its compressed form, and the reader must go on seeing the form with which it began.
 use crate::disk::{Disk, DiskError, DiskSpace};
 use crate::limits::OPEN_FILES_MAX;
-use nix::errno::Errno;
-use nix::fcntl::{FallocateFlags, fallocate};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -318,7 +316,11 @@ impl Disk for RealDisk {
     fn space(&self) -> Option<DiskSpace> {
         // Some file systems have no size, and the next write reports a failed disk.
         let found = nix::sys::statvfs::fstatvfs(&self.directory).ok()?;
-        let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
+        // The number of blocks has 32 bits on macOS.
+        let bytes = |blocks| {
+            u64::try_from(u128::from(blocks) * u128::from(found.fragment_size()))
+                .unwrap_or(u64::MAX)
+        };
         let total_bytes = bytes(found.blocks());
         let free_bytes = bytes(found.blocks_available());
         (total_bytes > 0).then_some(DiskSpace { total_bytes, free_bytes })
@@ -326,17 +328,30 @@ impl Disk for RealDisk {
 
     fn reserve(&self, name: &str, bytes: Range<u64>) -> Result<(), DiskError> {
         self.writable()?;
-        let [offset, length] = [bytes.start, bytes.end - bytes.start].map(u64::cast_signed);
-        match fallocate(&*self.file(name)?, FallocateFlags::FALLOC_FL_KEEP_SIZE, offset, length) {
-            Ok(()) | Err(Errno::EOPNOTSUPP) => Ok(()),
-            Err(error) => Err(disk_error(name, &error.into())),
-        }
+        allocate(&*self.file(name)?, bytes).map_err(|error| disk_error(name, &error))
     }
 
     fn release(&self, name: &str) -> Result<(), DiskError> {
         self.writable()?;
         self.file(name)?.set_len(self.len(name)?).map_err(|error| disk_error(name, &error))
     }
+}
+
+/// Allocates blocks without changing the file's length, if the file system can.
+#[cfg(target_os = "linux")]
+fn allocate(file: &File, bytes: Range<u64>) -> std::io::Result<()> {
+    use nix::fcntl::{FallocateFlags, fallocate};
+    let [offset, length] = [bytes.start, bytes.end - bytes.start].map(u64::cast_signed);
+    match fallocate(file, FallocateFlags::FALLOC_FL_KEEP_SIZE, offset, length) {
+        Ok(()) | Err(nix::errno::Errno::EOPNOTSUPP) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Other systems have no reserve, like a file system of Linux that cannot allocate.
+#[cfg(not(target_os = "linux"))]
+fn allocate(_: &File, _: Range<u64>) -> std::io::Result<()> {
+    Ok(())
 }
 
 /// Returns the error for a directory in use, with the process id from its lock file.
@@ -389,6 +404,7 @@ fn disk_error(name: &str, error: &std::io::Error) -> DiskError {
 }
 
 /// Calls `work` on this thread and on up to `threads - 1` others, and waits for all calls.
+#[cfg(feature = "disk")]
 pub(crate) fn on_threads(threads: usize, work: &(dyn Fn() + Sync)) {
     std::thread::scope(|scope| {
         for _ in 1..threads {

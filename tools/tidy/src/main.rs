@@ -21,6 +21,8 @@ mod limits;
 #[cfg(test)]
 mod mechanisms;
 #[cfg(test)]
+mod operating_systems;
+#[cfg(test)]
 mod recursion;
 #[cfg(test)]
 mod repository;

@@ -37,7 +37,7 @@ pub(crate) struct LocalFlags {
 }
 
 pub(super) async fn run(flags: &LocalFlags, output: Output) -> Result<(), Failure> {
-    crate::program::follow_parent(flags.with_parent);
+    crate::commands::up::process::follow_parent(flags.with_parent);
     CloudDir(flags.dir.clone()).create()?;
     let dir =
         CloudDir(flags.dir.canonicalize().map_err(|error| LocalError::file(&flags.dir, error))?);

@@ -1,8 +1,8 @@
 //! A recovery in the directory of `rutter up`. The other members' directories are moved aside, so
 //! that `rutter up` starts none of them, and adds new members instead.
-use crate::commands::up::lock::is_locked;
 use crate::directory::folders;
 use crate::failure::Failure;
+use crate::os::lock::is_locked;
 use control::directory::Directory;
 use control::recovery::directory::check_target;
 use node::agent::NodeIdentity;

@@ -19,6 +19,9 @@ use std::str::FromStr;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 const PROGRAMS: [&str; 2] = ["kube-apiserver", "etcd"];
+/// An internal command, whose first argument names the program. setup-envtest unpacks no links, so
+/// the archives for it have scripts that use this.
+const COMMAND: &str = "envtest-program";
 /// The flags of kube-apiserver that have their effect, or are checked.
 const OBEYED: &str = "secure-port bind-address cert-dir client-ca-file service-cluster-ip-range \
     enable-admission-plugins disable-admission-plugins feature-gates runtime-config \
@@ -66,9 +69,13 @@ pub(super) fn make_assets(folder: Option<&Path>) -> Result<PathBuf, Failure> {
     folder.canonicalize().map_err(failed)
 }
 
-/// Serves until SIGTERM or the end of the parent, if the program was started through a link.
+/// Serves until SIGTERM or the end of the parent, if the program was started through a link or
+/// with `COMMAND`.
 pub(crate) fn run_if_named(arguments: &[String]) -> Option<ExitCode> {
-    let called = PathBuf::from(std::env::args_os().next()?);
+    let (called, arguments) = match arguments {
+        [command, name, rest @ ..] if command == COMMAND => (PathBuf::from(name), rest),
+        _ => (PathBuf::from(std::env::args_os().next()?), arguments),
+    };
     let name = PROGRAMS.into_iter().find(|name| called.ends_with(name))?;
     // envtest searches the help for the flags of old versions.
     if arguments.iter().any(|word| matches!(word.as_str(), "--help" | "-h" | "--version")) {

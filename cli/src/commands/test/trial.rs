@@ -6,7 +6,7 @@ use super::flags::RunFlags;
 use super::limits::{POLL, RESTART_FIRST, RESTART_MAX, START_MAX, START_QUIET};
 use super::proxy::FaultProxy;
 use super::supervisor;
-use crate::commands::up::process::last_line;
+use crate::child::last_line;
 use crate::failure::Failure;
 use crate::stopped::TemporaryFile;
 use futures::FutureExt as _;
@@ -114,7 +114,7 @@ impl Trial {
     fn spawn(&self, words: &[String], kubeconfig: &Path) -> Result<Supervised, Failure> {
         let output =
             || std::fs::File::options().append(true).open(&self.output.0).map_err(not_started);
-        let mut command = supervisor::command(words, kubeconfig);
+        let mut command = supervisor::command(words, kubeconfig)?;
         command.stdin(Stdio::null()).stdout(output()?).stderr(output()?).process_group(0);
         command.spawn().map(Supervised).map_err(not_started)
     }

@@ -1,8 +1,9 @@
 //! Starts the members of `rutter up` and waits until they are ready. The directory's contents
 //! decide whether a member founds, resumes or joins the cluster.
 use super::layout::{DirectoryState, Layout, POLL, StartMode};
-use super::process::{ChildProcess, last_line};
+use super::process::ChildProcess;
 use super::replace;
+use crate::child::last_line;
 use crate::client::ApiClient;
 use crate::directory::{entries, folders};
 use crate::failure::{EXIT_DATA_LOST, EXIT_REMOVED, Failure};

@@ -1,4 +1,5 @@
 //! A child process of `rutter up`, with its own log file, restart backoff and graceful stop.
+use crate::child::last_line;
 use crate::failure::Failure;
 use crate::flags::join_token::TOKEN_VARIABLE;
 use node_linux::volume::layout::PRIVATE_KUBELET_DIR;
@@ -184,13 +185,12 @@ fn rotate_log(path: &Path) -> std::io::Result<()> {
     log.set_len(0).and(copied.map(|_| ()))
 }
 
-pub fn last_line(log: &Path) -> String {
-    let bytes = match std::fs::read(log) {
-        Ok(bytes) => bytes,
-        Err(error) => return format!("its log cannot be read: {error}"),
-    };
-    let text = String::from_utf8_lossy(&bytes);
-    text.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("its log is empty").to_owned()
+/// Called by the child: asks the kernel for SIGTERM when the parent process exits.
+pub(crate) fn follow_parent(asked: bool) {
+    if asked {
+        nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGTERM)
+            .ignore_error("this fails only for an invalid signal");
+    }
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! Replaces a member of `rutter up`: gets a token, moves the old directory aside and starts a new
 //! process. `rutter member replace` requests this through a file in the cluster's directory.
 use super::layout::{DirectoryState, Layout, StartMode, targets};
-use super::lock::is_locked;
 use super::process::ChildProcess;
 use crate::failure::Failure;
 use crate::operator;
+use crate::os::lock::is_locked;
 use control::operator::request::OperatorRequest;
 use rt::durable::{self, Readers};
 use std::path::{Path, PathBuf};

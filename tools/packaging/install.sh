@@ -1,0 +1,306 @@
+#!/bin/sh
+# Installs or upgrades Rutter, and on request starts it as a service. `--help` lists the options.
+#
+# The braces make the shell read the whole script before it runs any of it, so a script whose
+# download was cut does nothing.
+{
+set -eu
+
+# `make dist` fills these in. So each release has its own script, which accepts only its own files.
+version='@VERSION@'
+source='@URL@'
+checksums='@CHECKSUMS@'
+
+# How long a service may take to start, which includes its join.
+start_seconds_max=150
+settings=/etc/rutter
+
+usage() {
+  cat <<END
+Installs Rutter $version, or upgrades to it and restarts its running services.
+
+usage: install.sh [--from URL] [--prefix DIR] [COMMAND [FLAG...]]
+
+  --from URL    Where the files of the release are. Default: ${source:-none}
+  --prefix DIR  The program becomes DIR/bin/rutter. Default: /usr/local for root, else ~/.local
+
+Commands. The first three need Linux, systemd and root, and pass their flags to \`rutter\`:
+  up            Also start a whole cluster on this machine
+  member        Also start a member: --api IP:6443 --link IP:6543, and --found or --join
+  node          Also start a node: --join IP:6543
+  uninstall     Stop the services and their pods, and remove the program. The data stays
+
+A join needs the output of \`rutter token\`: pass --token TOKEN, --token-file FILE or RUTTER_TOKEN.
+END
+}
+
+fail() {
+  echo "install.sh: $*" >&2
+  exit 1
+}
+has() { command -v "$1" >/dev/null 2>&1; }
+
+# Sets source, prefix and role, and for a service: flags, founds and token.
+parse() {
+  prefix='' role='' flags='' founds='' token=${RUTTER_TOKEN:-}
+  while [ $# -gt 0 ]; do
+    word=$1
+    shift
+    case $word in
+    --from=* | --prefix=* | --token=* | --token-file=*) value=${word#*=} word=${word%%=*} ;;
+    --from | --prefix | --token | --token-file)
+      value=${1:-}
+      if [ $# -gt 0 ]; then shift; fi
+      ;;
+    *) value=none ;;
+    esac
+    [ -n "$value" ] || fail "$word needs a value: see --help"
+
+    case $role:$word in
+    *:--help | *:-h) usage && exit ;;
+    *:--from) source=${value%/} ;;
+    *:--prefix) prefix=${value%/} prefix=${prefix:-/} ;;
+    :up | :member | :node | :uninstall) role=$word ;;
+    :* | uninstall:* | up:--token*) fail "'$word' is not expected here: see --help" ;;
+    *:--token) token=$value ;;
+    *:--token-file) token=$(cat "$value" 2>/dev/null) || fail "cannot read $value: correct it" ;;
+    member:--found) founds=--found ;;
+    # systemd would split or unquote such a word.
+    *:*[[:space:]\"\'\\\$\`]*)
+      fail "'$word' has a space, a quote or a dollar sign: put it into $settings/config.yaml"
+      ;;
+    *) flags="$flags $word" ;;
+    esac
+  done
+
+  if [ -n "$prefix" ]; then return; fi
+  if [ "$(id -u)" = 0 ]; then prefix=/usr/local; else prefix=${HOME:?set --prefix}/.local; fi
+}
+
+# Sets archive and checksum to those for this machine.
+choose_file() {
+  machine="$(uname -s) $(uname -m)"
+  # A shell that runs under Rosetta reports Intel's architecture.
+  if [ "$machine" = "Darwin x86_64" ] && [ "$(sysctl -n hw.optional.arm64 2>&1)" = 1 ]; then
+    machine="Darwin arm64"
+  fi
+  case $machine in
+  "Linux x86_64") name=rutter-$version-linux-amd64 ;;
+  "Linux aarch64" | "Linux arm64") name=rutter-$version-linux-arm64 ;;
+  "Darwin arm64") name=rutter-$version-darwin-arm64 ;;
+  *) fail "there is no Rutter for $machine: use Linux on x86-64 or arm64, or macOS on arm64" ;;
+  esac
+  archive=$name.tar.gz
+  checksum=$(echo "$checksums" | sed -n "s/  $archive\$//p")
+  [ -n "$checksum" ] || fail "this release has no $archive: build it with \`make dist\`"
+}
+
+# Whether systemd runs, and reads the units of this installation.
+has_services() { [ -d /run/systemd/system ] && [ "$(id -u):$prefix" = 0:/usr/local ]; }
+is_running() { systemctl --quiet is-active "$1"; }
+
+# Refuses what cannot work, before anything is changed.
+check_machine() {
+  if has_services && [ "$(dpkg-query -Wf '${db:Status-Status}' rutter 2>&1)" = installed ]; then
+    fail "the Debian package rutter is installed, and has the same services: use apt instead"
+  fi
+  case $role in '' | uninstall) return ;; esac
+
+  [ "$(uname -s)" = Linux ] || fail "'$role' needs Linux: leave it out to install only the program"
+  [ "$(id -u)" = 0 ] || fail "'$role' starts a service, which needs root: run this with sudo"
+  [ -d /run/systemd/system ] ||
+    fail "'$role' needs systemd: leave it out, and then start \`rutter\` yourself"
+  has_services || fail "systemd reads no units below $prefix: leave --prefix out"
+
+  if [ "$role" = up ]; then rivals='rutter-member rutter-node'; else rivals=rutter; fi
+  for rival in $rivals; do
+    if systemctl --quiet is-enabled "$rival" 2>/dev/null; then
+      fail "this machine already runs the service $rival: first use the command uninstall"
+    fi
+  done
+  missing=''
+  case $role:$flags in
+  member:* | *--runtime[\ =]process* | *--runtime[\ =]cri*) ;;
+  *)
+    has runc || missing=runc
+    has nft || missing="${missing:+$missing }nftables"
+    ;;
+  esac
+  [ -z "$missing" ] || has apt-get || fail "containers need these packages: install $missing"
+}
+
+download() {
+  [ -n "$source" ] || fail "this script does not know where the release is: add --from URL"
+  echo "downloading $source/$archive"
+  if has curl; then
+    curl --fail --silent --show-error --location --connect-timeout 30 --speed-time 60 \
+      --output "$work/$archive" "$source/$archive"
+  elif has wget; then
+    wget -q -T 60 -t 1 -O "$work/$archive" "$source/$archive"
+  else
+    fail "the download needs curl or wget: install one of them"
+  fi 2>"$work/error" || fail "the download failed, and nothing was changed: check the address," \
+    "and try again ($(tail -n 1 "$work/error"))"
+
+  if has sha256sum; then set -- sha256sum; else set -- shasum -a 256; fi
+  found=$("$@" <"$work/$archive") || fail "nothing can verify the download: install sha256sum"
+  [ "${found%% *}" = "$checksum" ] ||
+    fail "$archive has the checksum ${found%% *}, not $checksum, and nothing was changed: try" \
+      "again, with the script of the same release"
+  tar -xzf "$work/$archive" -C "$work" 2>"$work/error" ||
+    fail "cannot unpack $archive ($(tail -n 1 "$work/error")): set TMPDIR to a disk with space"
+}
+
+# A rename replaces the program, so it is always whole, and running processes keep their file.
+install_program() {
+  if ! cmp -s "$work/$name/rutter" "$program"; then
+    { mkdir -p "$prefix/bin" 2>/dev/null && [ -w "$prefix/bin" ]; } ||
+      fail "cannot write to $prefix/bin: use sudo, or choose another --prefix"
+    # An earlier run may have been killed here.
+    rm -f "$prefix"/bin/.rutter.new.*
+    { cp "$work/$name/rutter" "$staged" && chmod 755 "$staged"; } 2>"$work/error" ||
+      fail "nothing was changed: free some space in $prefix/bin ($(tail -n 1 "$work/error"))"
+    "$staged" --version >"$work/error" 2>&1 ||
+      fail "the program does not run here, and nothing was changed: it needs glibc 2.36 or" \
+        "macOS 13 ($(tail -n 1 "$work/error"))"
+    sync "$staged" 2>/dev/null || sync
+    mv -f "$staged" "$program"
+  fi
+  ln -sf rutter "$prefix/bin/kubectl-rutter"
+  mkdir -p "$prefix/share/doc/rutter"
+  cp "$work/$name/LICENSE" "$work/$name/NOTICES" "$prefix/share/doc/rutter"
+  echo "installed Rutter $version as $program"
+}
+
+install_units() {
+  mkdir -p "$prefix/lib/systemd/system" "$prefix/lib/sysusers.d"
+  for file in "$work/$name"/systemd/*.service; do
+    sed "s|@BIN@|$prefix/bin|" "$file" >"$prefix/lib/systemd/system/${file##*/}"
+  done
+  cp "$work/$name/systemd/rutter.sysusers" "$prefix/lib/sysusers.d/rutter.conf"
+  sh "$work/$name/systemd/postinst" prepare >/dev/null
+  systemctl daemon-reload
+}
+
+# restart UNIT: fails unless the service becomes ready. `reason` then has its last words.
+restart() {
+  began=$(date +%s.%6N)
+  output() { journalctl --quiet --output cat --since "@$began" "$@"; }
+  reason="it was not ready after $start_seconds_max seconds"
+  systemctl reset-failed "$1" 2>/dev/null || true
+  if systemctl restart "$1" 2>/dev/null; then
+    # systemd itself has waited for the first, and the second reports no readiness.
+    case $1 in rutter | rutter-backup) return ;; esac
+    deadline=$(($(date +%s) + start_seconds_max))
+    while is_running "$1"; do
+      if output --unit "$1" | grep -qE 'serves the API|runs pods|"event":"ready"'; then return; fi
+      [ "$(date +%s)" -lt $deadline ] || return 1
+      sleep 1
+    done
+  fi
+  journalctl --sync
+  reason=$(output --identifier rutter | grep -E '^rutter: |"error"' | tail -n 1)
+  return 1
+}
+
+# Restarts each service that still runs another program, members before nodes.
+upgrade_services() {
+  for running in rutter rutter-member rutter-node rutter-backup; do
+    is_running $running || continue
+    if cmp -s "/proc/$(systemctl show -P MainPID $running)/exe" "$program"; then continue; fi
+    echo "restarting $running"
+    restart $running || fail "$running did not start (${reason:-no reason}): see" \
+      "\`journalctl -u $running\`; the script of the previous release takes you back"
+  done
+}
+
+# write_flags FLAGS: replaces the line FLAGS in the service's file of variables.
+write_flags() {
+  { grep -sv '^FLAGS=' "$variables" || true; } >"$variables.new"
+  echo "FLAGS=${1# }" >>"$variables.new"
+  mv "$variables.new" "$variables"
+}
+
+# Starts the service of the role. If it does not start, its earlier settings come back.
+start_service() {
+  if [ "$role" = up ]; then unit=rutter; else unit=rutter-$role; fi
+  variables=$settings/$role.env token_file=$settings/$role.token
+  if [ -n "$missing" ]; then
+    echo "installing $missing"
+    apt-get update -qq </dev/null >/dev/null || true
+    # shellcheck disable=SC2086 # Each package is an argument of its own.
+    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $missing \
+      </dev/null >/dev/null || fail "containers need these packages: install $missing"
+  fi
+
+  umask 077
+  mkdir -p $settings
+  if [ -e "$variables" ]; then cp -p "$variables" "$work/earlier.env"; fi
+  # Only the first start gets these. Later, an empty disk must not found a second cluster.
+  first_flags=$founds
+  if [ -n "$token" ] && [ "$role" != up ]; then
+    echo "$token" >"$token_file"
+    first_flags="$first_flags --token-file $token_file"
+  fi
+  write_flags "$flags $first_flags"
+
+  echo "starting $unit"
+  if restart "$unit"; then
+    write_flags "$flags"
+    rm -f "$token_file"
+    systemctl --quiet enable "$unit"
+    echo "$unit is running, and starts with the machine"
+    [ "$role" = node ] || echo "Next steps: sudo rutter status; rutter help kubeconfig"
+    return
+  fi
+
+  systemctl stop "$unit"
+  rm -f "$token_file" "$variables"
+  if [ -e "$work/earlier.env" ]; then cp -p "$work/earlier.env" "$variables"; fi
+  if systemctl --quiet is-enabled "$unit"; then systemctl --no-block start "$unit"; fi
+  fail "$unit did not start (${reason:-no reason}): see \`journalctl -u $unit\`, and run this again"
+}
+
+uninstall() {
+  [ -e "$program" ] || fail "$program does not exist: give the --prefix of the installation"
+  if has_services && [ -e "$prefix/lib/systemd/system/rutter.service" ]; then
+    systemctl --quiet disable --now rutter-backup rutter rutter-node rutter-member
+    for data in /var/lib/rutter /var/lib/rutter-node; do
+      [ ! -d $data ] || "$program" purge --dir $data
+    done
+    rm -f "$prefix"/lib/systemd/system/rutter*.service "$prefix/lib/sysusers.d/rutter.conf"
+    systemctl daemon-reload
+  fi
+  rm -rf "$program" "$prefix/bin/kubectl-rutter" "$prefix/share/doc/rutter"
+  echo "removed $program; any data in /var/lib/rutter* and $settings was kept"
+}
+
+case $version in @*) fail "this is only the source: \`make dist\` writes the script" ;; esac
+umask 022
+parse "$@"
+program=$prefix/bin/rutter staged=$prefix/bin/.rutter.new.$$
+search_path=$PATH PATH=$PATH:/usr/sbin:/sbin
+check_machine
+if [ "$role" = uninstall ]; then
+  uninstall
+  exit
+fi
+choose_file
+
+work=$(mktemp -d) || fail "cannot create a temporary folder: set TMPDIR"
+trap 'rm -rf "$work" "$staged"' EXIT
+trap 'exit 1' HUP INT TERM
+download
+install_program
+if has_services; then
+  install_units
+  upgrade_services
+fi
+if [ -n "$role" ]; then start_service; fi
+
+if ! first=$(PATH=$search_path command -v rutter); then
+  echo "To use it, add $prefix/bin to your PATH."
+elif ! cmp -s "$first" "$program"; then
+  echo "Your shell finds $first first: remove it, or put $prefix/bin earlier on your PATH."
+fi
+}
