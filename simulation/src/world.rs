@@ -107,6 +107,8 @@ struct Executor {
     tasks_made: u64,
     ready: VecDeque<u64>,
     woken: Arc<Mutex<Vec<u64>>>,
+    /// See `World::sort_wakeups`.
+    sorts_wakeups: bool,
     /// The timers by their virtual time. Equal times keep the order of their creation.
     timers: BTreeMap<(Nanos, u64), Timer>,
     timers_made: u64,
@@ -191,6 +193,7 @@ impl World {
             tasks: BTreeMap::new(),
             tasks_made: 0,
             ready: VecDeque::new(),
+            sorts_wakeups: false,
             woken: Arc::default(),
             timers: BTreeMap::new(),
             timers_made: 0,
@@ -393,6 +396,12 @@ impl World {
         body(&mut lock(&self.0).trace)
     }
 
+    /// From now on, the tasks that one step wakes become ready in the order of their creation, and
+    /// not in the order of the wake-ups. That is for code whose order depends on the processor.
+    pub(crate) fn sort_wakeups(&self) {
+        lock(&self.0).sorts_wakeups = true;
+    }
+
     /// Returns the tasks that panicked so far.
     #[must_use]
     pub fn panics(&self) -> Vec<Panicked> {
@@ -526,6 +535,9 @@ impl Executor {
 
     /// Returns the next task to run; those of paused nodes are set aside.
     fn pick(&mut self) -> Option<u64> {
+        if self.sorts_wakeups {
+            lock(&self.woken).sort_unstable();
+        }
         self.ready.extend(lock(&self.woken).drain(..));
         while !self.ready.is_empty() {
             let at = match self.order {

@@ -21,7 +21,7 @@ Installs Rutter $version, or upgrades to it and restarts its running services.
 
 usage: install.sh [--from URL] [--prefix DIR] [COMMAND [FLAG...]]
 
-  --from URL    Where the files of the release are. Default: ${source:-none}
+  --from URL    The address or folder of the release. Default: ${source:-none}
   --prefix DIR  The program becomes DIR/bin/rutter. Default: /usr/local for root, else ~/.local
 
 Commands. The first three need Linux, systemd and root, and pass their flags to \`rutter\`:
@@ -73,6 +73,8 @@ parse() {
     esac
   done
 
+  # A shell does not expand a tilde after --prefix=.
+  case $prefix in \~ | \~/*) prefix=$HOME${prefix#?} ;; esac
   if [ -n "$prefix" ]; then return; fi
   if [ "$(id -u)" = 0 ]; then prefix=/usr/local; else prefix=${HOME:?set --prefix}/.local; fi
 }
@@ -99,8 +101,11 @@ choose_file() {
 has_services() { [ -d /run/systemd/system ] && [ "$(id -u):$prefix" = 0:/usr/local ]; }
 is_running() { systemctl --quiet is-active "$1"; }
 
-# Refuses what cannot work, before anything is changed.
+# Refuses what cannot work, before anything is changed. Sets the role's unit, and the packages that
+# are missing for it.
 check_machine() {
+  unit='' missing=''
+  [ ! -d "$program" ] || fail "$program is a folder: remove it, or choose another --prefix"
   if has_services && [ "$(dpkg-query -Wf '${db:Status-Status}' rutter 2>&1)" = installed ]; then
     fail "the Debian package rutter is installed, and has the same services: use apt instead"
   fi
@@ -112,13 +117,13 @@ check_machine() {
     fail "'$role' needs systemd: leave it out, and then start \`rutter\` yourself"
   has_services || fail "systemd reads no units below $prefix: leave --prefix out"
 
-  if [ "$role" = up ]; then rivals='rutter-member rutter-node'; else rivals=rutter; fi
+  unit=rutter-$role rivals=rutter
+  if [ "$role" = up ]; then unit=rutter rivals='rutter-member rutter-node'; fi
   for rival in $rivals; do
     if systemctl --quiet is-enabled "$rival" 2>/dev/null; then
       fail "this machine already runs the service $rival: first use the command uninstall"
     fi
   done
-  missing=''
   case $role:$flags in
   member:* | *--runtime[\ =]process* | *--runtime[\ =]cri*) ;;
   *)
@@ -132,7 +137,9 @@ check_machine() {
 download() {
   [ -n "$source" ] || fail "this script does not know where the release is: add --from URL"
   echo "downloading $source/$archive"
-  if has curl; then
+  if [ -d "$source" ]; then
+    cp "$source/$archive" "$work"
+  elif has curl; then
     curl --fail --silent --show-error --location --connect-timeout 30 --speed-time 60 \
       --output "$work/$archive" "$source/$archive"
   elif has wget; then
@@ -179,6 +186,8 @@ install_units() {
   done
   cp "$work/$name/systemd/rutter.sysusers" "$prefix/lib/sysusers.d/rutter.conf"
   sh "$work/$name/systemd/postinst" prepare >/dev/null
+  # An earlier run may have been killed.
+  forget_first_start
   systemctl daemon-reload
 }
 
@@ -203,62 +212,76 @@ restart() {
   return 1
 }
 
-# Restarts each service that still runs another program, members before nodes.
-upgrade_services() {
-  for running in rutter rutter-member rutter-node rutter-backup; do
-    is_running $running || continue
-    if cmp -s "/proc/$(systemctl show -P MainPID $running)/exe" "$program"; then continue; fi
-    echo "restarting $running"
-    restart $running || fail "$running did not start (${reason:-no reason}): see" \
-      "\`journalctl -u $running\`; the script of the previous release takes you back"
-  done
+# Restarts a service that runs another program, or that has failed, perhaps in an earlier upgrade.
+upgrade_service() {
+  case $(systemctl is-active "$1" || true) in
+  active) if cmp -s "/proc/$(systemctl show -P MainPID "$1")/exe" "$program"; then return; fi ;;
+  failed | activating) systemctl --quiet is-enabled "$1" || return 0 ;;
+  *) return ;;
+  esac
+  echo "restarting $1"
+  restart "$1" || fail "$1 did not start (${reason:-no reason}): see \`journalctl -u $1\`, and" \
+    "correct the cause or install the previous version again"
 }
 
-# write_flags FLAGS: replaces the line FLAGS in the service's file of variables.
-write_flags() {
-  { grep -sv '^FLAGS=' "$variables" || true; } >"$variables.new"
-  echo "FLAGS=${1# }" >>"$variables.new"
-  mv "$variables.new" "$variables"
+install_dependencies() {
+  echo "installing $missing"
+  apt-get update -qq </dev/null >/dev/null || true
+  # shellcheck disable=SC2086 # Each package is an argument of its own.
+  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $missing \
+    </dev/null >/dev/null || fail "containers need these packages: install $missing"
 }
 
-# Starts the service of the role. If it does not start, its earlier settings come back.
+# The first start gets its flags from a file below /run, and they are saved only if it succeeds. So
+# whatever ends this script, no later boot has wrong flags, or founds a second cluster.
+forget_first_start() {
+  rm -f /run/systemd/system/rutter*.service.d/first-start.* $settings/*.first-token
+}
+
+# Takes a start back that has failed or was interrupted.
+abandon_start() {
+  forget_first_start
+  systemctl daemon-reload
+  systemctl stop "$unit"
+  if systemctl --quiet is-enabled "$unit"; then systemctl --no-block start "$unit"; fi
+}
+
 start_service() {
-  if [ "$role" = up ]; then unit=rutter; else unit=rutter-$role; fi
-  variables=$settings/$role.env token_file=$settings/$role.token
-  if [ -n "$missing" ]; then
-    echo "installing $missing"
-    apt-get update -qq </dev/null >/dev/null || true
-    # shellcheck disable=SC2086 # Each package is an argument of its own.
-    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $missing \
-      </dev/null >/dev/null || fail "containers need these packages: install $missing"
-  fi
+  variables=$settings/$role.env first_start=/run/systemd/system/$unit.service.d/first-start
+  # Without new flags, the saved ones stay.
+  if [ -z "$flags" ] && [ -e "$variables" ]; then flags=$(sed -n 's/^FLAGS=//p' "$variables"); fi
+  first_flags="${flags# } $founds"
 
-  umask 077
-  mkdir -p $settings
-  if [ -e "$variables" ]; then cp -p "$variables" "$work/earlier.env"; fi
-  # Only the first start gets these. Later, an empty disk must not found a second cluster.
-  first_flags=$founds
+  is_starting=yes
+  (umask 077 && mkdir -p $settings)
   if [ -n "$token" ] && [ "$role" != up ]; then
-    echo "$token" >"$token_file"
-    first_flags="$first_flags --token-file $token_file"
+    (umask 077 && echo "$token" >"$settings/$role.first-token")
+    first_flags="$first_flags --token-file $settings/$role.first-token"
   fi
-  write_flags "$flags $first_flags"
+  mkdir -p "${first_start%/*}"
+  echo "FLAGS=$first_flags" >"$first_start.env"
+  printf '%s\n' '[Unit]' AssertPathExists= '[Service]' "EnvironmentFile=-$first_start.env" \
+    >"$first_start.conf"
+  systemctl daemon-reload
 
   echo "starting $unit"
-  if restart "$unit"; then
-    write_flags "$flags"
-    rm -f "$token_file"
-    systemctl --quiet enable "$unit"
-    echo "$unit is running, and starts with the machine"
-    [ "$role" = node ] || echo "Next steps: sudo rutter status; rutter help kubeconfig"
-    return
-  fi
+  restart "$unit" ||
+    fail "$unit did not start (${reason:-no reason}): see \`journalctl -u $unit\`, and try again"
+  { grep -sv '^FLAGS=' "$variables" || true; } >"$variables.new"
+  echo "FLAGS=${flags# }" >>"$variables.new"
+  mv "$variables.new" "$variables"
+  forget_first_start
+  # This also makes systemd forget the first start.
+  systemctl --quiet enable "$unit"
+  is_starting=''
 
-  systemctl stop "$unit"
-  rm -f "$token_file" "$variables"
-  if [ -e "$work/earlier.env" ]; then cp -p "$work/earlier.env" "$variables"; fi
-  if systemctl --quiet is-enabled "$unit"; then systemctl --no-block start "$unit"; fi
-  fail "$unit did not start (${reason:-no reason}): see \`journalctl -u $unit\`, and run this again"
+  echo "$unit is running, and starts with the machine"
+  [ "$role" = node ] || echo "Next steps: sudo rutter status; rutter help kubeconfig"
+}
+
+clean_up() {
+  rm -rf "$work" "$staged"
+  if [ -n "$is_starting" ]; then abandon_start; fi
 }
 
 uninstall() {
@@ -268,6 +291,9 @@ uninstall() {
     for data in /var/lib/rutter /var/lib/rutter-node; do
       [ ! -d $data ] || "$program" purge --dir $data
     done
+    if grep -qsxz 'pod-shi[m]' /proc/[0-9]*/cmdline; then
+      fail "pods of another directory still run: use \`rutter purge --dir DIR\`, and try again"
+    fi
     rm -f "$prefix"/lib/systemd/system/rutter*.service "$prefix/lib/sysusers.d/rutter.conf"
     systemctl daemon-reload
   fi
@@ -288,15 +314,19 @@ fi
 choose_file
 
 work=$(mktemp -d) || fail "cannot create a temporary folder: set TMPDIR"
-trap 'rm -rf "$work" "$staged"' EXIT
+is_starting=''
+trap clean_up EXIT
 trap 'exit 1' HUP INT TERM
 download
 install_program
 if has_services; then
   install_units
-  upgrade_services
+  if [ -n "$missing" ]; then install_dependencies; fi
+  # Members are upgraded before nodes.
+  for service in rutter rutter-member rutter-node rutter-backup; do
+    if [ $service = "$unit" ]; then start_service; else upgrade_service $service; fi
+  done
 fi
-if [ -n "$role" ]; then start_service; fi
 
 if ! first=$(PATH=$search_path command -v rutter); then
   echo "To use it, add $prefix/bin to your PATH."

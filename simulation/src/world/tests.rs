@@ -162,6 +162,30 @@ fn the_same_seed_gives_the_same_trace() {
 }
 
 #[test]
+fn with_sorted_wakeups_their_order_does_not_change_the_trace() {
+    let digest = |is_sorted: bool, order: [usize; 3]| {
+        let world = World::new(1, Order::Fifo);
+        if is_sorted {
+            world.sort_wakeups();
+        }
+        let (senders, receivers): (Vec<_>, Vec<_>) =
+            (0..3).map(|_| mpsc::unbounded_channel::<()>()).unzip();
+        for mut inbox in receivers {
+            world.spawn_on(Node(1), "waiting", async move { _ = inbox.recv().await });
+        }
+        world.spawn_on(Node(1), "waking", async move {
+            for number in order {
+                senders[number].send(()).expect("the task waits");
+            }
+        });
+        assert_eq!(world.run(LONG, |_| false), Step::Idle);
+        world.with_trace(|trace| trace.digest())
+    };
+    assert_ne!(digest(false, [0, 1, 2]), digest(false, [2, 0, 1]));
+    assert_eq!(digest(true, [0, 1, 2]), digest(true, [2, 0, 1]));
+}
+
+#[test]
 fn a_panic_that_its_task_catches_is_detected() {
     let world = World::new(1, Order::Fifo);
     world.spawn_on(Node(1), "catching", async { _ = std::panic::catch_unwind(|| panic!("lost")) });

@@ -106,6 +106,7 @@ def refused(script, reason, user=USER):
 
 def installation():
     install = "curl -fsS $URL/install.sh | sh -s -- --from $URL"
+    native_archive = f"rutter-{version}-{NATIVE}.tar.gz"
     with step("the system has no compiler and no RocksDB"):
         equal(run("find /usr -name cargo -o -name rustc -o -name cc -o -name 'librocksdb*'"), "")
     with step("one line installs the program, which gives a test a cluster"):
@@ -117,6 +118,12 @@ def installation():
         equal(run("/usr/local/bin/kubectl-rutter --version"), f"rutter {version}\n")
         run(f"{install} uninstall", user=0)
         equal(run("find /usr/local -name '*rutter*'"), "")
+
+    with step("a folder can be the source, and a prefix can have a tilde and a space"):
+        run(f"mkdir 'a b'; cd 'a b'; curl -fsS -O $URL/install.sh -O $URL/{native_archive}")
+        run("sh 'a b/install.sh' --from 'a b' '--prefix=~/c d'; 'c d/bin/rutter' --version")
+        run("mkdir -p folder/bin/rutter")
+        refused(f"{install} --prefix folder", "is a folder")
 
     # Another program stands for an earlier version, so that any change shows.
     run(f"rm {PROGRAM}; cp /bin/sleep {PROGRAM}")
@@ -195,11 +202,15 @@ def wheel():
         )
         equal(run("venv/bin/rutter --version"), f"rutter {version}\n")
     with step("each test has its own cluster, with the flags of its marker or of the project"):
-        assert "3 passed" in run(f"{pytest} -k 'rollout or nodes' -o rutter_flags=--nodes=2")
+        assert "4 passed" in run(f"{pytest} -k 'rollout or nodes' -o rutter_flags=--nodes=2")
     with step("a failed test names its log, which the debugger reads"):
         output = run(f"{pytest} -k 'fails or rollout'", code=1)
         (log,) = re.findall(r"rutter console --dir (\S+)", output)
         assert "configmap/evidence" in run(f"venv/bin/rutter log --dir {log}")
+        run(f"{pytest} -k elsewhere || ls logs/rutter-test-1")
+    with step("the fixture finds the program also after pip install --target"):
+        run("venv/bin/pip install --quiet --no-index --find-links $URL/ -t a/b/c pytest-rutter")
+        run("PYTHONPATH=a/b/c python3 -m pytest --quiet test_example.py -k rollout")
     with step("a cluster that does not start is an error with Rutter's text"):
         assert "missing.yaml" in run(f"{pytest} -k rollout -o rutter_flags=--setup=missing.yaml", 1)
     with step("no cluster outlives a pytest that is killed"):
@@ -260,7 +271,7 @@ def files():
         equal((DIST / "SHA256SUMS").read_text(), release.checksums(others))
     name = f"rutter-{version}-darwin-arm64"
     if not (DIST / f"{name}.tar.gz").exists():
-        return
+        return print("# this release has no program for macOS, so that is not checked")
     with step("the program for macOS is signed, and needs only libraries of the system"):
         program = tarfile.open(DIST / f"{name}.tar.gz").extractfile(f"{name}/rutter").read()
         macho.check_signature(program)

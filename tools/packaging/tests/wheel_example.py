@@ -1,10 +1,11 @@
-"""The tests of a user, which downloads.py runs with the wheel. Two of them go wrong on purpose."""
+"""The tests of a user, which downloads.py runs with the wheel. Some of them go wrong on purpose."""
 
 import subprocess
 import time
 from pathlib import Path
 
 import pytest
+import pytest_rutter
 
 
 def kubectl(words):
@@ -23,6 +24,16 @@ def test_nodes_of_the_project(rutter_cluster):
 @pytest.mark.rutter("--nodes=3")
 def test_nodes_of_the_marker(rutter_cluster):
     assert len(kubectl(f"--kubeconfig {rutter_cluster.kubeconfig} get nodes -o name").split()) == 3
+
+
+def test_nodes_of_a_cluster_of_ones_own():
+    with pytest_rutter.Cluster("--nodes=4"):
+        assert len(kubectl("get nodes -o name").split()) == 4
+
+
+@pytest.mark.rutter("--keep=logs")
+def test_keeps_elsewhere(rutter_cluster):
+    pytest.fail("on purpose")
 
 
 def test_fails(rutter_cluster):

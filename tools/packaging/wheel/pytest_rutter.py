@@ -26,15 +26,20 @@ class ClusterError(Exception):
 
 def program():
     """Returns the path of this package's `rutter`, which works also if PATH does not have it."""
-    files = importlib.metadata.files("pytest-rutter")
-    return next(Path(file.locate()).resolve() for file in files if file.name == "rutter")
+    files = importlib.metadata.distribution("pytest-rutter").files
+    # After `pip install --target`, the recorded path is wrong, and the program is beside this file.
+    beside = Path(__file__).with_name("bin") / "rutter"
+    for path in (beside, *(Path(file.locate()) for file in files if file.name == "rutter")):
+        if path.is_file():
+            return path.resolve()
+    raise ClusterError("the program rutter is missing: install pytest-rutter again")
 
 
 class Cluster:
-    """A running cluster. `flags` are those of `rutter test run`. A `with` block stops it.
+    """A running cluster. `flags` are those of `rutter test run`.
 
-    `kubeconfig` is the path of its administrator's kubeconfig. Raises ClusterError if the cluster
-    does not start."""
+    `kubeconfig` is the path of its administrator's kubeconfig. A `with` block points KUBECONFIG at
+    it, and stops the cluster at its end. Raises ClusterError if the cluster does not start."""
 
     def __init__(self, *flags):
         self._errors = tempfile.TemporaryFile("w+")
@@ -65,10 +70,18 @@ class Cluster:
             errors.seek(0)
             return errors.read().strip()
 
+    def _set_environment(self, monkeypatch):
+        monkeypatch.setenv("KUBECONFIG", self.kubeconfig)
+        # In a pod, some clients would prefer that pod's cluster.
+        monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
+
     def __enter__(self):
+        self._monkeypatch = pytest.MonkeyPatch()
+        self._set_environment(self._monkeypatch)
         return self
 
     def __exit__(self, *_):
+        self._monkeypatch.undo()
         self.stop()
 
 
@@ -80,10 +93,10 @@ def rutter_cluster(request, monkeypatch, tmp_path_factory):
         raise ClusterError('the marker takes flags, as in @pytest.mark.rutter("--nodes=3")')
     flags = marker.args if marker else request.config.getini("rutter_flags")
     folder = tmp_path_factory.mktemp("rutter")
-    cluster = Cluster("--keep", folder, *flags)
-    monkeypatch.setenv("KUBECONFIG", cluster.kubeconfig)
-    # In a pod, some clients would prefer that pod's cluster.
-    monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
+    if not any(str(flag).split("=")[0] == "--keep" for flag in flags):
+        flags = ["--keep", folder, *flags]
+    cluster = Cluster(*flags)
+    cluster._set_environment(monkeypatch)
 
     yield cluster
 

@@ -68,6 +68,10 @@ impl Sockets {
     /// Binds a socket for the current process on `node`, replacing an earlier socket at the
     /// address.
     pub(super) fn bind(&self, node: Node, address: SocketAddr) -> Socket {
+        // When a connection ends, quinn wakes the tasks of its streams in the order of a hash
+        // table. The standard library probes 16 slots at once on x86-64, and 8 on arm64, so that
+        // order differs between them even with a fixed hash function.
+        self.world.sort_wakeups();
         let inbox =
             ReceiveBuffer { seen: address, waiting: VecDeque::new(), bytes: 0, waker: None };
         let bound = Binding {
