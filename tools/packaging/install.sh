@@ -75,7 +75,7 @@ parse() {
 
   # A shell does not expand a tilde after --prefix=.
   case $prefix in \~ | \~/*) prefix=$HOME${prefix#?} ;; esac
-  if [ -n "$prefix" ]; then return; fi
+  if [ -n "$prefix" ]; then return 0; fi
   if [ "$(id -u)" = 0 ]; then prefix=/usr/local; else prefix=${HOME:?set --prefix}/.local; fi
 }
 
@@ -109,7 +109,7 @@ check_machine() {
   if has_services && [ "$(dpkg-query -Wf '${db:Status-Status}' rutter 2>&1)" = installed ]; then
     fail "the Debian package rutter is installed, and has the same services: use apt instead"
   fi
-  case $role in '' | uninstall) return ;; esac
+  case $role in '' | uninstall) return 0 ;; esac
 
   [ "$(uname -s)" = Linux ] || fail "'$role' needs Linux: leave it out to install only the program"
   [ "$(id -u)" = 0 ] || fail "'$role' starts a service, which needs root: run this with sudo"
@@ -199,10 +199,10 @@ restart() {
   systemctl reset-failed "$1" 2>/dev/null || true
   if systemctl restart "$1" 2>/dev/null; then
     # systemd itself has waited for the first, and the second reports no readiness.
-    case $1 in rutter | rutter-backup) return ;; esac
+    case $1 in rutter | rutter-backup) return 0 ;; esac
     deadline=$(($(date +%s) + start_seconds_max))
     while is_running "$1"; do
-      if output --unit "$1" | grep -qE 'serves the API|runs pods|"event":"ready"'; then return; fi
+      if output --unit "$1" | grep -qE 'serves the API|runs pods|"event":"ready"'; then return 0; fi
       [ "$(date +%s)" -lt $deadline ] || return 1
       sleep 1
     done
@@ -215,9 +215,9 @@ restart() {
 # Restarts a service that runs another program, or that has failed, perhaps in an earlier upgrade.
 upgrade_service() {
   case $(systemctl is-active "$1" || true) in
-  active) if cmp -s "/proc/$(systemctl show -P MainPID "$1")/exe" "$program"; then return; fi ;;
+  active) if cmp -s "/proc/$(systemctl show -P MainPID "$1")/exe" "$program"; then return 0; fi ;;
   failed | activating) systemctl --quiet is-enabled "$1" || return 0 ;;
-  *) return ;;
+  *) return 0 ;;
   esac
   echo "restarting $1"
   restart "$1" || fail "$1 did not start (${reason:-no reason}): see \`journalctl -u $1\`, and" \

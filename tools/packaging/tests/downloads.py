@@ -7,6 +7,7 @@ import http.server
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import tarfile
@@ -151,9 +152,10 @@ def installation():
         equal(installed_files(), before)
     with step("kill -9 during the download changes nothing"):
         before = installed_files()
-        with subprocess.Popen(in_system(f"{install}/hanging >/dev/null")) as process:
+        line = in_system(f"{install}/hanging >/dev/null")
+        with subprocess.Popen(line, start_new_session=True) as process:
             eventually("the download's start", lambda: list(root.glob("tmp/*/*.tar.gz")))
-            process.kill()
+            os.killpg(process.pid, signal.SIGKILL)
         run("rm -r /tmp/tmp.*")
         equal(installed_files(), before)
     with step("wrong arguments are refused before the download"):
