@@ -238,7 +238,7 @@ pub(super) fn unread(random: &mut RandomStream) -> Change {
     let value = &*random.bits().to_string();
     let resources = ["deployments", "services", "configmaps", "networkpolicies", "serviceaccounts"];
     let own = format!("{}/{app}", random.pick(&resources));
-    let object = *random.pick(&[&own, &own, NAMESPACE, "nodes/n1", "resourcequotas/all"]);
+    let object = *random.pick(&[own.as_str(), &own, NAMESPACE, "nodes/n1", "resourcequotas/all"]);
     let all = [
         Change::set(object, "metadata.labels.team", value),
         Change::set(object, "metadata.annotations.note", value),
