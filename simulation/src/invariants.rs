@@ -249,7 +249,7 @@ pub const ALL: &[Invariant] = &[
     ),
     invariant!(
         convergence,
-        "after the last fault the cluster converges, and then only deletes expired Events"
+        "after the last fault the cluster converges, and then only deletes what expires"
     ),
     invariant!(
         job_counts,

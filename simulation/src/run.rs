@@ -568,13 +568,13 @@ fn observe_recovery(harness: &Harness, write: Result<(), Nanos>) -> Recovery {
     }
 }
 
-/// Returns whether the command only deletes Events. They expire after an hour even in an idle
-/// cluster (kube-apiserver's `--event-ttl`).
-fn only_expires_events(command: &Command) -> bool {
-    command
-        .writes
-        .iter()
-        .all(|write| &*write.key.resource == "events" && write.change == Change::Delete)
+/// Returns whether the command only deletes objects that expire even in an idle cluster: Events
+/// (kube-apiserver's `--event-ttl`), and the join tokens of machines that a cloud has added.
+fn only_expires_objects(command: &Command) -> bool {
+    let cleans_tokens = command.actor.ends_with(":token_cleaner");
+    command.writes.iter().all(|write| {
+        write.change == Change::Delete && (cleans_tokens || &*write.key.resource == "events")
+    })
 }
 
 /// Returns whether the command only writes Events of the ingress proxy, which repeats the Event
@@ -596,7 +596,7 @@ async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<Counterexa
     let Some(leader) = harness.leader() else { return vec![now("no member leads any more")] };
     let lines = leader.log(before + 1, leader.view().index()).unwrap_or_default();
     let is_unexpected =
-        |command: &Command| !only_expires_events(command) && !repeats_ingress_event(command);
+        |command: &Command| !only_expires_objects(command) && !repeats_ingress_event(command);
     let mut writes = Vec::new();
     for line in lines {
         let Logged::Entry(entry) = line.what else { continue };
@@ -728,7 +728,7 @@ mod tests {
     use model::revision::Revision;
 
     #[test]
-    fn an_idle_cluster_may_only_delete_events() {
+    fn an_idle_cluster_may_only_delete_what_expires() {
         let command = |writes: &[(&str, Change)]| {
             let write = |(resource, change): &(&str, Change)| Write {
                 key: Key::new(resource, "default", "a"),
@@ -752,17 +752,22 @@ mod tests {
                 CommandId(1),
             ))
         };
-        assert!(only_expires_events(&command(&[
+        assert!(only_expires_objects(&command(&[
             ("events", Change::Delete),
             ("events", Change::Delete)
         ])));
         assert!(
-            !only_expires_events(&command(&[("events", put())]))
-                && !only_expires_events(&command(&[("pods", Change::Delete)]))
+            !only_expires_objects(&command(&[("events", put())]))
+                && !only_expires_objects(&command(&[("pods", Change::Delete)]))
         );
-        assert!(!only_expires_events(&command(&[
+        assert!(!only_expires_objects(&command(&[
             ("events", Change::Delete),
             ("pods", Change::Delete)
         ])));
+
+        let deletes_secret = command(&[("secrets", Change::Delete)]);
+        assert!(!only_expires_objects(&deletes_secret));
+        let actor = "system:controller:token_cleaner".into();
+        assert!(only_expires_objects(&Command { actor, ..deletes_secret }));
     }
 }

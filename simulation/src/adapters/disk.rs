@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use std::vec::Drain;
 use store::disk::{Disk, DiskError, DiskSpace};
 
 /// The unit of atomic writes. A torn write loses whole blocks, or keeps only a prefix of its bytes.
@@ -39,7 +40,8 @@ struct DiskState {
     names: BTreeMap<String, u64>,
     /// The durable directory, without `changes`.
     durable_names: BTreeMap<String, u64>,
-    /// Pending directory changes in order, each with the time at which it becomes durable.
+    /// Pending directory changes in order. Each has the time at which it becomes durable, together
+    /// with all earlier ones.
     changes: Vec<(Nanos, DirectoryChange)>,
     latency: Nanos,
     mean: Nanos,
@@ -75,8 +77,8 @@ enum DirectoryChange {
 #[derive(Default)]
 struct File {
     bytes: Vec<u8>,
-    /// Pending syncs as (time, length), sorted by time. At that time the first `length` bytes
-    /// become durable.
+    /// Pending syncs as (time, length), in the order of their calls. At that time the first
+    /// `length` bytes become durable.
     pending_syncs: Vec<(Nanos, usize)>,
     kept: usize,
     /// The length up to which the file can grow without free space.
@@ -272,21 +274,32 @@ impl Device {
 
 impl DiskState {
     /// Makes the syncs and directory changes durable whose time has come.
+    ///
+    /// Each task waits only for its own calls, so a later call can end before an earlier one. It
+    /// then takes the earlier ones with it, as a commit of a file system's journal does.
     fn settle(&mut self) {
         let now = self.world.time();
         for file in self.files.values_mut() {
-            while let Some((when, length)) = file.pending_syncs.first().copied()
-                && when <= now
-            {
+            for (_, length) in drain_due(&mut file.pending_syncs, now) {
                 file.kept = file.kept.max(length);
-                file.pending_syncs.remove(0);
             }
         }
-        while self.changes.first().is_some_and(|(when, _)| *when <= now) {
-            let (_, change) = self.changes.remove(0);
-            if let Some(id) = change.apply(&mut self.durable_names) {
-                self.files.remove(&id);
-            }
+        let due: Vec<_> = drain_due(&mut self.changes, now).collect();
+        for (_, change) in due {
+            self.make_durable(&change);
+        }
+    }
+
+    fn make_durable(&mut self, change: &DirectoryChange) {
+        // A sync returns here before it is done. On a real disk it has ended when the rename
+        // begins, so it survives if the rename does.
+        if let DirectoryChange::Rename { synced: (id, length), .. } = change
+            && let Some(file) = self.files.get_mut(id)
+        {
+            file.kept = file.kept.max(file.bytes.len().min(*length));
+        }
+        if let Some(id) = change.apply(&mut self.durable_names) {
+            self.files.remove(&id);
         }
     }
 
@@ -297,23 +310,13 @@ impl DiskState {
         self.latency = 0;
         self.writes_until_power_loss = None;
         let kept = self.random.below(self.changes.len() as u64 + 1);
-        let mut names = std::mem::take(&mut self.durable_names);
-        for (_, change) in
-            std::mem::take(&mut self.changes).into_iter().take(usize::try_from(kept).unwrap_or(0))
-        {
-            // A sync returns here before it is done. On a real disk it has ended when the rename
-            // begins, so it survives if the rename does.
-            if let DirectoryChange::Rename { synced: (id, length), .. } = change
-                && let Some(file) = self.files.get_mut(&id)
-            {
-                file.kept = file.kept.max(length.min(file.bytes.len()));
-            }
-            change.apply(&mut names);
+        let changes = std::mem::take(&mut self.changes);
+        for (_, change) in changes.iter().take(usize::try_from(kept).unwrap_or(0)) {
+            self.make_durable(change);
         }
-        let ids: BTreeSet<u64> = names.values().copied().collect();
+        let ids: BTreeSet<u64> = self.durable_names.values().copied().collect();
         self.files.retain(|id, _| ids.contains(id));
-        self.names = names.clone();
-        self.durable_names = names;
+        self.names = self.durable_names.clone();
         for file in self.files.values_mut() {
             let before = file.bytes.len();
             file.tear(&mut self.random);
@@ -445,6 +448,12 @@ impl File {
         // The surviving bytes are durable now.
         self.kept = self.bytes.len();
     }
+}
+
+/// Removes the pending calls up to the last one whose time has come.
+fn drain_due<T>(pending: &mut Vec<(Nanos, T)>, now: Nanos) -> Drain<'_, (Nanos, T)> {
+    let end = pending.iter().rposition(|(when, _)| *when <= now).map_or(0, |last| last + 1);
+    pending.drain(..end)
 }
 
 fn crashed() -> DiskError {

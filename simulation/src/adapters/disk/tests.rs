@@ -85,6 +85,40 @@ fn directory_changes_become_durable_in_order() {
     assert!(both >= 100 && none > 0 && one > 0, "{none} {one} {both}");
 }
 
+/// The log's thread begins a segment while another task still waits for a long compression.
+#[test]
+fn finished_calls_are_durable_while_another_task_waits_for_earlier_ones() {
+    for seed in 0..50 {
+        let (world, device) = device(seed);
+        let disk = device.open();
+        for number in 0..100 {
+            disk.create("new").expect("healthy");
+            disk.append("new", b"old entries").expect("healthy");
+            disk.sync("new").expect("healthy");
+            disk.rename("new", &format!("old-{number}")).expect("healthy");
+        }
+        disk.append("old-0", b", and more").expect("healthy");
+        disk.sync("old-0").expect("healthy");
+        let other_task_waits = disk.simulated_latency();
+        assert!(other_task_waits > Duration::from_millis(50));
+
+        disk.create("segment").expect("healthy");
+        for name in ["segment", "old-0"] {
+            disk.append(name, b".").expect("healthy");
+            disk.sync(name).expect("healthy");
+        }
+        wait_for_latency(&world, &disk);
+        device.lose_power();
+
+        let disk = device.open();
+        let read = |name| disk.read_at(name, 0, 100).map(String::from_utf8);
+        assert_eq!(read("segment"), Ok(Ok(".".into())), "seed {seed}");
+        assert_eq!(read("old-0"), Ok(Ok("old entries, and more.".into())), "seed {seed}");
+        // The directory changes in order, and a renamed file has what was synced before.
+        assert_eq!(read("old-99"), Ok(Ok("old entries".into())), "seed {seed}");
+    }
+}
+
 #[test]
 fn a_crash_of_the_process_loses_nothing() {
     let (_world, device) = device(4);
