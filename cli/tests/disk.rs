@@ -77,10 +77,10 @@ fn a_disk_that_turns_read_only_stops_one_member_and_loses_nothing() {
     tool(&["mount", "-o", "remount,abort", &home]).expect("the file system becomes read-only");
     let (more, message) = write_until_it_ends(&mut members, "m2", "before");
     println!("{message}");
-    assert!(
-        message.contains("read-only") && message.contains("start the member again"),
-        "{message}"
-    );
+    // A sync that runs at that moment fails with an I/O error instead.
+    let causes = ["the disk is read-only", "the disk failed: "];
+    assert!(causes.iter().any(|cause| message.contains(cause)), "{message}");
+    assert!(message.contains("start the member again"), "{message}");
     acknowledged.extend(more);
     acknowledged.extend(members.create("m1", "after", 20, 100));
     assert_all_exist(&members, "m3", &acknowledged);

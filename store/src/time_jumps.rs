@@ -9,6 +9,7 @@ use crate::limits::TIME_JUMPS_KEPT;
 use crate::view::View;
 use model::cluster;
 use model::command::Write;
+use model::injected_bugs::{Bug, injected};
 use model::object::Object;
 use model::revision::Millis;
 use serde_json::json;
@@ -94,9 +95,13 @@ impl View {
             return start;
         }
         let TimeJumps { jumps, .. } = TimeJumps::of(self.cluster_object(NAME));
-        let left_behind = |jump: &&TimeJump| {
-            jump.to <= self.time && jump.to < jump.from && start <= jump.from + CLOCK_TOLERANCE
-        };
-        jumps.iter().rfind(left_behind).map_or(start, |jump| jump.to)
+        let left_behind =
+            |jump: &TimeJump| jump.to < jump.from && start <= jump.from + CLOCK_TOLERANCE;
+        let Some(first) = jumps.iter().rposition(left_behind) else { return start };
+
+        // A later jump can leave that moment behind too, as when a clock that was wrong by a year
+        // is first corrected to the wrong hour.
+        let counted = if injected(Bug::SecondSetBackIgnored) { 1 } else { jumps.len() };
+        jumps[first..].iter().take(counted).map(|jump| jump.to).fold(start, Millis::min)
     }
 }

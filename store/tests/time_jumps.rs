@@ -1,8 +1,9 @@
-//! Reads by time, and retention by age, in a log whose time has jumped.
+//! Reads by time, timers, and retention by age, in a log whose time has jumped.
 use model::cluster::{self};
 use model::command::Entry;
 use model::record;
 use model::revision::Millis;
+use proptest::prelude::*;
 use serde_json::json;
 use std::sync::Arc;
 use store::apply::apply;
@@ -12,7 +13,7 @@ use store::log::frame::{Frame, Kind};
 use store::log::{Log, Options, Retention};
 use store::state::State;
 use store::testing::command;
-use store::time_jumps::{TimeJump, TimeJumps};
+use store::time_jumps::{CLOCK_TOLERANCE, TimeJump, TimeJumps};
 
 /// Writes an entry at each time, which is a jump if it is marked. The entry at index `n` creates
 /// the object `n`.
@@ -54,6 +55,38 @@ fn a_time_that_was_ahead_hides_no_later_entries() {
 fn a_time_that_was_behind_hides_no_earlier_entries() {
     let times = [(500, false), (600, false), (10, true), (20, false), (700, true), (800, false)];
     assert_eq!(indexes(&history(&times), [550, 15, 650, 700, 600, 900]), [1, 3, 2, 5, 2, 6]);
+}
+
+const HOUR: u64 = 3_600_000;
+
+#[test]
+fn a_timer_starts_at_the_last_of_two_corrections() {
+    let times = [(900 * HOUR, false), (12 * HOUR, true), (10 * HOUR, true), (11 * HOUR, false)];
+    let view = history(&times).view_at_time(Millis(11 * HOUR)).expect("is retained");
+    assert_eq!(view.timer_start(Millis(900 * HOUR)), Millis(10 * HOUR));
+}
+
+proptest! {
+    /// Otherwise a controller would wait for a day that the clocks have only shown by mistake.
+    #[test]
+    fn no_time_of_the_log_starts_a_timer_in_the_future(
+        steps in proptest::collection::vec((1..50_u64, any::<bool>()), 1..8),
+    ) {
+        let mut now = 0;
+        let mut times = Vec::new();
+        for (hour, is_jump) in steps {
+            times.push((hour * HOUR, is_jump || hour * HOUR < now));
+            now = hour * HOUR;
+        }
+
+        let view = history(&times).view_at_time(Millis(now)).expect("is retained");
+        prop_assert_eq!(view.index(), times.len() as u64);
+        for (time, _) in times {
+            let start = view.timer_start(Millis(time));
+            prop_assert!(start <= Millis(now) + CLOCK_TOLERANCE, "{time} starts at {start:?}");
+            prop_assert!(time > now || start == Millis(time), "{time} has moved to {start:?}");
+        }
+    }
 }
 
 #[test]

@@ -248,6 +248,8 @@ bugs! {
         "a node's report about a deleted pod is written to the new pod of the same name",
     CompressedFileNotSynced "compressed-file-not-synced"
         "a compressed copy replaces an old file of the log before it is synced",
+    SecondSetBackIgnored "second-set-back-ignored"
+        "a timer starts in the future after the log's time was set back twice",
 }
 
 thread_local! {

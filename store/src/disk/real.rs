@@ -138,7 +138,7 @@ impl RealDisk {
     pub fn open_unlocked(path: &Path) -> Result<Self, DiskError> {
         Ok(Self {
             path: path.to_owned(),
-            directory: File::open(path).map_err(|error| disk_error("the directory", &error))?,
+            directory: File::open(path).map_err(|error| read_error("the directory", &error))?,
             open: Mutex::default(),
             _lock: None,
             read_only: true,
@@ -187,7 +187,7 @@ impl RealDisk {
             }
             other => other,
         };
-        file.map_err(|error| disk_error(name, &error))
+        file.map_err(|error| read_error(name, &error))
     }
 
     fn sync_directory(&self) -> Result<(), DiskError> {
@@ -197,7 +197,7 @@ impl RealDisk {
 
 impl Disk for RealDisk {
     fn list(&self) -> Result<Vec<String>, DiskError> {
-        let from = |error| disk_error("the directory", &error);
+        let from = |error| read_error("the directory", &error);
         let mut names = Vec::new();
         for entry in std::fs::read_dir(&self.path).map_err(from)? {
             let entry = entry.map_err(from)?;
@@ -226,7 +226,7 @@ impl Disk for RealDisk {
     }
 
     fn len(&self, name: &str) -> Result<u64, DiskError> {
-        Ok(self.file(name)?.metadata().map_err(|error| disk_error(name, &error))?.len())
+        Ok(self.file(name)?.metadata().map_err(|error| read_error(name, &error))?.len())
     }
 
     fn append(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
@@ -243,7 +243,7 @@ impl Disk for RealDisk {
     fn read_at(&self, name: &str, offset: u64, length: usize) -> Result<Vec<u8>, DiskError> {
         let file = self.file(name)?;
         let left =
-            file.metadata().map_err(|error| disk_error(name, &error))?.len().saturating_sub(offset);
+            file.metadata().map_err(|error| read_error(name, &error))?.len().saturating_sub(offset);
         let mut bytes = vec![0; length.min(usize::try_from(left).unwrap_or(usize::MAX))];
         let mut have = 0;
         while have < bytes.len() {
@@ -251,7 +251,7 @@ impl Disk for RealDisk {
                 Ok(0) => break,
                 Ok(more) => have += more,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(disk_error(name, &error)),
+                Err(error) => return Err(read_error(name, &error)),
             }
         }
         bytes.truncate(have);
@@ -388,9 +388,20 @@ pub fn check_free_space(directory: &Path, bytes: usize) -> std::io::Result<()> {
     written.and(std::fs::remove_file(&probe))
 }
 
+/// `EIO` of errno(3): an I/O error of the device.
+const EIO: i32 = 5;
+
+/// Converts the error of a call that only reads. If the device fails there, stored data is lost.
+fn read_error(name: &str, error: &std::io::Error) -> DiskError {
+    if error.raw_os_error() == Some(EIO) {
+        return DiskError::Damaged(format!("{name}: {error}"));
+    }
+    disk_error(name, error)
+}
+
+/// Converts the error of any other call. A failed write or sync says nothing about the data that
+/// was synced before, so it is never `Damaged`, whose remedy is to give that data up.
 fn disk_error(name: &str, error: &std::io::Error) -> DiskError {
-    /// `EIO` of errno(3): an I/O error of the device.
-    const EIO: i32 = 5;
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge => {
             DiskError::Full
@@ -398,7 +409,6 @@ fn disk_error(name: &str, error: &std::io::Error) -> DiskError {
         ErrorKind::ReadOnlyFilesystem => DiskError::ReadOnly,
         ErrorKind::NotFound => DiskError::Missing(name.to_owned()),
         ErrorKind::AlreadyExists => DiskError::Exists(name.to_owned()),
-        _ if error.raw_os_error() == Some(EIO) => DiskError::Damaged(format!("{name}: {error}")),
         _ => DiskError::Io(format!("{name}: {error}")),
     }
 }
@@ -490,6 +500,21 @@ mod tests {
             .collect();
         assert_eq!(open.len(), OPEN_FILES_MAX);
         assert!(open.contains(&directory.path().join("active")));
+    }
+
+    /// The kernel answers both with `EIO` at the start of this file, where no memory is mapped.
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn only_a_failed_read_means_that_data_is_damaged() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let disk = RealDisk::open(directory.path()).expect("opens");
+        let link = directory.path().join("failing");
+        std::os::unix::fs::symlink("/proc/self/mem", &link).expect("links");
+
+        let written = disk.append("failing", b"x");
+        assert!(matches!(&written, Err(DiskError::Io(why)) if why.ends_with("5)")), "{written:?}");
+        let error = std::fs::read(&link).expect_err("cannot be read");
+        assert!(matches!(read_error("failing", &error), DiskError::Damaged(_)), "{error}");
     }
 
     #[test]
