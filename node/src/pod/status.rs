@@ -441,7 +441,10 @@ fn container_status(
     let exit = newest.and_then(ContainerRun::exit);
     let again = stage == Stage::Run
         && exit.is_some_and(|exit| replaced || backoff::runs_again(pod, observed, container, exit));
-    let waiting = || waiting(pod, observed, container, round, now);
+    let waiting = || {
+        final_waiting(pod, container)
+            .unwrap_or_else(|| waiting(pod, observed, container, round, now))
+    };
     let previous = attempts
         .len()
         .checked_sub(2)
@@ -547,6 +550,14 @@ fn terminated(pod: &Pod, exit: &Exit, attempt: &ContainerRun, host: &HostInfo) -
         ContainerStateTerminated::FIELD.message().set(&mut terminated, message);
     }
     json!({"terminated": terminated})
+}
+
+/// Returns the `waiting` state with which a container's pod has ended, if any. Nothing is tried
+/// again for such a pod, so no later back-off may change that state.
+fn final_waiting(pod: &Pod, container: &Container) -> Option<Value> {
+    terminal_phase(pod)?;
+    let stored = container_statuses(pod.status()).find(|stored| stored.name() == container.name)?;
+    Some(json!({"waiting": stored.state().waiting().present()?.json()}))
 }
 
 /// Returns the `waiting` state of a container that does not run. A status has only one reason, so

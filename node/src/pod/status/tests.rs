@@ -50,6 +50,23 @@ fn ready_condition(status: &Value) -> &Value {
 }
 
 #[test]
+fn time_does_not_change_the_status_of_a_pod_that_has_ended_after_a_failed_pull() {
+    let mut pod =
+        pod(json!({"activeDeadlineSeconds": 1, "containers": [{"name": "a", "image": "i"}]}));
+    let at = Millis(1_000);
+    let failure = Failure { reason: "ErrImagePull".into(), message: "404".into(), at, count: 1 };
+    let mut observed = up();
+    observed.images.insert("a".into(), ImageState::Failed(failure));
+
+    for now in [0, 1_001, 1_002] {
+        pod.status = generate(&pod, &observed, None, &host(), Millis(now));
+    }
+    assert_eq!(pod.status["phase"], "Failed");
+    assert_eq!(pod.status["containerStatuses"][0]["state"]["waiting"]["reason"], "ErrImagePull");
+    assert_eq!(generate(&pod, &observed, None, &host(), Millis(600_000)), pod.status);
+}
+
+#[test]
 fn the_phase_and_container_state_follow_the_observed_state() {
     let always = json!({"containers": [{"name": "a", "image": "i"}]});
     let never = json!({"restartPolicy": "Never", "containers": [{"name": "a", "image": "i"}]});
