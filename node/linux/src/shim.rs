@@ -30,6 +30,8 @@ use std::path::{Path, PathBuf};
 
 /// The first argument of a shim's process.
 pub const COMMAND: &str = "pod-shim";
+/// The exit code of a shim that could not serve its sandbox, and has written why.
+pub(crate) const FAILED: i32 = 1;
 
 /// Runs the shim for the sandbox directory in `args`, and returns the exit code when the sandbox
 /// stops.
@@ -43,7 +45,7 @@ pub fn main(args: &[String]) -> i32 {
         Ok(()) => 0,
         Err(error) => {
             eprintln!("pod-shim {}: {error}", dir.display());
-            1
+            FAILED
         }
     }
 }

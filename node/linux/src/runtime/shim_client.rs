@@ -13,25 +13,39 @@ use tokio::process::{Child, Command};
 
 const LOG_FILE: &str = "shim.log";
 
+/// Why a shim did not become ready.
+enum StartError {
+    /// Its program does not work, for example because it is damaged or its disk has `noexec`.
+    Program(RuntimeError),
+    /// The shim could not set the sandbox up. Another shim would only fail on the leftovers of this
+    /// one, and so hide the cause.
+    Sandbox(RuntimeError),
+}
+
 /// Starts the shim of the sandbox in `dir`, and waits until it is ready. `binary` is the shim if
-/// the small program fails, for example because it is damaged or its disk is mounted with `noexec`.
+/// the small program does not work.
 pub(super) async fn start(
     small_program: Option<&Path>,
     binary: &Path,
     dir: &Path,
 ) -> Result<(), RuntimeError> {
     if let Some(path) = small_program {
-        let Err(error) = start_program(path, dir).await else { return Ok(()) };
-        tracing::warn!(
-            path = %path.display(), %error,
-            "cannot start the small shim; using the whole program, which needs about 3 MiB more"
-        );
+        match start_program(path, dir).await {
+            Ok(()) => return Ok(()),
+            Err(StartError::Sandbox(error)) => return Err(error),
+            Err(StartError::Program(error)) => tracing::warn!(
+                path = %path.display(), %error,
+                "cannot start the small shim; using the whole program, which needs about 3 MiB more"
+            ),
+        }
     }
-    start_program(binary, dir).await
+    let started = start_program(binary, dir).await;
+    started.map_err(|(StartError::Program(error) | StartError::Sandbox(error))| error)
 }
 
-async fn start_program(program: &Path, dir: &Path) -> Result<(), RuntimeError> {
-    let mut child = spawn(program, dir).cannot("start the pod's shim")?;
+async fn start_program(program: &Path, dir: &Path) -> Result<(), StartError> {
+    let spawned = spawn(program, dir).cannot("start the pod's shim");
+    let mut child = spawned.map_err(|error| StartError::Program(error.into()))?;
 
     let mut line = String::new();
     let out = child.stdout.take().expect("stdout is piped");
@@ -39,16 +53,21 @@ async fn start_program(program: &Path, dir: &Path) -> Result<(), RuntimeError> {
     if line.trim() != "ready" {
         child.start_kill().ignore_error("the process may have exited already");
         // The next shim needs the lock that this one may hold.
-        let why = match (read, rt::timeout(SHIM_WAIT, child.wait()).await) {
-            (None, _) => "it did not become ready in time".to_owned(),
-            (_, Some(Ok(status))) => format!("it exited ({status})"),
-            _ => "it exited".to_owned(),
+        let (why, program_works) = match (read, rt::timeout(SHIM_WAIT, child.wait()).await) {
+            (None, _) => ("it did not become ready in time".to_owned(), true),
+            (_, Some(Ok(status))) => {
+                (format!("it exited ({status})"), status.code() == Some(crate::shim::FAILED))
+            }
+            _ => ("it exited".to_owned(), false),
         };
         let stderr = std::fs::read_to_string(dir.join(LOG_FILE)).unwrap_or_default();
-        return Err(RuntimeError::Failed(format!(
-            "cannot start the pod's shim: {why}: {}",
-            stderr.trim()
-        )));
+        let error =
+            RuntimeError::Failed(format!("cannot start the pod's shim: {why}: {}", stderr.trim()));
+        return Err(if program_works {
+            StartError::Sandbox(error)
+        } else {
+            StartError::Program(error)
+        });
     }
     // Reap the child when it exits. It keeps running if the agent exits first.
     rt::spawn("shim-wait", async move { child.wait().await });
