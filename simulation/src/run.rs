@@ -496,6 +496,8 @@ async fn recover_cluster(
         rt::sleep(POLL_INTERVAL).await;
         harness.restart_failed();
     }
+    // The members follow a corrected clock only after a while, so these writes may be ahead.
+    await_log_time(harness).await;
     let mut result = await_convergence(harness, CONVERGE_MAX, convergence::check).await;
     // An idle node with pods is drained only after a while, and then the next one.
     let revision = || harness.view().map(|view| view.revision());

@@ -164,6 +164,8 @@ pub(super) async fn clean_up(worker: &mut WorkloadClient) -> bool {
     let hard = json!({"spec": {"hard": {"requests.cpu": "100"}}});
     match worker.ask("PATCH", QUOTA, hard).await {
         Some((200, _)) => {}
+        // A set-up that was interrupted has made the namespace, which may have pods by now.
+        Some((404, _)) if worker.harness.scenario.has_workload(WORKLOAD.name) => {}
         response => return matches!(response, Some((404, _))),
     }
     let labels = json!({"spec": {"template": {"metadata": {"labels": {REFUSED_LABEL: null}}}}});
