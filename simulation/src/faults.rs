@@ -36,13 +36,13 @@ pub use fault::{Fault, Plan, PlannedFault, Process};
 pub(crate) use migration::{MIGRATE_ALL, MIGRATE_ONE};
 pub(crate) use node::SHUTDOWN;
 pub(crate) use node_network::TAKEN_PORT;
-pub(crate) use process::SUSPEND;
+pub(crate) use process::{CLOCK_JUMP, SUSPEND};
 use serde::{Deserialize, Serialize};
 pub(crate) use versions::ROLLING_UPGRADE;
 
 /// The faults that move a wall clock.
 pub(crate) const MOVE_CLOCKS: [&Fault; 3] =
-    [&WRONG_CLOCKS, &process::CLOCK_JUMP, &certificates::LONG_POWER_OFF];
+    [&WRONG_CLOCKS, &CLOCK_JUMP, &certificates::LONG_POWER_OFF];
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
 pub const ALL: [&Fault; 68] = [

@@ -496,8 +496,6 @@ async fn recover_cluster(
         rt::sleep(POLL_INTERVAL).await;
         harness.restart_failed();
     }
-    // The members follow a corrected clock only after a while, so these writes may be ahead.
-    await_log_time(harness).await;
     let mut result = await_convergence(harness, CONVERGE_MAX, convergence::check).await;
     // An idle node with pods is drained only after a while, and then the next one.
     let revision = || harness.view().map(|view| view.revision());
@@ -599,11 +597,17 @@ async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<Counterexa
     let lines = leader.log(before + 1, leader.view().index()).unwrap_or_default();
     let is_unexpected =
         |command: &Command| !only_expires_objects(command) && !repeats_ingress_event(command);
+    // The members follow a corrected clock only after a while, so the log's time may still make one
+    // jump, back or forward. A second would show a loop.
+    let mut may_jump = harness.scenario.has_fault(&faults::CLOCK_JUMP);
     let mut writes = Vec::new();
     for line in lines {
         let Logged::Entry(entry) = line.what else { continue };
         let onset = Onset::Index(line.index);
         for command in entry.commands.into_iter().filter(is_unexpected) {
+            if entry.sets_time && &*command.agent == "clock" && std::mem::take(&mut may_jump) {
+                continue;
+            }
             writes.push(Counterexample { onset, text: describe_command(&command) });
         }
     }

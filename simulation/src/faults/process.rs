@@ -182,7 +182,7 @@ pub(super) const STALLED_WATCHERS: Fault = Fault {
 };
 
 /// Timestamps may be wrong during the jump. Nothing else may depend on the wall clock.
-pub(super) const CLOCK_JUMP: Fault = Fault {
+pub(crate) const CLOCK_JUMP: Fault = Fault {
     name: "clock-jump",
     description: "a machine's wall clock is wrong by AMOUNT ms: ahead if AMOUNT is even, else \
         behind",
