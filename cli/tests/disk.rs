@@ -78,8 +78,8 @@ fn a_disk_that_turns_read_only_stops_one_member_and_loses_nothing() {
     let (more, message) = write_until_it_ends(&mut members, "m2", "before");
     println!("{message}");
     // A sync that runs at that moment fails with an I/O error instead.
-    let causes = ["the disk is read-only", "the disk failed: "];
-    assert!(causes.iter().any(|cause| message.contains(cause)), "{message}");
+    let has_failed_sync = message.contains("the disk failed: ") && message.contains("os error 5)");
+    assert!(message.contains("read-only") || has_failed_sync, "{message}");
     assert!(message.contains("start the member again"), "{message}");
     acknowledged.extend(more);
     acknowledged.extend(members.create("m1", "after", 20, 100));
