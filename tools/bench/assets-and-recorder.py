@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""bench-beside.py RUTTER: measures `rutter test assets` against kube-apiserver with etcd, and
-`rutter record` on a Kubernetes with 10,000 pods. Run it with the Python of `make compat`."""
+"""assets-and-recorder.py RUTTER: measures `rutter test assets` against kube-apiserver with etcd,
+and `rutter record` on a Kubernetes with 10,000 pods. Run it with the Python of `make compat`."""
 
 import contextlib
 import json
