@@ -354,6 +354,8 @@ pub const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
 /// Log lines about failed handshakes and refused joins, which anyone can cause.
 pub(crate) const STRANGER_LINES_A_MINUTE: usize = 60;
+/// Log lines about the Events of one node that were dropped for lack of space.
+pub(crate) const DROPPED_EVENT_LINES_A_MINUTE: usize = 1;
 
 /// How long an exec may take to start in a container that is short of CPU. The end of the node's
 /// session ends the wait earlier.

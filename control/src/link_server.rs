@@ -7,16 +7,15 @@
 //!
 //! A new member therefore joins in two sessions. In the first, `admit` exchanges its token for a
 //! certificate. In the second, `add_member` makes it a voter, and only then sends it the CA's key.
-mod log_rate;
-
 use crate::authority::CurrentAuthority;
 use crate::encryption::Encryption;
 use crate::format;
 use crate::join_tokens;
-use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT, JOINS_MAX};
+use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT, JOINS_MAX, STRANGER_LINES_A_MINUTE};
 use crate::member_protocol::{
     MemberHealth, MemberRequest, MemberResponse, MemberStatus, NodeSession, ProblemLine, StateAt,
 };
+use crate::nodes::log_rate::LogRate;
 use crate::nodes::{Nodes, admit_machine};
 use crate::peers::addresses;
 use crate::peers::{CONSENSUS, CONSENSUS_STANDING, Peers, standing_stream};
@@ -32,7 +31,6 @@ use link::join::{JoinRequest, JoinResponse};
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use link::sessions::Sessions;
-use log_rate::LogRate;
 use messages::frame::FrameError;
 use model::cluster::Format;
 use pki::authority::{Authority, CertificateSubject};
@@ -140,7 +138,7 @@ impl LinkServer {
             general_tasks: rt::Spawner::current(),
             node_services: Arc::default(),
             joins: Slots::new(JOINS_MAX),
-            strangers_log: LogRate::default(),
+            strangers_log: LogRate::new(STRANGER_LINES_A_MINUTE),
         }
     }
 

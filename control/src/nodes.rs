@@ -19,6 +19,7 @@ mod fence;
 mod guard;
 mod leases;
 mod liveness;
+pub(crate) mod log_rate;
 mod majority;
 mod members;
 mod metrics_source;

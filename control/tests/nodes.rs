@@ -202,6 +202,45 @@ async fn a_node_receives_its_objects_and_reports_status() {
 }
 
 #[tokio::test]
+async fn a_member_warns_once_when_a_limit_drops_the_events_of_a_node() {
+    let log = tempfile::NamedTempFile::new().expect("a file");
+    let writer = std::sync::Arc::new(log.reopen().expect("a file"));
+    let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(writer);
+    let _subscribed = tracing::subscriber::set_default(subscriber.finish());
+
+    // A node may add a sixteenth of the state's limit each day, which is about 30 of these Events.
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut config = crate::quorum::config("m1", dir.path(), control::config::StartMode::Found);
+    config.limits.state_bytes = Some(16 * 1024 * 1024);
+    let started = control::member::start(&config).await.expect("founds");
+    let member = started.member().clone();
+    let namespace = async || member.view().get("namespaces", "", "default").map(|_| ());
+    testing::eventually_async("the namespace exists", namespace).await;
+
+    let nodes = running(Nodes::new(member.clone(), "m1", None));
+    let mut agent = Agent::connect(&nodes, "n1", 0).await;
+    for number in 0..50 {
+        let metadata = json!({"namespace": "default", "name": format!("e{number}")});
+        let event = json!({
+            "apiVersion": "v1", "kind": "Event", "metadata": metadata,
+            "involvedObject": {"kind": "Node", "name": "n1"}, "message": "x".repeat(32 * 1024),
+        });
+        agent.send(FromNode::Event { object: raw(&event) }).await;
+    }
+    // A report about the node is written after all earlier ones.
+    agent.send(FromNode::Register { object: node_object("n1") }).await;
+    while agent.receive().await != "set nodes n1" {}
+
+    let recorded = member.view().count("events", Some("default"));
+    assert!((20..40).contains(&recorded), "{recorded} Events were recorded");
+    let log = std::fs::read_to_string(log.path()).expect("the log");
+    let warnings: Vec<_> = log.lines().filter(|line| line.contains("being dropped")).collect();
+    assert_eq!(warnings.len(), 1, "{log}");
+    assert!(warnings[0].contains("WARN") && warnings[0].contains("raise --state-bytes"), "{log}");
+    started.stop().await;
+}
+
+#[tokio::test]
 async fn a_feature_of_a_newer_agent_causes_no_full_resync() {
     let member = Member::standalone();
     let nodes = running(Nodes::new(member.clone(), "m1", None));

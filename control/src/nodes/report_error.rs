@@ -35,6 +35,6 @@ pub(crate) enum ReportError {
     #[error("cannot commit the report: {0}")]
     LogUnavailable(#[source] SubmitError),
     /// The command is too large or the disk is full, so the member has not retried.
-    #[error("cannot commit the report: {0:?}")]
+    #[error("cannot commit the report: {0}")]
     LogRefused(#[source] SubmitError),
 }

@@ -1,9 +1,10 @@
 //! Submits a node's reports, and retries after conflicts. Those about one object stay in order, so
 //! an older status never overwrites a newer one. `report` decides what each report may write.
 use crate::join_tokens;
-use crate::limits::{RARE_DELAY, REPORT_RETRIES, REPORTS_AT_ONCE};
+use crate::limits::{DROPPED_EVENT_LINES_A_MINUTE, RARE_DELAY, REPORT_RETRIES, REPORTS_AT_ONCE};
 use crate::nodes::fence::ReportFence;
 use crate::nodes::guard::NodeGuard;
+use crate::nodes::log_rate::LogRate;
 use crate::nodes::report_error::ReportError;
 use crate::nodes::tokens::{self, TokenRequest};
 use crate::submit::Actor;
@@ -48,6 +49,7 @@ pub(crate) struct ReportWriter {
     pub(super) fence: Option<ReportFence>,
     /// The node connects over loopback, so it may report loopback addresses.
     local: bool,
+    dropped_events_log: LogRate,
 }
 
 impl ReportWriter {
@@ -63,7 +65,9 @@ impl ReportWriter {
         let remote: Option<SocketAddr> = session.remote().parse().ok();
         let local = remote.is_some_and(|remote| remote.ip().to_canonical().is_loopback());
         let fence = (!member.is_standalone()).then(|| ReportFence::new(session.clone()));
-        Self { member, signer, access, node: node.to_owned(), version, guard, fence, local }
+        let dropped_events_log = LogRate::new(DROPPED_EVENT_LINES_A_MINUTE);
+        let node = node.to_owned();
+        Self { member, signer, access, node, version, guard, fence, local, dropped_events_log }
     }
 
     /// Writes reports until the session ends, and returns the reason.
@@ -186,12 +190,18 @@ impl ReportWriter {
         }
         let record =
             |view: &View| Ok(report::event(view, node, event.as_ref().map_err(Clone::clone)?)?);
-        if let Err(error) = self.write(record).await {
-            tracing::debug!(
+        match self.write(record).await {
+            Ok(_) => {}
+            // A limit or a full disk can drop all Events of this node for hours, and the node gets
+            // no answer. Other failures concern one Event, such as one in a deleted namespace.
+            Err(ReportError::LogRefused(error)) if self.dropped_events_log.allows(rt::now()) => {
+                tracing::warn!(node, %error, "the Events of a node are being dropped");
+            }
+            Err(error) => tracing::debug!(
                 node,
                 error = error.to_string(),
                 "cannot record an Event from a node; dropping it"
-            );
+            ),
         }
     }
 
