@@ -52,8 +52,9 @@ impl<T> Setting<T> {
     /// ConfigMap has refused any text that does not parse.
     #[must_use]
     pub fn read(&self, cluster: &dyn ObjectReader) -> Option<T> {
-        let config_map = cluster.get("configmaps", "kube-system", "parts")?.value();
-        config_map["data"][self.key].as_str().and_then(self.parse)
+        let config_map = cluster.get("configmaps", "kube-system", "parts")?;
+        // Each new pod reads two settings, so the rest of the ConfigMap is not decoded.
+        config_map.value_at(&["data", self.key]).as_str().and_then(self.parse)
     }
 
     /// Returns the entry that gives the setting this value.
