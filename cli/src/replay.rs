@@ -158,7 +158,7 @@ pub fn bad(shown: &str, error: &HistoryError) -> Failure {
         HistoryError::NotRetained { .. } => "give that revision or a later one",
         HistoryError::Log(error) if error.damaged() => {
             "use another member's log; or run this member for a while, so that it writes a base \
-             snapshot after the damage"
+             snapshot after the damage; for a backup, run `rutter backup` again"
         }
         _ => "use another member's log, which has the same history",
     };
