@@ -3,7 +3,7 @@
 //!
 //! All pending pods share one key, so at most one decision is in flight. Each scheduled pod is
 //! assumed on its node before the next pod is considered, so the scheduler never overcommits a
-//! node.
+//! node. If another binder takes the same place meanwhile, the node rejects one of the two pods.
 //!
 //! Each binding is a separate command, conditional on the pod's revision, and can fail alone.
 //! Therefore resources, ports, anti-affinity and spreading count assumed pods, while required

@@ -1,12 +1,15 @@
 //! A pod is bound only to an uncordoned node that has enough free resources and no untolerated
 //! taint (upstream: NodeResourcesFit, TaintToleration, NodeUnschedulable).
 //!
-//! The node is taken from the decision's view. Its pods are counted at the revision of the binding.
+//! The node is taken from the decision's view. Its pods are counted at the revision of the binding,
+//! except those that a client has bound after that view. No scheduler can foresee them, so it is
+//! the node's admission that rejects the pod which does not fit.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
 use crate::evidence::counterexample::{Counterexample, WithOnset as _};
 use crate::harness::api_client::DEFAULT_USER;
 use model::object::Object;
+use model::revision::Revision;
 use model::watch_event::EventType;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -18,6 +21,8 @@ const AMOUNTS: [&str; 3] = ["cpu", "memory", "pods"];
 struct NodeUsage {
     /// The node and the requests of each pod, by uid.
     pods: BTreeMap<String, (String, Vec<i64>)>,
+    /// The revision at which a client has bound a pod itself, by uid.
+    bound_by_client: BTreeMap<String, Revision>,
 }
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
@@ -35,8 +40,13 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
                 continue;
             }
             used.pods.insert(pod.uid.to_string(), (name.clone(), requested(pod)));
+            if !before.is_empty() {
+                continue;
+            }
             // A client that binds a pod itself may choose any node.
-            if before.is_empty() && &*command.actor != DEFAULT_USER {
+            if &*command.actor == DEFAULT_USER {
+                used.bound_by_client.insert(pod.uid.to_string(), event.revision);
+            } else {
                 used.check_capacity(command, pod, &name).at_revision(event.revision)?;
                 check_taints(command, pod, &name).at_revision(event.revision)?;
             }
@@ -63,12 +73,15 @@ impl NodeUsage {
         let Some(node) = command.read.get("nodes", "", name) else {
             return Err(format!("{} is bound to node {name}, which did not exist", pod.key));
         };
+        let is_foreseeable = |uid: &str| {
+            self.bound_by_client.get(uid).is_none_or(|bound| *bound <= command.read.revision())
+        };
         for (at, amount) in AMOUNTS.iter().enumerate() {
             let taken: i64 = self
                 .pods
-                .values()
-                .filter(|(on, _)| on == name)
-                .map(|(_, requested)| requested[at])
+                .iter()
+                .filter(|(uid, (on, _))| on == name && is_foreseeable(uid))
+                .map(|(_, (_, requested))| requested[at])
                 .sum();
             let allocatable = node.facet.amount(amount);
             if taken > allocatable {
@@ -122,6 +135,23 @@ mod tests {
 
     fn bind(builder: LogBuilder, name: &str, millis: u64) -> LogBuilder {
         builder.put("a", "pods", pod(name, "", millis)).put("s", "pods", pod(name, "n1", millis))
+    }
+
+    #[test]
+    fn only_a_clients_binding_after_the_decisions_view_is_left_out() {
+        let read_before_the_other_binding = |binder: &str| {
+            let mut evidence = LogBuilder::default()
+                .put("k", "nodes", node("n1", json!({})))
+                .put("a", "pods", pod("q", "", 600))
+                .put(binder, "pods", pod("p", "n1", 600))
+                .put("s", "pods", pod("q", "n1", 600))
+                .build();
+            assert!(check(&evidence).is_err(), "the decision has seen the other pod");
+            evidence.commands[3].read = evidence.commands[2].read.clone();
+            check(&evidence)
+        };
+        assert_eq!(read_before_the_other_binding(DEFAULT_USER), Ok(()));
+        assert!(read_before_the_other_binding("s").is_err());
     }
 
     #[test]
