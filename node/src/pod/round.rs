@@ -76,12 +76,15 @@ fn completion(pod: &Pod, observed: &Observed, round: u32) -> Option<(bool, Milli
         let exit = run(container).and_then(ContainerRun::exit);
         exit.filter(|exit| !backoff::runs_again(pod, observed, container, exit))
     };
-    let begun = pod.spec.containers.iter().any(|container| run(container).is_some());
+
+    // Init containers run again in a new sandbox, and the main containers wait for them there. So a
+    // main container of an earlier sandbox does not show that the initialization is over.
+    let is_initialized = |sandbox: &str| {
+        pod.spec.containers.iter().filter_map(run).any(|main| main.sandbox == sandbox)
+    };
     let inits = pod.spec.init_containers.iter().filter(|container| !container.is_sidecar());
-    let mut broken = inits.filter_map(last).filter(|exit| exit.code != 0);
-    if let Some(exit) = broken.next()
-        && !begun
-    {
+    let awaited = inits.filter(|init| run(init).is_some_and(|run| !is_initialized(&run.sandbox)));
+    if let Some(exit) = awaited.filter_map(last).find(|exit| exit.code != 0) {
         return Some((true, exit.finished));
     }
     let ends = pod.spec.containers.iter().map(last).collect::<Option<Vec<_>>>()?;

@@ -156,6 +156,25 @@ fn a_failed_init_container_fails_a_pod_that_never_restarts() {
 }
 
 #[test]
+fn an_init_container_that_fails_in_a_new_sandbox_fails_a_pod_that_never_restarts() {
+    let pod = pod(json!({
+        "restartPolicy": "Never",
+        "initContainers": [{"name": "x"}],
+        "containers": [{"name": "a"}, {"name": "b"}],
+    }));
+    let failed_again = with(up(), "x", vec![attempt("x", 1, 0, exited(3, 5))]);
+    for state in [ContainerState::Created, exited(0, 2), exited(137, 2)] {
+        let earlier = ContainerRun { sandbox: "lost".into(), ..attempt("a", 0, 0, state) };
+        let observed = with(failed_again.clone(), "a", vec![earlier]);
+        assert_eq!(stage(&pod, &observed, Millis(6)), Stage::Done { failed: true });
+    }
+
+    // A main container in the same sandbox shows that the init container had succeeded.
+    let running = attempt("a", 0, 0, ContainerState::Running { since: Millis(4) });
+    assert_eq!(stage(&pod, &with(failed_again, "a", vec![running]), Millis(6)), Stage::Run);
+}
+
+#[test]
 fn deletion_stops_containers_gracefully_then_removes_the_pod() {
     let mut pod = one();
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
