@@ -76,7 +76,7 @@ impl FactConditions {
     /// Sets the conditions in the status of a pod or a node, which have them in the same field.
     pub(crate) fn add_to(&self, status: &mut Value) {
         for record in self.changed.iter().filter_map(|kind| self.trackers[kind].record()) {
-            // The status of an ended pod is a copy of the stored one, and has the condition.
+            // The status of an ended pod is a copy of an earlier one, and has the condition.
             let mut conditions = PodStatus::FIELD.conditions().items_mut(status).iter_mut();
             let existing = conditions.find(|condition| {
                 FactKind::of_condition(PodCondition::new(condition).r#type()) == Some(record.kind)

@@ -140,7 +140,9 @@ impl StatusManager {
         let wall = state.observed.timestamps.offset.wall(now);
         Some(match (&state.pod, &state.admission) {
             (Ok(pod), Some(Err(rejection))) => status::rejected(pod, rejection, previous, wall),
-            (Ok(pod), _) if status::is_frozen(pod, &state.observed) => status::frozen(pod),
+            (Ok(pod), _) if status::is_frozen(pod, &state.observed) => {
+                status::frozen(pod, previous)
+            }
             (Ok(pod), _) => status::generate(pod, &state.observed, previous, &self.host, now),
             (Err(error), _) => {
                 state.status.clone().unwrap_or_else(|| status::unreadable(error, &self.host, wall))

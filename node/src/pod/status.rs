@@ -7,6 +7,9 @@
 //!   changes. The scheduler and the controllers rely on that to reuse the pod's resources and name.
 //! - An unchanged pod gets an equal status, with the same timestamps. The agent reports each
 //!   difference, so an idle cluster would otherwise keep writing.
+//! - What is copied from an earlier status comes from the agent's own last one, if there is one.
+//!   The stored status lags behind the reports. If two reports were on their way, copies of the
+//!   stored status would replace each other for ever.
 use super::action_key::ActionKey;
 use super::admission::Rejection;
 use super::backoff;
@@ -52,11 +55,12 @@ pub fn generate(
     host: &HostInfo,
     now: Millis,
 ) -> Value {
+    let ended = final_status(pod, before);
     let before = before.unwrap_or(pod.status());
     let stage = stage(pod, observed, now);
     let phase = phase(pod, observed, stage);
     let round = Round::of(pod, observed);
-    let progress = Progress { stage, round };
+    let progress = Progress { stage, round, ended };
 
     // The statuses of the containers come first, because the pod's conditions summarize them.
     let statuses = |containers: &[Container], init: bool| -> Vec<Value> {
@@ -219,11 +223,19 @@ pub fn is_frozen(pod: &Pod, observed: &Observed) -> bool {
     terminal_phase(pod).is_some() && observed.sandbox.is_none() && observed.containers.is_empty()
 }
 
-/// Returns the stored status without the pod's own addresses, which the node may give to another
-/// pod.
+/// Returns the status with which the pod has ended, if its terminal phase is stored. `before` is
+/// the agent's last status, which counts as soon as it has that phase.
+fn final_status<'a>(pod: &'a Pod, before: Option<PodStatus<'a>>) -> Option<PodStatus<'a>> {
+    terminal_phase(pod)?;
+    let stored = pod.status();
+    Some(before.filter(|own| own.phase() == stored.phase()).unwrap_or(stored))
+}
+
+/// Returns the status with which the pod has ended, without its own addresses, which the node may
+/// give to another pod. `before` is the status that was generated last.
 #[must_use]
-pub fn frozen(pod: &Pod) -> Value {
-    let mut status = pod.status.clone();
+pub fn frozen(pod: &Pod, before: Option<PodStatus<'_>>) -> Value {
+    let mut status = final_status(pod, before).unwrap_or(pod.status()).json().clone();
     if !pod.spec.host_network && !injected(Bug::FinishedPodKeepsAddress) {
         let has_address = !PodStatus::new(&status).pod_ip().is_empty();
         model::mark!("finished-pod-lost-sandbox-with-address", if has_address);
@@ -394,6 +406,8 @@ fn resizing(pod: &Pod, observed: &Observed, before: PodStatus<'_>, now: Millis) 
 struct Progress<'a> {
     stage: Stage,
     round: Round<'a>,
+    /// The status with which the pod has ended.
+    ended: Option<PodStatus<'a>>,
 }
 
 /// Returns the `ContainerStatus` of one container. Its newest run gives the state, and the run
@@ -403,7 +417,7 @@ fn container_status(
     observed: &Observed,
     container: &Container,
     init: bool,
-    Progress { stage, round }: Progress<'_>,
+    Progress { stage, round, ended }: Progress<'_>,
     host: &HostInfo,
     now: Millis,
 ) -> Value {
@@ -418,6 +432,16 @@ fn container_status(
         all => all,
     };
     let newest = attempts.last();
+
+    // The removal of a pod's data can be interrupted by a restart of the agent. A container that it
+    // has removed keeps its end, and is not shown as one that has never started.
+    let at_end = ended
+        .and_then(|ended| container_statuses(ended).find(|status| status.name() == container.name));
+    if let (None, Some(at_end)) = (newest, at_end)
+        && at_end.state().terminated().present().is_some()
+    {
+        return at_end.json().clone();
+    }
 
     // The probe results of an earlier run say nothing about this one.
     let probes = newest.and_then(|newest| {
@@ -442,7 +466,8 @@ fn container_status(
     let again = stage == Stage::Run
         && exit.is_some_and(|exit| replaced || backoff::runs_again(pod, observed, container, exit));
     let waiting = || {
-        final_waiting(pod, container)
+        at_end
+            .and_then(final_waiting)
             .unwrap_or_else(|| waiting(pod, observed, container, round, now))
     };
     let previous = attempts
@@ -554,10 +579,8 @@ fn terminated(pod: &Pod, exit: &Exit, attempt: &ContainerRun, host: &HostInfo) -
 
 /// Returns the `waiting` state with which a container's pod has ended, if any. Nothing is tried
 /// again for such a pod, so no later back-off may change that state.
-fn final_waiting(pod: &Pod, container: &Container) -> Option<Value> {
-    terminal_phase(pod)?;
-    let stored = container_statuses(pod.status()).find(|stored| stored.name() == container.name)?;
-    Some(json!({"waiting": stored.state().waiting().present()?.json()}))
+fn final_waiting(at_end: ContainerStatus<'_>) -> Option<Value> {
+    Some(json!({"waiting": at_end.state().waiting().present()?.json()}))
 }
 
 /// Returns the `waiting` state of a container that does not run. A status has only one reason, so

@@ -275,10 +275,48 @@ fn a_terminated_pod_without_a_sandbox_keeps_its_status() {
     pod.status["podIP"] = json!("10.244.0.3");
     pod.status["podIPs"] = json!([{"ip": "10.244.0.3"}]);
     assert_eq!(
-        frozen(&pod),
+        frozen(&pod, None),
         without_address,
         "the machine was replaced before it had released the address"
     );
+}
+
+/// Returns a pod whose stored status is `Failed`, with this state of its only container.
+fn failed_with(state: &Value) -> Pod {
+    let mut pod = pod(json!({"containers": [{"name": "a", "image": "i"}]}));
+    pod.status = json!({"phase": "Failed", "containerStatuses": [{"name": "a", "state": state}]});
+    pod
+}
+
+#[test]
+fn the_status_of_an_ended_pod_does_not_follow_an_older_report_that_is_stored() {
+    let states = [
+        json!({"waiting": {"reason": "ErrImagePull"}}),
+        json!({"waiting": {"reason": "ImagePullBackOff"}}),
+        json!({"terminated": {"exitCode": 143}}),
+    ];
+    let host = HostInfo::default();
+    for first in states.iter().map(failed_with) {
+        let with_sandbox = generate(&first, &up(), None, &host, Millis(0));
+        let without_sandbox = frozen(&first, None);
+        for later in states.iter().map(failed_with) {
+            let before = Some(PodStatus::new(&with_sandbox));
+            assert_eq!(generate(&later, &up(), before, &host, Millis(9)), with_sandbox);
+            assert_eq!(frozen(&later, Some(PodStatus::new(&without_sandbox))), without_sandbox);
+        }
+    }
+}
+
+#[test]
+fn a_removed_container_of_an_ended_pod_keeps_its_end() {
+    let end = json!({"terminated": {"exitCode": 143}});
+    let pod = failed_with(&end);
+    let running = json!({"phase": "Running"});
+    for before in [None, Some(PodStatus::new(&running))] {
+        let status = generate(&pod, &up(), before, &HostInfo::default(), Millis(0));
+        assert_eq!(status["containerStatuses"][0]["state"], end);
+        assert_eq!(frozen(&pod, before), pod.status);
+    }
 }
 
 #[test]
