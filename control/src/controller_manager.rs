@@ -58,7 +58,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use store::time_jumps::CLOCK_TOLERANCE;
+use store::time_jumps::{CLOCK_TOLERANCE, range_of};
 use store::view::View;
 use store::watch::{Batch, RevisionTooOld, WatchFilter};
 use timings::SchedulerTimings;
@@ -199,6 +199,7 @@ async fn run_term(
         return "the watch fell behind the log";
     };
     let began = view.time();
+    let time_range = range_of(&view);
     // The previous leader may not have acted on the last changes. The first pass covers them too,
     // but takes many seconds in a large cluster, so their keys are queued separately.
     let unhandled = events_before_term(leader, &view);
@@ -233,12 +234,16 @@ async fn run_term(
             return "leadership was lost";
         }
 
-        // If a clock has gone back, the timers lie too far in the future and must be set again.
+        // If a clock has gone back, the timers lie too far in the future and must be set again. A
+        // jump in either direction also changes which of the objects' timestamps lie in the future.
         let now = leader.now();
         let log_time = leader.view().time();
         if now + CLOCK_TOLERANCE < previous_now || log_time < previous_log_time {
             model::mark!("controllers-restarted-by-clock");
             return "the time was set back";
+        }
+        if range_of(&leader.view()) != time_range && !injected(Bug::ForwardJumpIgnored) {
+            return "the time has jumped";
         }
         if log_time > began + RARE_END_AGE_MIN && model::rare_branch!("controllers-restart-early") {
             return "the simulator chose a restart";

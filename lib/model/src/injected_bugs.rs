@@ -250,6 +250,10 @@ bugs! {
         "a compressed copy replaces an old file of the log before it is synced",
     SecondSetBackIgnored "second-set-back-ignored"
         "a timer starts in the future after the log's time was set back twice",
+    ForwardJumpIgnored "forward-jump-ignored"
+        "the controllers do not decide again after the log's time has jumped forward",
+    RejectedPodKeepsVolumes "rejected-pod-keeps-volumes"
+        "a pod that a restarted agent rejects keeps the volumes that the earlier agent has mounted",
 }
 
 thread_local! {

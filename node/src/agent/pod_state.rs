@@ -31,6 +31,7 @@ use crate::runtime::RuntimeError;
 use api::kinds::core::pod::ambiguity;
 use api::typed::PodPhase;
 use api::typed::core_v1::{self, PodStatus};
+use model::injected_bugs::{Bug, injected};
 use model::ip_family::IpFamily;
 use model::revision::Millis;
 use serde_json::Value;
@@ -283,6 +284,18 @@ impl PodState {
     #[must_use]
     pub(crate) fn is_admitted(&self) -> bool {
         matches!(self.admission, Some(Ok(())))
+    }
+
+    /// Returns whether the pod's actions are planned. A rejected pod starts nothing. But an earlier
+    /// agent may have admitted it and never reported that, so it is taken down like any other pod
+    /// once its end is stored or its deletion has begun.
+    #[must_use]
+    pub(crate) fn needs_plan(&self) -> bool {
+        let is_ending = |pod: &Arc<Pod>| {
+            pod.metadata.deletion_timestamp.is_some()
+                || (has_ended(&pod.status) && !injected(Bug::RejectedPodKeepsVolumes))
+        };
+        self.is_admitted() || self.pod.as_ref().is_ok_and(is_ending)
     }
 
     /// Returns whether the pod's resources count as used when other pods are admitted.

@@ -454,8 +454,7 @@ impl SyncLoop {
                 if !state.should_run(now) {
                     self.state_file.saves.record_end(uid);
                 }
-                // A rejected pod starts nothing, but its deletion still needs the plan.
-                if state.is_admitted() || pod.metadata.deletion_timestamp.is_some() {
+                if state.needs_plan() {
                     self.pods.start_actions(
                         &pod,
                         &mut self.network.policies,
