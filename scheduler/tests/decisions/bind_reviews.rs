@@ -110,6 +110,19 @@ fn an_answer_holds_neither_for_another_node_nor_for_another_pod_of_the_name() {
 }
 
 #[test]
+fn an_allowed_bind_is_given_up_if_no_node_fits_any_more() {
+    let _marks = model::marks::ExpectedMarks::new(&["bind-review-ended-without-bind"]);
+    let mut world = guarded("pods/binding", 1);
+    world.add("pods", [pod("a", "1")]);
+    world.add("nodes", [spec(node("n0", "2"), "unschedulable", true)]);
+
+    admit(&mut world, "a");
+    assert_eq!(world.node_of("a"), "");
+    assert_eq!(review(&world, "a"), None, "the pod keeps no place");
+    assert!(world.message("a").contains("unschedulable"));
+}
+
+#[test]
 fn a_silent_webhook_keeps_few_places_and_delays_no_other_namespace() {
     let mut world = guarded("pods/binding", 5);
     world.add("pods", (0..60).map(|number| pod(&format!("p{number}"), "1m")));

@@ -23,6 +23,17 @@ fn a_leader_can_lose_its_term_while_it_marks_a_silent_node() {
     );
 }
 
+/// The cloud's refusals give the leader something to write, and the followers' disks hold that up.
+#[test]
+fn a_leader_can_lose_its_term_while_it_records_the_clouds_answers() {
+    assert_reached(
+        "leadership-lost-during-cloud-writes",
+        "members 3\nnodes 1\nfor 12s\nclient-pause 10ms\nclients 2 cloud\n\
+         at 0s for 8s cloud-throttled\n\
+         at 2s for 6s disk-stall m2\nat 2s for 6s disk-stall m3\nat 5s for 3s isolate m1",
+    );
+}
+
 /// Only the last member has short retention, so m3 must lead when m2 returns.
 #[test]
 fn a_follower_installs_a_snapshot_that_arrives_in_tiny_parts() {

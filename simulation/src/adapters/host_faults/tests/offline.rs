@@ -1,6 +1,6 @@
 //! Tests the production agent while no member answers, and with a state file that is outdated,
 //! damaged or unwritable.
-use super::{TestCluster, simulate, sleep};
+use super::{TestCluster, simulate, simulate_reaching, sleep};
 use crate::adapters::state_file::SimulatedStateFile;
 use crate::faults::{AGENTS, FaultTarget as _};
 use crate::world::trace::Node;
@@ -243,7 +243,7 @@ fn a_file_that_lost_synced_writes_neither_starts_ended_pods_nor_removes_newer_on
 
 #[test]
 fn a_damaged_file_starts_nothing_and_is_reported_and_replaced() {
-    simulate(|mut cluster| async move {
+    simulate_reaching(&["state-file-unreadable"], |mut cluster| async move {
         cluster.start_pod("web", "run").await;
         cluster.file().damage();
         cluster.reboot_without_members().await;
