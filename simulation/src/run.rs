@@ -387,6 +387,12 @@ async fn run_phases(
         recover_cluster(harness, worker).await
     };
 
+    // A controller whose command has failed in the last fault may pause this long before its retry.
+    // If that only writes an Event, nothing else shows that it is still to come.
+    if nodes > 0 {
+        rt::sleep_until(end.after(control::limits::RETRY_MAX)).await;
+    }
+
     // The rest. A write now shows a loop, such as two controllers that undo each other's work.
     let idle_writes = if converged.is_ok() {
         watch_for_writes(harness, idle_period(scenario.size)).await

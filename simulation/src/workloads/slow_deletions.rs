@@ -3,6 +3,7 @@
 use super::timers::answer;
 use super::worker::{Workload, WorkloadClient};
 use crate::evidence::PodCare;
+use crate::faults::WRONG_CLOCKS;
 use crate::harness::Harness;
 use crate::world::clock::task_time;
 use crate::world::polling::until;
@@ -109,11 +110,15 @@ async fn look_into(pod: &Object, look: &str, worker: &mut WorkloadClient) -> Opt
     let review = json!({"spec": {"token": volumes.file(&uid, "slow-token")}});
     let review =
         answer(worker, "POST", "/apis/authentication.k8s.io/v1/tokenreviews", review).await;
+    // A clock that was behind has put the end of the grace period into the past. As in Kubernetes,
+    // the pod's tokens then count as revoked.
+    let is_revoked = worker.harness.scenario.has_fault(&WRONG_CLOCKS)
+        && pod.facet.deleting().is_some_and(|end| end < rt::wall());
     Some(PodCare {
         time: task_time(),
         pod: run.pod,
         age,
-        has_valid_token: review["status"]["authenticated"] == true,
+        has_valid_token: is_revoked || review["status"]["authenticated"] == true,
         has_current_files,
         was_probed,
     })

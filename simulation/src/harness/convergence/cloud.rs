@@ -42,6 +42,10 @@ pub(super) fn check_cloud(view: &View, cloud: &SimulatedCloud) -> Result<(), Str
             }
             continue;
         }
+        // After throttled calls, the next attempt to delete the load balancer can take a while.
+        if object.facet.deleting.is_some() {
+            return Err(format!("{key} is still terminating"));
+        }
         // `found` is the load balancer as the cloud reports it, and `asked` is its requested spec.
         let Some((found, asked)) = left.remove(&object.uid.to_string()) else {
             return Err(format!("{key} has no load balancer"));
