@@ -6,6 +6,7 @@
 //! cannot learn again.
 use crate::authority::CurrentAuthority;
 use crate::join_tokens;
+use crate::leader::submit_decision;
 use crate::limits::{
     CLOUD_CALL_TIMEOUT, CLOUD_COMMANDS_MAX, CLOUD_POLL, RARE_DELAY, SETUP_RETRY_PAUSE,
 };
@@ -185,20 +186,17 @@ impl CloudManager {
     async fn submit(leader: &Leader, agent: &str, view: &View, decision: Decision) -> bool {
         let is_whole = decision.commands.len() <= CLOUD_COMMANDS_MAX;
         let commands = decision.commands.into_iter().take(CLOUD_COMMANDS_MAX);
-        let submissions = commands.map(|ProposedCommand { writes, note }| {
-            let command = Command {
-                id: CommandId(rt::unique()),
-                actor: MEMBER_ACTOR.into(),
-                agent: agent.into(),
-                cause: Revision(0),
-                read: view.revision(),
-                read_index: view.index(),
-                note: note.into(),
-                writes,
-            };
-            leader.submit(command)
+        let commands = commands.map(|ProposedCommand { writes, note }| Command {
+            id: CommandId(rt::unique()),
+            actor: MEMBER_ACTOR.into(),
+            agent: agent.into(),
+            cause: Revision(0),
+            read: view.revision(),
+            read_index: view.index(),
+            note: note.into(),
+            writes,
         });
-        let outcomes = futures::future::join_all(submissions).await;
+        let outcomes = submit_decision(leader, commands.collect()).await;
         model::mark!(
             "leadership-lost-during-cloud-writes",
             if !outcomes.is_empty() && !leader.is_current()

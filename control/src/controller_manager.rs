@@ -12,7 +12,8 @@
 //! These rules must stay true:
 //!
 //! - At most one decision for each controller and key is in flight, so a controller sees its own
-//!   earlier writes. Otherwise `web` would get two new pods. `WorkQueue::start` asserts this.
+//!   earlier writes. Otherwise `web` would get two new pods. `WorkQueue::start` asserts this. That
+//!   also holds if a command times out, or if the loop starts again.
 //! - No change is missed. A term begins with all keys of one view, and watches from exactly that
 //!   view's revision. If the watch falls behind, the loop begins again.
 //! - A controller's clock is the time of the log, so its decision can be computed again.
@@ -29,7 +30,7 @@ mod tests;
 pub mod timings;
 mod work_queue;
 
-use crate::leader::{panic_message, tick, while_leading};
+use crate::leader::{await_earlier_commands, panic_message, submit_decision, tick, while_leading};
 use crate::limits::{
     CLOCK_POLL, CONTROLLER_PAUSE_MAX, DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX,
     EVENTS_BEFORE_TERM_AGE, EVENTS_BEFORE_TERM_MAX, RARE_DELAY, RARE_END_AGE_MIN, SLOW_WORK,
@@ -190,8 +191,8 @@ async fn run_term(
     metrics: &QueueMetrics,
 ) -> &'static str {
     // The timestamp of the newest entry is the controllers' clock, so a new leader first advances
-    // it.
-    tick(leader).await;
+    // it. If this loop has run before in this term, the view then has all of its writes too.
+    await_earlier_commands(leader).await;
 
     // The first pass covers this view and the watch covers all later changes, without a gap.
     let Some(view) = leader.confirm().await else { return "no quorum" };
@@ -564,7 +565,15 @@ impl Manager<'_> {
                 .send(Completion::Submitted { item, wake_at, result })
                 .ignore_error("the receiving loop may have ended with its term");
         };
-        rt::spawn("decision", submitting.instrument(span));
+        // The next loop decides this key again, so no command may be sent after this one has ended.
+        let completions = self.completions.clone();
+        let loop_ended = async move {
+            if injected(Bug::DecisionOutlivesLoop) {
+                return std::future::pending().await;
+            }
+            completions.closed().await;
+        };
+        rt::spawn("decision", rt::race(loop_ended, submitting).instrument(span));
     }
 }
 
@@ -688,7 +697,7 @@ async fn submit_all(
     let agent = &origin.agent;
     let mut result = SubmitResult::Applied;
     let mut no_space = None;
-    for outcome in leader.submit_all(commands.collect()).await {
+    for outcome in submit_decision(leader, commands.collect()).await {
         if let Err(SubmitError::NoSpace(message)) = &outcome {
             no_space.get_or_insert_with(|| message.clone());
         }

@@ -6,9 +6,11 @@
 //! knew, such as which nodes were silent.
 use crate::limits::RESTART_PAUSE;
 use crate::submit::Actor;
-use consensus::{Leader, Member};
+use consensus::{Leader, Member, SubmitError};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use model::command::{Command, Outcome};
+use model::injected_bugs::{Bug, injected};
 use model::revision::Revision;
 use reconciler::MEMBER_ACTOR;
 use rt::IgnoreError as _;
@@ -43,11 +45,37 @@ pub(crate) async fn while_leading<'a>(
 /// Appends an entry that only advances the time. This puts a timer into the log, so a replay sees
 /// the same time.
 pub(crate) async fn tick(leader: &Leader) {
-    let by = Actor { actor: MEMBER_ACTOR, agent: "tick" };
-    leader
-        .submit(by.command(Revision(0), Vec::new()))
-        .await
-        .ignore_error("the next iteration of the loop retries");
+    leader.submit(tick_command()).await.ignore_error("the next iteration of the loop retries");
+}
+
+/// Ticks until that succeeds or the term has ended. The leader appends commands in their order, so
+/// a command that has timed out before this call is then in the view, or will never be applied.
+pub(crate) async fn await_earlier_commands(leader: &Leader) {
+    while leader.submit(tick_command()).await.is_err() && leader.is_current() {
+        rt::sleep(RESTART_PAUSE).await;
+    }
+}
+
+/// Submits the independent commands of a decision, and returns their results in order.
+///
+/// A command that has timed out can still be applied. A decision that does not see it would repeat
+/// its work under another name, and create a second pod or machine. So this waits until the view
+/// shows whether such a command has taken effect.
+pub(crate) async fn submit_decision(
+    leader: &Leader,
+    commands: Vec<Command>,
+) -> Vec<Result<Outcome, SubmitError>> {
+    let results = leader.submit_all(commands).await;
+    let is_unknown = results.iter().any(|result| matches!(result, Err(SubmitError::Unknown(_))));
+    if is_unknown && leader.is_current() && !injected(Bug::UnknownOutcomeNotAwaited) {
+        model::mark!("decision-awaits-unknown-outcome");
+        await_earlier_commands(leader).await;
+    }
+    results
+}
+
+fn tick_command() -> Command {
+    Actor { actor: MEMBER_ACTOR, agent: "tick" }.command(Revision(0), Vec::new())
 }
 
 pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {

@@ -254,6 +254,10 @@ bugs! {
         "the controllers do not decide again after the log's time has jumped forward",
     RejectedPodKeepsVolumes "rejected-pod-keeps-volumes"
         "a pod that a restarted agent rejects keeps the volumes that the earlier agent has mounted",
+    UnknownOutcomeNotAwaited "unknown-outcome-not-awaited"
+        "a controller decides again while its command that has timed out can still be applied",
+    DecisionOutlivesLoop "decision-outlives-loop"
+        "a decision is submitted after the controllers have started again",
 }
 
 thread_local! {
