@@ -63,15 +63,28 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     if name.is_empty() {
         return Vec::new();
     }
-    // These events can change the remaining content of a terminating namespace.
-    let matters = &*key.resource == Namespace::RESOURCE
-        || matches!(event.event_type, EventType::Added | EventType::Deleted)
-        || !event.object.facet.finalizers;
     let concerned = match view.get(Namespace::RESOURCE, "", name) {
         None => event.event_type != EventType::Deleted || &*key.resource == Namespace::RESOURCE,
-        Some(namespace) => matters && namespace.facet.deleting.is_some(),
+        Some(namespace) => namespace.facet.deleting.is_some() && affects_deletion(event),
     };
     if concerned { vec![Key::new(Namespace::RESOURCE, "", name)] } else { Vec::new() }
+}
+
+/// Whether the event can change what a terminating namespace deletes or reports. An object that is
+/// blocked by a finalizer may be updated for a long time, and most of those updates cannot.
+fn affects_deletion(event: &WatchEvent) -> bool {
+    let after = &event.object;
+    let (EventType::Modified, Some(before)) = (event.event_type, &event.before) else {
+        return true;
+    };
+    if &*after.key.resource == Namespace::RESOURCE || !after.facet.finalizers {
+        return true;
+    }
+
+    // A deletion that has begun ends the report of its refusal, and a condition names finalizers.
+    let finalizers = AnyObject::FIELD.metadata().finalizers();
+    before.facet.deleting.is_some() != after.facet.deleting.is_some()
+        || finalizers.decode(before) != finalizers.decode(after)
 }
 
 fn terminating(view: &View) -> impl Iterator<Item = Key> {

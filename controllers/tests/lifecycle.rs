@@ -120,6 +120,26 @@ fn a_namespace_is_removed_after_its_content() {
 }
 
 #[test]
+fn a_terminating_namespace_names_only_the_finalizers_that_remain() {
+    let mut cluster = Cluster::new(1);
+    cluster.create("namespaces", namespace("team"));
+    let mut kept = config_map("kept", json!([]));
+    kept["metadata"]["namespace"] = "team".into();
+    kept["metadata"]["finalizers"] = json!(["example.com/first", "example.com/second"]);
+    cluster.create("configmaps", kept);
+    cluster.delete("namespaces", "", "team", "");
+    cluster.settle();
+
+    cluster.update("configmaps", "team", "kept", |kept| {
+        kept["metadata"]["finalizers"] = json!(["example.com/second"]);
+    });
+    cluster.settle();
+    let ending = cluster.get("namespaces", "", "team").expect("a finalizer blocks it");
+    let status = ending["status"].to_string();
+    assert!(status.contains("remaining: example.com/second\""), "{status}");
+}
+
+#[test]
 fn deleting_a_deployment_deletes_its_pods() {
     let mut cluster = Cluster::new(1);
     cluster.create(DEPLOYMENTS, deployment("web", 2));

@@ -271,6 +271,29 @@ fn a_refused_deletion_keeps_only_its_own_object_in_a_namespace() {
 }
 
 #[test]
+fn a_namespace_stops_reporting_a_refusal_when_the_blocked_deletion_has_begun() {
+    let mut cluster = Cluster::new(0);
+    cluster.create("namespaces", crate::cluster::namespace("old"));
+    let metadata = json!({"name": "kept", "namespace": "old", "finalizers": ["example.com/keep"]});
+    cluster.create("secrets", json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata}));
+    add_webhook(&mut cluster, "all", &["DELETE"], json!({}));
+    cluster.delete("namespaces", "", "old", "");
+    let mut sync = Reconciliation::new("namespace", "namespaces", "", "old");
+    sync.ask(&cluster, |_| Err("no".into()));
+    sync.submit(&mut cluster);
+    let failure = |cluster: &Cluster| {
+        let old = cluster.get("namespaces", "", "old").expect("the namespace");
+        crate::cluster::condition(&old, "NamespaceDeletionContentFailure").0.to_owned()
+    };
+    cluster.run_only(|_| false);
+    assert_eq!(failure(&cluster), "True");
+
+    cluster.delete("secrets", "old", "kept", "");
+    cluster.run_only(|controller| controller == "namespace");
+    assert_eq!(failure(&cluster), "False");
+}
+
+#[test]
 fn a_status_follows_the_pods_while_their_deletion_is_refused() {
     let mut job = jobs::job(json!({"parallelism": 3}));
     job["metadata"]["name"] = "web".into();
