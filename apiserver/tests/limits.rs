@@ -170,14 +170,14 @@ async fn unknown_field_warnings_are_limited() {
 /// thread's stack.
 #[test]
 fn the_maximum_nesting_depth_fits_the_stack() {
-    const STACK: usize = 1024 * 1024;
     let run = || {
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(Box::pin(deepest()));
         runtime.block_on(Box::pin(deep_built_in()));
     };
-    let thread = std::thread::Builder::new().stack_size(STACK).spawn(run).expect("a thread");
+    let builder = std::thread::Builder::new().stack_size(cel::limits::STACK_BYTES / 2);
+    let thread = builder.spawn(run).expect("a thread");
     thread.join().expect("it succeeds");
 }
 
