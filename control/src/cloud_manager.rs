@@ -6,7 +6,7 @@
 //! cannot learn again.
 use crate::authority::CurrentAuthority;
 use crate::join_tokens;
-use crate::leader::submit_decision;
+use crate::leader::{await_earlier_commands, submit_decision};
 use crate::limits::{
     CLOUD_CALL_TIMEOUT, CLOUD_COMMANDS_MAX, CLOUD_POLL, RARE_DELAY, SETUP_RETRY_PAUSE,
 };
@@ -130,6 +130,11 @@ impl CloudManager {
 
     /// Adds nodes for pods that fit nowhere, and starts to drain idle ones.
     async fn scale(&self, leader: &Leader) {
+        // An earlier scaler of this term may have been dropped while it added a node.
+        if Self::is_active(leader) {
+            await_earlier_commands(leader).await;
+        }
+
         let mut scaler = Scaler::default();
         while Self::is_active(leader) {
             let view = leader.view();
