@@ -497,7 +497,7 @@ impl Harness {
             member_sessions: None,
             raft_tasks: rt::Spawner::default(),
             tuning: self.with_verification(self.tuning(node)),
-            addresses: self.address_settings(),
+            addresses: self.address_settings(node),
             audit: None,
             cloud: self.cloud.clone().map(|cloud| Arc::new(cloud) as _),
             others: Vec::new(),
@@ -738,6 +738,7 @@ impl Harness {
     pub(crate) fn restart_failed(&self) {
         self.continue_recovery();
         self.rejoin_deleted_nodes();
+        self.redirect_lost_members();
         self.redirect_lost_agents();
         let corruptible = {
             let inner = self.lock();

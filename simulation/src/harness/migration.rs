@@ -15,6 +15,8 @@ use tokio::sync::mpsc::{self, UnboundedReceiver};
 
 /// The counter of the agents that the operator has restarted because they knew no member.
 const AGENTS_REDIRECTED: &str = "agents given --join";
+/// The counter of the members that the operator has restarted because they knew no other member.
+const MEMBERS_REDIRECTED: &str = "members given --join";
 /// The second byte of a machine's address stays below the Service range.
 const NETWORKS: u64 = 90;
 
@@ -72,12 +74,42 @@ impl Harness {
         }
     }
 
-    /// Returns the flags of a member. It gets `--join` only if no member is at its first address.
-    pub(super) fn address_settings(&self) -> AddressSettings {
+    /// Returns whether a member is still at its first address, which all others know.
+    fn has_any_member_stayed(&self) -> bool {
         let has_stayed = |node: Node| node.0 <= self.scenario.size.members && self.moves(node) == 0;
-        let is_known = self.members().into_iter().any(has_stayed);
-        let hints = if is_known { Vec::new() } else { self.links() };
+        self.members().into_iter().any(has_stayed)
+    }
+
+    /// Returns the flags of a member. It gets `--join` only if no member is at its first address.
+    pub(super) fn address_settings(&self, member: Node) -> AddressSettings {
+        let mut hints = Vec::new();
+        if !self.has_any_member_stayed() {
+            hints = self.links();
+            self.lock().migrations.redirected.insert(member);
+        }
         AddressSettings { hints, network: self.scenario.network(), ..AddressSettings::default() }
+    }
+
+    /// Restarts a member with `--join`, as its warning asks, if it knows the present address of no
+    /// other member. This happens when the last member that had stayed is lost before it has passed
+    /// on the new addresses. If that member only moves, it gets `--join` itself and finds the rest.
+    pub(super) fn redirect_lost_members(&self) {
+        let is_replaced = matches!(self.lock().lost, Some((_, true)));
+        if !is_replaced || self.has_any_member_stayed() {
+            return;
+        }
+        let links = self.links();
+        for node in self.members() {
+            let Some(member) = self.member(node) else { continue };
+            let own_id = self.member_id(node);
+            let mut others = member.members().into_iter().filter(|other| other.info.id != own_id);
+            let knows_another = others.any(|other| links.contains(&other.info.link));
+            if !knows_another && !self.lock().migrations.redirected.contains(&node) {
+                self.kill(node, false);
+                *self.lock().outcomes.entry(MEMBERS_REDIRECTED).or_insert(0) += 1;
+                self.start(node);
+            }
+        }
     }
 
     /// Returns the changes of the machine's address from now on, for an agent that starts.

@@ -56,6 +56,8 @@ pub(super) struct RecoveryState {
 pub(super) struct Migrations {
     /// How often each machine has moved.
     pub(super) moves: BTreeMap<Node, u64>,
+    /// The members that were started with `--join`. Each later start has that flag too.
+    pub(super) redirected: BTreeSet<Node>,
     pub(super) agents: BTreeMap<Node, AgentAddresses>,
 }
 

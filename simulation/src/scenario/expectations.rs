@@ -18,7 +18,7 @@ pub struct Expectation {
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTERS: [&str; 50] = [
+pub const COUNTERS: [&str; 51] = [
     "revisions",
     "requests answered",
     "requests unanswered",
@@ -66,6 +66,7 @@ pub const COUNTERS: [&str; 50] = [
     "pods evicted by nodes",
     "pods stopped by shutdowns",
     "agents given --join",
+    "members given --join",
     "transactions applied",
     "undos undone",
     "restores",

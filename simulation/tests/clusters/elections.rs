@@ -76,3 +76,14 @@ fn a_member_can_start_at_a_new_address_many_times() {
     let settings = simulation::ScenarioFile::read(&text).expect("the scenario is valid");
     super::sweep(&simulation::Options { seeds: 3, settings, ..Default::default() });
 }
+
+/// The only address that m1 still knows is that of m2, which is lost while m1 waits for a copy of
+/// itself. Only an operator can then tell m1 where m3 is.
+#[test]
+fn members_that_have_lost_each_other_recover_with_join() {
+    let text = "members 3\nnodes 0\nfor 10s\nsessions simulated\nclients 2 log\n\
+        at 1s for 4s migrate-one m1\nat 2s for 50ms migrate-one m3\nat 6s for 1s replace m2\n\
+        expect at least 1 members given --join\n";
+    let settings = simulation::ScenarioFile::read(text).expect("the scenario is valid");
+    super::sweep(&simulation::Options { seeds: 3, settings, ..Default::default() });
+}
