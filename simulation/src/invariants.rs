@@ -237,7 +237,7 @@ pub const ALL: &[Invariant] = &[
         "each controller decision yields the same writes when it is computed again from its view"
     ),
     invariant!(cloud_live_machine, "Rutter deletes no Node whose machine exists in the cloud"),
-    invariant!(cloud_zone_first, "with a cloud, no pod is bound to a node that has no zone"),
+    invariant!(cloud_zone_first, "with a cloud, no pod is bound to a new node without a zone"),
     invariant!(
         cloud_own_load_balancers,
         "no foreign load balancer is touched, and none is deleted that its Service needs"

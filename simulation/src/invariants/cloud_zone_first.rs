@@ -1,10 +1,12 @@
 //! While a cloud provider is set, no pod is bound to a Node that has no zone yet. DaemonSets may
-//! tolerate every taint, so their pods do not count.
+//! tolerate every taint, so their pods do not count. Nor does a Node that registered before the
+//! provider was recorded, because only new Nodes are tainted.
 use crate::evidence::Evidence;
 use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
 use api::cloud::{UNINITIALIZED_TAINT, has_taint, settings};
 use model::object::Object;
 use model::watch_event::EventType;
+use std::collections::BTreeSet;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     earliest(&evidence.members, [check_registrations(evidence), check_binds(evidence)])
@@ -28,6 +30,14 @@ fn check_registrations(evidence: &Evidence) -> Result<(), Counterexample> {
 
 fn check_binds(evidence: &Evidence) -> Result<(), Counterexample> {
     let node_of = |pod: &Object| pod.facet.field("spec.nodeName").unwrap_or_default().to_owned();
+    let without_provider = evidence.commands.iter().filter(|one| settings(&one.read).is_none());
+    let earlier_nodes: BTreeSet<_> = without_provider
+        .flat_map(|command| command.changes.iter())
+        .filter(|event| event.event_type == EventType::Added)
+        .filter(|event| &*event.object.key.resource == "nodes")
+        .map(|event| event.object.uid)
+        .collect();
+
     let commands = evidence.commands.iter().filter(|_| evidence.cloud.is_some());
     for command in commands.filter(|command| command.agent.starts_with(scheduler::NAME)) {
         for event in command.changes.iter().filter(|event| &*event.object.key.resource == "pods") {
@@ -36,7 +46,8 @@ fn check_binds(evidence: &Evidence) -> Result<(), Counterexample> {
             let is_daemon = pod.facet.controller().is_some_and(|owner| &*owner.kind == "DaemonSet");
             let node = command.read.get("nodes", "", &node_of(pod));
             let zone = node.and_then(|node| node.facet.label("topology.kubernetes.io/zone"));
-            if is_bind && !is_daemon && zone.is_none() {
+            let is_earlier = node.is_some_and(|node| earlier_nodes.contains(&node.uid));
+            if is_bind && !is_daemon && !is_earlier && zone.is_none() {
                 let key = &pod.key;
                 let node = node_of(pod);
                 let revision = event.revision;
