@@ -4,8 +4,9 @@ use crate::pod::eviction::DataRemoval;
 use crate::pod::observed::{ContainerRun, ContainerState, Exit, Observed, ObservedSandbox};
 use crate::pod::status::container_statuses;
 use crate::runtime::{ContainerView, SandboxView, User};
-use api::typed::core_v1::{LinuxContainerUser, PodStatus};
+use api::typed::core_v1::{ContainerStatus, LinuxContainerUser, PodStatus};
 use model::injected_bugs::{Bug, injected};
+use model::revision::Millis;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -96,6 +97,53 @@ pub(crate) fn restore_probes(observed: &mut Observed, status: PodStatus<'_>) {
     }
 }
 
+/// Adds the ended containers of the pod's status that the runtime has lost, as on a machine that
+/// was installed again. Otherwise such a container would run a second time, and the members would
+/// refuse all reports about its pod, because a final exit cannot be taken back.
+pub(crate) fn restore_lost_exits(observed: &mut Observed, status: PodStatus<'_>) {
+    // A pod that has ended runs nothing again, and keeps its stored status.
+    if status.phase().is_terminal() {
+        return;
+    }
+    for container in container_statuses(status) {
+        if observed.newest(container.name()).is_none()
+            && let Some(run) = ended_run(container)
+        {
+            model::mark!("lost-container-exit-restored");
+            observed.containers.insert(container.name().into(), vec![run]);
+        }
+    }
+}
+
+/// Returns the run that a `terminated` status describes. It is in no sandbox, so an init container
+/// runs again in the next one, as it does after a reboot.
+fn ended_run(status: ContainerStatus<'_>) -> Option<ContainerRun> {
+    let ended = status.state().terminated().present()?;
+    let finished = ended.finished_at().millis().unwrap_or(Millis::EPOCH);
+    let exit = Exit {
+        code: ended.exit_code()?.try_into().ok()?,
+        signal: ended.signal().and_then(|signal| signal.try_into().ok()).unwrap_or(0),
+        reason: ended.reason().into(),
+        message: ended.message().into(),
+        started: ended.started_at().millis().unwrap_or(finished),
+        finished,
+    };
+    let id = status.container_id();
+    Some(ContainerRun {
+        id: id.split_once("://").map_or(id, |(_, id)| id).into(),
+        sandbox: String::new(),
+        attempt: status.restart_count().and_then(|count| count.try_into().ok()).unwrap_or(0),
+        level: 0,
+        round: 0,
+        image: String::new(),
+        image_id: status.image_id().into(),
+        limits: None,
+        resources: status.resources().json().clone(),
+        user: status.user().json().clone(),
+        state: ContainerState::Exited(exit),
+    })
+}
+
 fn container_run(sandbox: &str, view: &ContainerView) -> ContainerRun {
     let state = match (view.started, &view.end) {
         (started, Some(end)) => ContainerState::Exited(Exit {
@@ -136,7 +184,6 @@ fn user(user: &User) -> Value {
 mod tests {
     use super::*;
     use crate::runtime::ContainerExit;
-    use model::revision::Millis;
 
     #[test]
     fn a_ready_container_stays_ready_when_the_agent_restarts() {

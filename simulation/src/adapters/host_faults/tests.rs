@@ -1,5 +1,6 @@
 //! Tests the production agent in a simulated cluster while calls hang or resources run low. All
 //! times are virtual.
+mod lost_containers;
 mod network;
 mod offline;
 mod policies;
