@@ -9,16 +9,14 @@ use crate::framework::controller::Controller;
 use crate::framework::fields;
 use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
-use crate::framework::pods::{generate_name, is_minor_update};
-use crate::framework::selectors::{has_labels, has_selector, of_labels, selected};
+use crate::framework::pods::generate_name;
+use crate::framework::selectors::{of_labels, selected};
 use crate::framework::service_endpoints::{
-    PodEndpoint, TargetPorts, json_array, ports_json, push_json,
+    PodEndpoint, TargetPorts, json_array, ports_json, push_json, services_affected_by, services_of,
 };
 use crate::framework::writes::{Writes, put_with_field, remove};
 use crate::limits::SLICE_ENDPOINTS;
-use api::kinds::core::pod::summary::{PodNames, pod_ips};
 use api::kinds::core::service::families::served_families;
-use api::kinds::selectable_fields::SELECTOR;
 use api::typed::ServiceType;
 use api::typed::core_v1::{Node, Pod, Service};
 use api::typed::discovery_v1::{Endpoint, EndpointSlice};
@@ -31,8 +29,7 @@ use model::object::{Object, raw};
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::{Value, json};
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use store::context::Context;
 use store::view::View;
 
@@ -54,20 +51,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             .find_map(|slice| controller_key(slice, Service::KIND, Service::RESOURCE))
             .into_iter()
             .collect(),
-        Pod::RESOURCE => {
-            // A pod without an IP address is in no slice.
-            if states().all(|pod| pod.facet.field("status.podIP").is_none()) {
-                return Vec::new();
-            }
-            if is_minor_update(event) && states().all(|pod| has_same_address(pod, object)) {
-                return Vec::new();
-            }
-
-            // A pod with new labels must also leave the Services that selected its old labels.
-            let relabeled = states().find(|pod| pod.facet.labels != object.facet.labels);
-            let relabeled = relabeled.filter(|_| !injected(Bug::RelabeledPodKeepsEndpoint));
-            services_of([object].into_iter().chain(relabeled), view)
-        }
+        Pod::RESOURCE => services_affected_by(event, view),
         // Each endpoint has the zone of its node.
         Node::RESOURCE if changes_zone(event) => {
             services_of(view.list_by_field(Pod::RESOURCE, "spec.nodeName", &object.key.name), view)
@@ -80,24 +64,6 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 fn changes_zone(event: &WatchEvent) -> bool {
     let other = event.before.as_ref().filter(|_| event.event_type == EventType::Modified);
     event.object.facet.label(ZONE_LABEL) != other.and_then(|node| node.facet.label(ZONE_LABEL))
-}
-
-/// Returns the Services that select any of these pods.
-fn services_of<'a>(pods: impl Iterator<Item = &'a Arc<Object>>, view: &View) -> Vec<Key> {
-    let mut keys = BTreeSet::new();
-    for pod in pods {
-        for service in view.list_selecting(Service::RESOURCE, pod) {
-            if has_labels(pod, SELECTOR.of(service).as_bytes()) && has_selector(service) {
-                keys.insert(service.key.clone());
-            }
-        }
-    }
-    keys.into_iter().collect()
-}
-
-/// Whether two states of a pod have the same IP address, host name and named ports.
-fn has_same_address(pod: &Object, other: &Object) -> bool {
-    pod_ips(pod).eq(pod_ips(other)) && PodNames::of(pod) == PodNames::of(other)
 }
 
 fn all(view: &View) -> Vec<Key> {

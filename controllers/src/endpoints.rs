@@ -2,16 +2,16 @@
 //! clients that do not read EndpointSlices. They list only the Service's first IP family.
 use crate::framework::controller::Controller;
 use crate::framework::objects::ObjectError;
-use crate::framework::owner_references::controller_key;
 use crate::framework::selectors::{of_labels, selected};
-use crate::framework::service_endpoints::{PodEndpoint, TargetPorts, json_array, push_json};
+use crate::framework::service_endpoints::{
+    PodEndpoint, TargetPorts, json_array, push_json, services_affected_by,
+};
 use crate::framework::writes::{create, put_with_field, remove, replace};
 use crate::limits::{ENDPOINTS_ADDRESSES, ENDPOINTS_PORTS};
 use api::kinds::core::pod::summary::ReadyCondition;
 use api::kinds::core::service::families::served_families;
 use api::typed::ServiceType;
 use api::typed::core_v1::{EndpointPort, Endpoints, Namespace, Pod, Service};
-use api::typed::discovery_v1::EndpointSlice;
 use model::command::Write;
 use model::decision::Decision;
 use model::object::key::Key;
@@ -44,11 +44,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             let key = Key::new(Service::RESOURCE, &object.key.namespace, &object.key.name);
             if view.get_key(&key).is_some() { vec![key] } else { Vec::new() }
         }
-        // Every relevant pod change also changes a slice, so pod events need not be matched a
-        // second time.
-        EndpointSlice::RESOURCE => {
-            controller_key(object, Service::KIND, Service::RESOURCE).into_iter().collect()
-        }
+        // Changes of the slices cannot stand in for these events. A pod can come and go between two
+        // decisions about the slices, and be listed here meanwhile.
+        Pod::RESOURCE => services_affected_by(event, view),
         _ => Vec::new(),
     }
 }

@@ -282,3 +282,22 @@ fn each_node_has_a_lease_without_timestamps() {
         "the Lease is deleted with its node"
     );
 }
+
+/// The slices never list this pod, so no change of theirs can tell of its deletion.
+#[test]
+fn endpoints_drop_a_pod_that_came_and_went_between_two_decisions_about_the_slices() {
+    let mut cluster = Cluster::new(1);
+    cluster.create("services", web());
+    cluster.settle();
+
+    cluster.create("pods", pod("brief", json!({"app": "web"})));
+    while cluster.kubelet() {}
+    cluster.update("services", "default", "web", |web| web["metadata"]["labels"] = json!({}));
+    cluster.run_only(|name| name == "endpoints");
+    assert_eq!(addresses(&endpoints(&cluster, "web")["subsets"][0], "addresses"), 1);
+
+    cluster.delete("pods", "default", "brief", "");
+    cluster.kubelet();
+    cluster.run_only(|name| name == "endpoints");
+    assert_eq!(endpoints(&cluster, "web")["subsets"], Value::Null);
+}

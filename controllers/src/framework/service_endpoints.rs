@@ -1,17 +1,62 @@
 //! The parts of a pod's endpoint that EndpointSlices and Endpoints have in common.
 use crate::framework::fields;
-use crate::framework::pods::phase;
+use crate::framework::pods::{is_minor_update, phase};
+use crate::framework::selectors::{has_labels, has_selector};
 use api::kinds::core::endpoints::is_special_address;
 use api::kinds::core::pod::summary::{PodNames, ReadyCondition, pod_ips};
+use api::kinds::selectable_fields::SELECTOR;
 use api::typed::core_v1::{Node, Service, ServicePort};
 use api::typed::discovery_v1::EndpointSlice;
 use api::validation::names;
 use core::net::IpAddr;
+use model::injected_bugs::{Bug, injected};
 use model::ip_family::IpFamily;
+use model::object::key::Key;
 use model::object::{Object, raw};
+use model::watch_event::WatchEvent;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use store::view::View;
+
+/// Returns the Services whose endpoints the event of a pod can change.
+pub(crate) fn services_affected_by(event: &WatchEvent, view: &View) -> Vec<Key> {
+    let object = &event.object;
+    let states = || [Some(object), event.before.as_ref()].into_iter().flatten();
+    // A pod without an IP address is no endpoint.
+    if states().all(|pod| pod.facet.field("status.podIP").is_none()) {
+        return Vec::new();
+    }
+    if is_minor_update(event) && states().all(|pod| has_same_address(pod, object)) {
+        return Vec::new();
+    }
+
+    // A pod with new labels must also leave the Services that selected its old labels.
+    let relabeled = states().find(|pod| pod.facet.labels != object.facet.labels);
+    let relabeled = relabeled.filter(|_| !injected(Bug::RelabeledPodKeepsEndpoint));
+    services_of([object].into_iter().chain(relabeled), view)
+}
+
+/// Returns the Services that select any of these pods.
+pub(crate) fn services_of<'a>(
+    pods: impl Iterator<Item = &'a Arc<Object>>,
+    view: &View,
+) -> Vec<Key> {
+    let mut keys = BTreeSet::new();
+    for pod in pods {
+        for service in view.list_selecting(Service::RESOURCE, pod) {
+            if has_labels(pod, SELECTOR.of(service).as_bytes()) && has_selector(service) {
+                keys.insert(service.key.clone());
+            }
+        }
+    }
+    keys.into_iter().collect()
+}
+
+/// Whether two states of a pod have the same IP address, host name and named ports.
+fn has_same_address(pod: &Object, other: &Object) -> bool {
+    pod_ips(pod).eq(pod_ips(other)) && PodNames::of(pod) == PodNames::of(other)
+}
 
 /// The name and the protocol of a container port.
 pub(crate) type PortName<'a> = (&'a str, &'a str);
