@@ -15,8 +15,8 @@ use std::sync::atomic::Ordering::Relaxed;
 /// Checks regularly whether this member can serve clients, as long as it is healthy.
 ///
 /// Each round tests reads and writes, and stores the results for the metrics. A leader whose own
-/// disk blocks the writes then transfers its leadership. A follower reports to the leader, which
-/// decides to which members clients are sent.
+/// disk is stalled then transfers its leadership. A follower reports to the leader, which decides
+/// to which members clients are sent.
 pub(super) async fn run(
     shared: Arc<MemberState>,
     reader: ReadIndexClient,
@@ -46,9 +46,11 @@ pub(super) async fn run(
         let is_disk_stalled = shared.metrics.sync_running() > SUBMIT_TIMEOUT / 2;
         let lead = shared.leadership();
         // A leader's heartbeats prevent an election, although the others may be able to commit
-        // without it. With the target `None`, the other voter with the longest log takes over.
-        let blocks_cluster = is_stuck && lead.leader == Some(shared.me) && is_disk_stalled;
-        if blocks_cluster
+        // without it. It does not wait until writes are stuck: without its own copy, each write
+        // needs a further follower, and a bad link to that one delays writes without stopping them.
+        // With the target `None`, the other voter with the longest log takes over.
+        if is_disk_stalled
+            && lead.leader == Some(shared.me)
             && let Some(Ok(to)) =
                 rt::timeout(SERVICE_CHECK_INTERVAL, transfer_leadership(&raft, None)).await
         {
