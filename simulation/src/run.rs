@@ -590,6 +590,16 @@ fn repeats_ingress_event(command: &Command) -> bool {
         && command.writes.iter().all(|write| &*write.key.resource == "events")
 }
 
+/// Returns whether an entry up to `index` has this command, so that a later copy changes nothing. A
+/// member that was cut off can learn a command's outcome while its own copy waits for a connection.
+fn is_logged(command: &Command, member: &consensus::Member, index: u64) -> bool {
+    let mut lines = (1..=index).rev().map_while(|index| member.log(index, index).ok()).flatten();
+    lines.any(|line| {
+        let Logged::Entry(entry) = line.what else { return false };
+        entry.commands.iter().any(|earlier| earlier.id == command.id)
+    })
+}
+
 /// Waits, and describes the commands that the idle cluster wrote in that time.
 async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<Counterexample> {
     let now =
@@ -601,8 +611,11 @@ async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<Counterexa
     rt::sleep(period - LAST_REACTIONS).await;
     let Some(leader) = harness.leader() else { return vec![now("no member leads any more")] };
     let lines = leader.log(before + 1, leader.view().index()).unwrap_or_default();
-    let is_unexpected =
-        |command: &Command| !only_expires_objects(command) && !repeats_ingress_event(command);
+    let is_unexpected = |command: &Command| {
+        !only_expires_objects(command)
+            && !repeats_ingress_event(command)
+            && !is_logged(command, &leader, before)
+    };
     // The members follow a corrected clock only after a while, so the log's time may still make one
     // jump, back or forward. A second would show a loop.
     let mut may_jump = harness.scenario.has_fault(&faults::CLOCK_JUMP);

@@ -480,6 +480,16 @@ impl Machine {
         container.is_some_and(|container| container.started.is_some() && container.end.is_none())
     }
 
+    /// Returns whether the container still runs although it was asked to stop.
+    pub(crate) fn is_stopping(&self, id: &str) -> bool {
+        let state = self.lock();
+        let container =
+            state.sandboxes.get(sandbox_of(id)).and_then(|sandbox| sandbox.containers.get(id));
+        container
+            .filter(|container| container.started.is_some() && container.end.is_none())
+            .is_some_and(|container| !state.lives[container.life].stops.is_empty())
+    }
+
     pub(crate) fn resize(&self, id: &str, limits: Limits) {
         let mut state = self.lock();
         let Some(sandbox) = state.sandboxes.get_mut(sandbox_of(id)) else { return };

@@ -252,6 +252,10 @@ fn check_running_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> Resu
                 sandbox.containers
             ));
         };
+        // A recovery can undo a pod's deletion, but not the signal that its container has got.
+        if machine.is_stopping(&container.id) {
+            return Err(format!("{key} has a container that is still stopping: {container:?}"));
+        }
         let id = reported["containerID"].as_str().unwrap_or_default();
         let same = id.ends_with(&container.id) && reported["restartCount"] == container.attempt;
         if !same || reported["ready"] != true || reported["state"]["running"].is_null() {

@@ -1,6 +1,8 @@
 //! A pod that a recovery brings back waits for the lost pod that has its name or its claim.
 use super::{TestCluster, simulate, sleep};
 use crate::faults::{AGENTS, Disaster, FaultTarget as _};
+use crate::harness::convergence;
+use crate::world::polling::until;
 use crate::world::trace::Node;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -37,6 +39,15 @@ impl TestCluster {
         self.send("DELETE", "pods/db?gracePeriodSeconds=1", Value::Null).await;
         sleep(5).await;
         self.start_writer(successor).await;
+    }
+
+    /// Checks for ten seconds, in which the other members join the recovered one.
+    async fn check_convergence(&self) -> Result<(), String> {
+        let check = || {
+            self.harness.restart_failed();
+            convergence::check(&self.harness)
+        };
+        until(Duration::from_secs(10), check).await
     }
 
     /// Recovers the backup and checks the order. Returns how long the lost pod has run on.
@@ -77,5 +88,26 @@ fn a_lost_pod_that_a_restarted_agent_does_not_know_stops_first() {
         cluster.harness.state_file(N1).expect("n1 is a node").lock().content = None;
         cluster.harness.up(N1);
         cluster.recover_in_order().await;
+    });
+}
+
+#[test]
+fn a_pod_whose_deletion_was_lost_has_converged_only_when_its_container_has_restarted() {
+    simulate(|mut cluster| async move {
+        let container = json!({"name": "c", "image": "db", "command": ["ignore-sigterm"]});
+        let spec = json!({"nodeName": "n1", "containers": [container]});
+        cluster.send("POST", "pods", json!({"metadata": {"name": "db"}, "spec": spec})).await;
+        sleep(3).await;
+        cluster.harness.back_up(0);
+        cluster.send("DELETE", "pods/db?gracePeriodSeconds=60", Value::Null).await;
+        sleep(1).await;
+        cluster.harness.recover(Disaster::OldBackup(0));
+
+        sleep(30).await;
+        let reason = cluster.check_convergence().await.expect_err("a restart will follow");
+        assert!(reason.contains("still stopping"), "{reason}");
+        sleep(60).await;
+        assert_eq!(cluster.check_convergence().await, Ok(()));
+        assert_eq!(cluster.machine.lives().len(), 2);
     });
 }
