@@ -182,3 +182,26 @@ fn a_terminated_container_may_run_again_if_a_rule_restarts_all() {
         assert_eq!(update(kind("Pod"), &old, &new, "status").is_ok(), valid);
     }
 }
+
+#[test]
+fn only_an_init_container_can_succeed_and_then_run_again_with_a_higher_restart_count() {
+    let refused_fields = |list: &str, name: &str, restarts: u32| {
+        let pod = |state: Value, restarts: u32| {
+            let spec = json!({
+                "restartPolicy": "OnFailure",
+                "initContainers": [{"name": "init", "image": "i"}],
+                "containers": [{"name": "main", "image": "i"}],
+            });
+            let status = json!({list: [{"name": name, "state": state, "restartCount": restarts}]});
+            let metadata = json!({"name": "p", "namespace": "default"});
+            read("Pod", json!({"metadata": metadata, "spec": spec, "status": status}))
+        };
+        let ended = pod(json!({"terminated": {"exitCode": 0}}), 0);
+        fields(update(kind("Pod"), &ended, &pod(json!({"running": {}}), restarts), "status"))
+    };
+    let inits = "initContainerStatuses";
+    assert_eq!(refused_fields(inits, "init", 1), [""; 0]);
+    assert_eq!(refused_fields(inits, "init", 0), ["status.initContainerStatuses[0].state"]);
+    let mains = "containerStatuses";
+    assert_eq!(refused_fields(mains, "main", 1), ["status.containerStatuses[0].state"]);
+}

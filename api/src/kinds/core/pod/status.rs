@@ -88,11 +88,13 @@ fn validate_container_state_transitions(
         .iter()
         .any(|container| container["name"] == name && !container["restartPolicy"].is_null());
         let now = items(after, list).iter().position(|status| status["name"] == name);
-        if let Some(index) = now
-            && is_final
-            && !restarts
-            && !items(after, list)[index]["state"]["terminated"].is_object()
-        {
+        let Some(index) = now else { continue };
+        let next = &items(after, list)[index];
+        // An init container runs again in each new sandbox, such as after a reboot. kube-apiserver
+        // refuses that change too, and the pod's whole status is then stale for as long as it runs.
+        let is_next_init_run = list == "initContainerStatuses"
+            && number(next, "restartCount") > number(previous, "restartCount");
+        if is_final && !restarts && !is_next_init_run && !next["state"]["terminated"].is_object() {
             let path = format!("status.{list}[{index}].state");
             errors.forbidden(path, "may not be transitioned to non-terminated state");
         }
