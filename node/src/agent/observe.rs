@@ -4,11 +4,16 @@ use crate::pod::eviction::DataRemoval;
 use crate::pod::observed::{ContainerRun, ContainerState, Exit, Observed, ObservedSandbox};
 use crate::pod::status::container_statuses;
 use crate::runtime::{ContainerView, SandboxView, User};
-use api::typed::core_v1::{ContainerStatus, LinuxContainerUser, PodStatus};
+use api::typed::core_v1::{
+    ContainerStateTerminated, ContainerStatus, LinuxContainerUser, PodStatus,
+};
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The sandbox of a run that is known only from the pod's status.
+const NO_SANDBOX: &str = "";
 
 /// Replaces the observed sandboxes and containers of a pod by those of a listing, because only the
 /// runtime knows what really runs. A ready sandbox without its own address gets `host_ips`.
@@ -43,6 +48,16 @@ pub(crate) fn apply_listing(
                 .entry(container.name.clone())
                 .or_default()
                 .push(container_run(&view.id, container));
+        }
+    }
+    // A lost run is in no listing. It stays for as long as the status shows it, which is until the
+    // runtime has two later runs.
+    for (name, runs) in &observed.containers {
+        if let Some(lost) = runs.first().filter(|run| run.sandbox == NO_SANDBOX) {
+            let listed = containers.entry(name.clone()).or_default();
+            if listed.len() < 2 && listed.iter().all(|run| run.attempt > lost.attempt) {
+                listed.push(lost.clone());
+            }
         }
     }
     for attempts in containers.values_mut() {
@@ -97,41 +112,48 @@ pub(crate) fn restore_probes(observed: &mut Observed, status: PodStatus<'_>) {
     }
 }
 
-/// Adds the ended containers of the pod's status that the runtime has lost, as on a machine that
-/// was installed again. Otherwise such a container would run a second time, and the members would
-/// refuse all reports about its pod, because a final exit cannot be taken back.
-pub(crate) fn restore_lost_exits(observed: &mut Observed, status: PodStatus<'_>) {
+/// Adds the runs of the pod's status that the runtime has lost, as on a machine that was installed
+/// again. Otherwise each container would start as if it had never run, whatever its restart policy.
+/// The members would then refuse the pod's reports, because a final exit cannot be taken back.
+///
+/// `now` is the time of the wall clock.
+pub(crate) fn restore_lost_runs(observed: &mut Observed, status: PodStatus<'_>, now: Millis) {
     // A pod that has ended runs nothing again, and keeps its stored status.
     if status.phase().is_terminal() {
         return;
     }
-    for container in container_statuses(status) {
+    for container in container_statuses(status).chain(status.ephemeral_container_statuses()) {
         if observed.newest(container.name()).is_none()
-            && let Some(run) = ended_run(container)
+            && let Some(run) = lost_run(container, now)
         {
-            model::mark!("lost-container-exit-restored");
+            model::mark!("lost-container-run-restored");
             observed.containers.insert(container.name().into(), vec![run]);
         }
     }
 }
 
-/// Returns the run that a `terminated` status describes. It is in no sandbox, so an init container
-/// runs again in the next one, as it does after a reboot.
-fn ended_run(status: ContainerStatus<'_>) -> Option<ContainerRun> {
-    let ended = status.state().terminated().present()?;
-    let finished = ended.finished_at().millis().unwrap_or(Millis::EPOCH);
-    let exit = Exit {
-        code: ended.exit_code()?.try_into().ok()?,
-        signal: ended.signal().and_then(|signal| signal.try_into().ok()).unwrap_or(0),
-        reason: ended.reason().into(),
-        message: ended.message().into(),
-        started: ended.started_at().millis().unwrap_or(finished),
-        finished,
+/// Returns the newest run that a status describes. It is in no sandbox, so an init container runs
+/// again in the next one, as it does after a reboot.
+fn lost_run(status: ContainerStatus<'_>, now: Millis) -> Option<ContainerRun> {
+    let exit = match status.state().running().present() {
+        // A kubelet gives this code and this reason to a container that it cannot find.
+        Some(running) => Exit {
+            code: 137,
+            signal: 0,
+            reason: "ContainerStatusUnknown".into(),
+            message: "The container runtime no longer has this container".into(),
+            started: running.started_at().millis().unwrap_or(now),
+            finished: now,
+        },
+        None => {
+            let ended = status.state().terminated().present();
+            reported_exit(ended.or(status.last_state().terminated().present())?, now)?
+        }
     };
     let id = status.container_id();
     Some(ContainerRun {
         id: id.split_once("://").map_or(id, |(_, id)| id).into(),
-        sandbox: String::new(),
+        sandbox: NO_SANDBOX.into(),
         attempt: status.restart_count().and_then(|count| count.try_into().ok()).unwrap_or(0),
         level: 0,
         round: 0,
@@ -141,6 +163,18 @@ fn ended_run(status: ContainerStatus<'_>) -> Option<ContainerRun> {
         resources: status.resources().json().clone(),
         user: status.user().json().clone(),
         state: ContainerState::Exited(exit),
+    })
+}
+
+fn reported_exit(ended: ContainerStateTerminated<'_>, now: Millis) -> Option<Exit> {
+    let finished = ended.finished_at().millis().unwrap_or(now);
+    Some(Exit {
+        code: ended.exit_code()?.try_into().ok()?,
+        signal: ended.signal().and_then(|signal| signal.try_into().ok()).unwrap_or(0),
+        reason: ended.reason().into(),
+        message: ended.message().into(),
+        started: ended.started_at().millis().unwrap_or(finished),
+        finished,
     })
 }
 

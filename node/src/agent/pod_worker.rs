@@ -65,7 +65,7 @@ pub(super) fn finish_listing(
     let host_ips = (!context.runtime.pod_network).then(|| context.machine.ips());
     observe::apply_listing(&mut state.observed, &views, host_ips.as_deref());
     if let (false, Ok(pod)) = (state.removed, &state.pod) {
-        observe::restore_lost_exits(&mut state.observed, pod.status());
+        observe::restore_lost_runs(&mut state.observed, pod.status(), rt::wall());
     }
     discard_foreign_sandbox(state, context);
     state.record_address(context.machine.families.primary());

@@ -5,7 +5,7 @@ use crate::world::trace::Node;
 use serde_json::{Value, json};
 
 const N1: Node = Node(AGENTS + 1);
-const MARKS: &[&str] = &["lost-container-exit-restored"];
+const MARKS: &[&str] = &["lost-container-run-restored"];
 
 impl TestCluster {
     /// Creates the pod `task` on `n1`, and returns its status once `once` has succeeded.
@@ -59,6 +59,9 @@ fn a_container_that_has_succeeded_does_not_run_again_and_its_pod_is_still_report
         let after = cluster.task_status();
         assert_eq!(after["containerStatuses"][0], before["containerStatuses"][0]);
         assert_eq!(after["initContainerStatuses"][0]["restartCount"], 1);
+        let server = &after["containerStatuses"][1];
+        assert_eq!(server["restartCount"], 1);
+        assert_eq!(server["lastState"]["terminated"]["reason"], "ContainerStatusUnknown");
         assert_ne!(after["hostIP"], before["hostIP"], "the new machine has reported the pod");
     });
 }
@@ -79,5 +82,49 @@ fn a_pod_that_only_waited_for_its_sidecar_succeeds() {
 
         assert_eq!(cluster.task_status()["phase"], "Succeeded");
         assert_eq!(cluster.container_names(), [""; 0]);
+    });
+}
+
+#[test]
+fn a_running_container_that_must_not_restart_fails_its_pod() {
+    simulate_reaching(MARKS, |mut cluster| async move {
+        let containers = [succeeding("once"), json!({"name": "work", "image": "task"})];
+        cluster.run_task(json!({"restartPolicy": "Never", "containers": containers})).await;
+        cluster.reinstall_machine().await;
+
+        let status = cluster.task_status();
+        assert_eq!(status["phase"], "Failed");
+        assert_eq!(status["containerStatuses"][1]["state"]["terminated"]["exitCode"], 137);
+        assert_eq!(cluster.container_names(), [""; 0]);
+    });
+}
+
+#[test]
+fn an_ephemeral_container_does_not_run_again() {
+    simulate_reaching(MARKS, |mut cluster| async move {
+        let containers = [succeeding("once"), json!({"name": "server", "image": "task"})];
+        cluster.run_task(json!({"restartPolicy": "OnFailure", "containers": containers})).await;
+        let debug = json!({"spec": {"ephemeralContainers": [succeeding("debug")]}});
+        cluster.send("PATCH", "pods/task/ephemeralcontainers", debug).await;
+        sleep(5).await;
+        assert_eq!(cluster.container_names(), ["debug", "once", "server"]);
+        cluster.reinstall_machine().await;
+
+        assert_eq!(cluster.container_names(), ["server"]);
+    });
+}
+
+#[test]
+fn a_crashing_container_keeps_its_restart_count() {
+    simulate_reaching(MARKS, |mut cluster| async move {
+        let crashing = json!({"name": "loop", "image": "task", "command": ["exit", "1", "100"]});
+        let containers = [succeeding("once"), crashing];
+        cluster.run_task(json!({"restartPolicy": "OnFailure", "containers": containers})).await;
+        sleep(300).await;
+        let count = |status: Value| status["containerStatuses"][1]["restartCount"].as_u64();
+        let before = count(cluster.task_status());
+        cluster.reinstall_machine().await;
+
+        assert!(count(cluster.task_status()) > before);
     });
 }
