@@ -89,7 +89,7 @@ fn members_that_have_lost_each_other_recover_with_join() {
 }
 
 /// Without the copy of m1, each write needs m3, and succeeds only when that link stays up for long
-/// enough. So writes are slow but never stuck, and m2 and m3 could serve well without m1.
+/// enough. So writes are slow but never stuck, and m2 and m3 could serve without m1.
 #[test]
 fn a_leader_with_a_stalled_disk_steps_down_although_some_writes_succeed() {
     let text = "members 3\nnodes 1\nfor 2s\nsessions simulated\nclients none\n\
