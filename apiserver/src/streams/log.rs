@@ -88,7 +88,7 @@ pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
     let protocol = handshake.as_ref().map(|handshake| handshake.choose(&PROTOCOLS)).transpose()?;
     let stream = open(request, &object, &value, what)
         .await
-        .map_err(|error| with_waiting_reason(error, &value, &container))?;
+        .map_err(|error| with_container_state(error, &value, &container))?;
     let state = request.state.clone();
     let chunks = futures::stream::try_unfold(stream, move |mut stream| {
         let state = state.clone();
@@ -114,22 +114,32 @@ pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
     Ok(handshake.accept(protocol, websocket::relay_only(messages.boxed())))
 }
 
-/// Puts the waiting reason from the pod's status into the node's "is waiting to start" error, in
-/// the kubelet's wording.
-fn with_waiting_reason(mut error: Status, pod: &Value, container: &str) -> Status {
+/// Corrects the node's "is waiting to start" error from the pod's status. The node says that of
+/// every container that its runtime does not have, and only the status shows whether the container
+/// has yet to start, and why, or has ended and was removed or lost.
+fn with_container_state(mut error: Status, pod: &Value, container: &str) -> Status {
     const WAITS: &str = " is waiting to start: ";
+    let Some(at) = error.message.find(WAITS) else { return error };
     let lists = ["initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"];
     let mut statuses = lists.iter().filter_map(|list| pod["status"][list].as_array()).flatten();
     let status = statuses.find(|status| status["name"] == container);
-    let reason = status.and_then(|status| status["state"]["waiting"]["reason"].as_str());
-    if let (Some(at), Some(reason)) = (error.message.find(WAITS), reason) {
-        error.message.truncate(at + WAITS.len());
-        error.message.push_str(match reason {
-            "ErrImagePull" => "image can't be pulled",
-            "ImagePullBackOff" => "trying and failing to pull image",
-            other => other,
-        });
-    }
+    let state = status.map_or(&Value::Null, |status| &status["state"]);
+    let phase = pod["status"]["phase"].as_str().unwrap_or_default();
+
+    let ending = match state["waiting"]["reason"].as_str() {
+        // These are the kubelet's words, which some clients look for.
+        Some("ErrImagePull") => format!("{WAITS}image can't be pulled"),
+        Some("ImagePullBackOff") => format!("{WAITS}trying and failing to pull image"),
+        Some(reason) => format!("{WAITS}{reason}"),
+        None if state["terminated"].is_object() => {
+            " is terminated, and its node has no log of it".to_owned()
+        }
+        None if matches!(phase, "Succeeded" | "Failed") => {
+            " is not available, because the pod has ended".to_owned()
+        }
+        None => return error,
+    };
+    error.message.replace_range(at.., &ending);
     error
 }
 
@@ -142,7 +152,7 @@ mod tests {
     fn the_log_of_a_waiting_container_reports_the_reason() {
         let message = |reason: &str, error: &str| {
             let status = json!([{"name": "c", "state": {"waiting": {"reason": reason}}}]);
-            with_waiting_reason(
+            with_container_state(
                 Status::bad_request(error),
                 &json!({"status": {"containerStatuses": status}}),
                 "c",
@@ -160,5 +170,26 @@ mod tests {
             expected("CreateContainerConfigError")
         );
         assert_eq!(message("ErrImagePull", "another error"), "another error");
+    }
+
+    #[test]
+    fn a_container_that_will_never_start_is_not_said_to_wait() {
+        let message = |status: Value| {
+            let node = "container \"c\" in pod \"p\" is waiting to start: ContainerCreating";
+            let pod = json!({"status": status});
+            with_container_state(Status::bad_request(node), &pod, "c").message.clone()
+        };
+        let lost = json!([{"name": "c", "state": {"terminated": {"exitCode": 137}}}]);
+        for phase in ["Running", "Failed"] {
+            assert_eq!(
+                message(json!({"phase": phase, "containerStatuses": lost})),
+                "container \"c\" in pod \"p\" is terminated, and its node has no log of it"
+            );
+        }
+        // The node has rejected this pod, so its containers have no status.
+        assert_eq!(
+            message(json!({"phase": "Failed"})),
+            "container \"c\" in pod \"p\" is not available, because the pod has ended"
+        );
     }
 }
