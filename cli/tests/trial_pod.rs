@@ -71,6 +71,8 @@ fn a_node_is_not_ready_while_no_pod_can_start() {
     std::fs::write(&broken, "").expect("writes");
     assert_eq!(cluster.kill(&["node"]), 1);
     await_ready_condition(&cluster, "False no pod can start: ");
+    let log = std::fs::read_to_string(cluster.home().join("n1.log")).expect("reads");
+    assert!(log.contains("node n1 runs no pods until this is solved: "), "{log}");
     std::fs::remove_file(&broken).expect("removes");
     await_ready_condition(&cluster, "True");
 

@@ -282,6 +282,12 @@ impl Agent {
         &self.interfaces.node
     }
 
+    /// Returns why no pod can start at the moment, if that is so. The node is then not Ready.
+    #[must_use]
+    pub fn start_problem(&self) -> Option<String> {
+        self.interfaces.runtime.start_problem()
+    }
+
     /// Runs the agent until the future is dropped. Pods keep running after that. The future ends by
     /// itself only when it has stopped the pods for a shutdown of the machine.
     pub fn run(mut self) -> BoxFuture<'static, ()> {

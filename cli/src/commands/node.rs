@@ -121,11 +121,15 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         Failure::new(error, next)
     })?;
     let agent = &opened.agent;
-    let event = json!({"event": "ready", "node": agent.name(), "runtime": agent.runtime});
+    let name = agent.name();
+    let runtime = &agent.runtime;
+    let problem = agent.start_problem();
+    let event = json!({"event": "ready", "node": name, "runtime": runtime, "problem": problem});
     match output {
-        Output::Text => {
-            println!("node {} runs pods with the runtime {}", agent.name(), agent.runtime)
-        }
+        Output::Text => match problem {
+            None => println!("node {name} runs pods with the runtime {runtime}"),
+            Some(problem) => println!("node {name} runs no pods until this is solved: {problem}"),
+        },
         Output::Json => println!("{event}"),
         Output::Yaml => println!("--- {event}"),
     }

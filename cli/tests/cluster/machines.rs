@@ -96,7 +96,7 @@ impl Machines {
 
     /// Waits until a member or an agent reports that it serves.
     pub(crate) fn await_serving(&mut self, name: &str) {
-        self.await_output(name, &["serves the API", "runs pods"]);
+        self.await_output(name, &["serves the API", "runs pods", "runs no pods"]);
     }
 
     /// Waits until the process prints one of the phrases, and returns its output.
