@@ -30,6 +30,7 @@ Commands. The first three need Linux, systemd and root, and pass their flags to 
   node          Also start a node: --join IP:6543
   uninstall     Stop the services and their pods, and remove the program. The data stays
 
+A service keeps its earlier flags, except those that you give again.
 A join needs the output of \`rutter token\`: pass --token TOKEN, --token-file FILE or RUTTER_TOKEN.
 END
 }
@@ -158,13 +159,19 @@ download() {
     fail "cannot unpack $archive ($(tail -n 1 "$work/error")): set TMPDIR to a disk with space"
 }
 
+# A run that is killed leaves its copy of the program. That of a run in progress must stay.
+remove_abandoned_copies() {
+  for copy in "$prefix"/bin/.rutter.new.*; do
+    kill -0 "${copy##*.}" 2>/dev/null || rm -f "$copy"
+  done
+}
+
 # A rename replaces the program, so it is always whole, and running processes keep their file.
 install_program() {
   if ! cmp -s "$work/$name/rutter" "$program"; then
     { mkdir -p "$prefix/bin" 2>/dev/null && [ -w "$prefix/bin" ]; } ||
       fail "cannot write to $prefix/bin: use sudo, or choose another --prefix"
-    # An earlier run may have been killed here.
-    rm -f "$prefix"/bin/.rutter.new.*
+    remove_abandoned_copies
     { cp "$work/$name/rutter" "$staged" && chmod 755 "$staged"; } 2>"$work/error" ||
       fail "nothing was changed: free some space in $prefix/bin ($(tail -n 1 "$work/error"))"
     "$staged" --version >"$work/error" 2>&1 ||
@@ -191,7 +198,8 @@ install_units() {
   systemctl daemon-reload
 }
 
-# restart UNIT: fails unless the service becomes ready. `reason` then has its last words.
+# restart UNIT: fails unless the service becomes ready. `reason` then has its last words. If a node
+# has started but cannot run pods, `pod_problem` says why.
 restart() {
   began=$(date +%s.%6N)
   output() { journalctl --quiet --output cat --since "@$began" "$@"; }
@@ -202,7 +210,11 @@ restart() {
     case $1 in rutter | rutter-backup) return 0 ;; esac
     deadline=$(($(date +%s) + start_seconds_max))
     while is_running "$1"; do
-      if output --unit "$1" | grep -qE 'serves the API|runs pods|"event":"ready"'; then return 0; fi
+      if line=$(output --unit "$1" | grep -E 'serves the API|runs (no )?pods|"event":"ready"'); then
+        pod_problem=$(printf '%s\n' "$line" |
+          sed -nE 's/.*until this is solved: //p; s/.*"problem":"(([^"\\]|\\.)*)".*/\1/p')
+        return 0
+      fi
       [ "$(date +%s)" -lt $deadline ] || return 1
       sleep 1
     done
@@ -246,10 +258,24 @@ abandon_start() {
   if systemctl --quiet is-enabled "$unit"; then systemctl --no-block start "$unit"; fi
 }
 
+# Prints each saved flag with its values, unless a new flag has the same name.
+kept_flags() (
+  set -f
+  is_kept=yes
+  # shellcheck disable=SC2013 # Each word is an argument of the service.
+  for word in $(sed -nE "s/^FLAGS=([\"']?)(.*)\1\$/\2/p" "$variables" | tail -n 1); do
+    case $word in -*)
+      case "$flags " in *" ${word%%=*}"[\ =]*) is_kept='' ;; *) is_kept=yes ;; esac
+      ;;
+    esac
+    if [ -n "$is_kept" ]; then printf ' %s' "$word"; fi
+  done
+)
+
 start_service() {
   variables=$settings/$role.env first_start=/run/systemd/system/$unit.service.d/first-start
-  # Without new flags, the saved ones stay.
-  if [ -z "$flags" ] && [ -e "$variables" ]; then flags=$(sed -n 's/^FLAGS=//p' "$variables"); fi
+  # A member that lost its saved addresses to one new flag would listen only on 127.0.0.1.
+  if [ -e "$variables" ]; then flags=$(kept_flags)$flags; fi
   first_flags="${flags# } $founds"
 
   is_starting=yes
@@ -264,7 +290,7 @@ start_service() {
     >"$first_start.conf"
   systemctl daemon-reload
 
-  echo "starting $unit"
+  echo "starting $unit${flags:+ with$flags}"
   restart "$unit" ||
     fail "$unit did not start (${reason:-no reason}): see \`journalctl -u $unit\`, and try again"
   { grep -sv '^FLAGS=' "$variables" || true; } >"$variables.new"
@@ -297,6 +323,7 @@ uninstall() {
     rm -f "$prefix"/lib/systemd/system/rutter*.service "$prefix/lib/sysusers.d/rutter.conf"
     systemctl daemon-reload
   fi
+  remove_abandoned_copies
   rm -rf "$program" "$prefix/bin/kubectl-rutter" "$prefix/share/doc/rutter"
   echo "removed $program; any data in /var/lib/rutter* and $settings was kept"
 }
@@ -314,7 +341,7 @@ fi
 choose_file
 
 work=$(mktemp -d) || fail "cannot create a temporary folder: set TMPDIR"
-is_starting=''
+is_starting='' pod_problem=''
 trap clean_up EXIT
 trap 'exit 1' HUP INT TERM
 download
@@ -333,4 +360,10 @@ if ! first=$(PATH=$search_path command -v rutter); then
 elif ! cmp -s "$first" "$program"; then
   echo "Your shell finds $first first: remove it, or put $prefix/bin earlier on your PATH."
 fi
+case $pod_problem in
+'') ;;
+# That is no failure, because the plug-in usually comes with a DaemonSet.
+NetworkPluginNotReady*) echo "The node is NotReady until you install its CNI plug-in." ;;
+*) fail "the node is NotReady, and tries again by itself: correct this error ($pod_problem)" ;;
+esac
 }

@@ -23,12 +23,15 @@ KUBERNETES = "v1.36.0"
 # setup-envtest unpacks only regular files, so scripts take the place of links.
 ENVTEST_PROGRAM = '#!/bin/sh\nexec "$(dirname "$0")/rutter" envtest-program {name} "$@"\n'
 ENVTEST_KUBECTL = """#!/bin/sh
-# Runs the kubectl on PATH. The variable shows if that is this script again.
-if [ -n "$RUTTER_FINDS_KUBECTL" ] || ! command -v kubectl >/dev/null; then
-  echo "Rutter brings no kubectl: install one, and put it first on your PATH" >&2
-  exit 127
-fi
-RUTTER_FINDS_KUBECTL=1 exec kubectl "$@"
+# Runs the first kubectl on PATH that is not a copy of this script.
+IFS=:
+for folder in $PATH; do
+  if [ -x "$folder/kubectl" ] && ! cmp -s "$folder/kubectl" "$0"; then
+    exec "$folder/kubectl" "$@"
+  fi
+done
+echo "Rutter brings no kubectl: install one on your PATH" >&2
+exit 127
 """
 
 

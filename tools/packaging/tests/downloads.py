@@ -158,6 +158,11 @@ def installation():
             os.killpg(process.pid, signal.SIGKILL)
         run("rm -r /tmp/tmp.*")
         equal(installed_files(), before)
+    with step("a run removes the copy of a killed run, but not that of one in progress"):
+        copies = "other/bin/.rutter.new"
+        run(f"""mkdir -p other/bin; sleep 100 & touch {copies}.$! {copies}.99999
+            {install} --prefix other; [ "$(ls {copies}.*)" = {copies}.$! ]; kill $!; wait $! || :
+            {install} --prefix other uninstall; rmdir other/bin""")
     with step("wrong arguments are refused before the download"):
         refused(f"{install} nod", "not expected")
         refused(f"{install} --prefix", "needs a value")
@@ -231,7 +236,7 @@ def index():
             {folder}/kube-apiserver --secure-port={api} --cert-dir=. \\
               --client-ca-file=apiserver.crt &
             {get} http://127.0.0.1:{etcd}/health; {get} https://127.0.0.1:{api}/version
-            {folder}/kubectl version --client""")
+            PATH={folder}:$PATH kubectl version --client""")
         for text in ('"health":"true"', f"{release.KUBERNETES}+rutter-{version}", "Client Version"):
             assert text in output, output
 

@@ -21,7 +21,7 @@ def test_nodes_of_the_project(rutter_cluster):
     assert kubectl("get nodes,deployments -o name").split() == ["node/n1", "node/n2"]
 
 
-@pytest.mark.rutter("--nodes=3")
+@pytest.mark.rutter("--nodes", 3)
 def test_nodes_of_the_marker(rutter_cluster):
     assert len(kubectl(f"--kubeconfig {rutter_cluster.kubeconfig} get nodes -o name").split()) == 3
 

@@ -44,7 +44,7 @@ class Cluster:
     def __init__(self, *flags):
         self._errors = tempfile.TemporaryFile("w+")
         self._process = subprocess.Popen(
-            [program(), "test", "run", *flags, "--", "/bin/sh", "-c", _WAIT_FOR_RESULT],
+            [program(), "test", "run", *map(str, flags), "--", "/bin/sh", "-c", _WAIT_FOR_RESULT],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=self._errors,
