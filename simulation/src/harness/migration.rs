@@ -92,24 +92,37 @@ impl Harness {
 
     /// Restarts a member with `--join`, as its warning asks, if it knows the present address of no
     /// other member. This happens when the last member that had stayed is lost before it has passed
-    /// on the new addresses. If that member only moves, it gets `--join` itself and finds the rest.
+    /// on the new addresses. If that member only moves, it gets `--join` itself and finds the rest,
+    /// unless one of them is cut off meanwhile.
     pub(super) fn redirect_lost_members(&self) {
-        let is_replaced = matches!(self.lock().lost, Some((_, true)));
-        if !is_replaced || self.has_any_member_stayed() {
+        if self.has_any_member_stayed() {
             return;
         }
+        let is_replaced = matches!(self.lock().lost, Some((_, true)));
         let links = self.links();
         for node in self.members() {
             let Some(member) = self.member(node) else { continue };
             let own_id = self.member_id(node);
             let mut others = member.members().into_iter().filter(|other| other.info.id != own_id);
             let knows_another = others.any(|other| links.contains(&other.info.link));
-            if !knows_another && !self.lock().migrations.redirected.contains(&node) {
+            let is_lost = !knows_another && (is_replaced || self.was_missed(node));
+            if is_lost && !self.lock().migrations.redirected.contains(&node) {
                 self.kill(node, false);
                 *self.lock().outcomes.entry(MEMBERS_REDIRECTED).or_insert(0) += 1;
                 self.start(node);
             }
         }
+    }
+
+    /// Returns whether the other members have recorded their new addresses, and so have ended their
+    /// search, without this one. If no other fault has hindered them, they must have found it.
+    fn was_missed(&self, member: Node) -> bool {
+        let may_be_cut_off =
+            self.scenario.plan.iter().any(|step| !step.fault.name.starts_with("migrate-"));
+        let recorded = self.leader().map(|leader| leader.members()).unwrap_or_default();
+        let is_recorded = |node: Node| recorded.iter().any(|entry| entry.info == self.info(node));
+        let outdated = self.members().into_iter().filter(|node| !is_recorded(*node));
+        may_be_cut_off && outdated.eq([member])
     }
 
     /// Returns the changes of the machine's address from now on, for an agent that starts.

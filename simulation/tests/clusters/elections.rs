@@ -88,6 +88,17 @@ fn members_that_have_lost_each_other_recover_with_join() {
     super::sweep(&simulation::Options { seeds: 3, settings, ..Default::default() });
 }
 
+/// All members move while m1 is cut off. The other two find each other, and then search no longer.
+#[test]
+fn a_member_that_has_missed_all_moves_recovers_with_join() {
+    let text = "members 3\nnodes 0\nfor 30s\nsessions simulated\nclients none\n\
+        at 1s for 28s isolate m1\nat 2s for 400ms migrate-one m3\n\
+        at 3s for 600ms migrate-one m1\nat 8s for 1s migrate-one m2\n\
+        expect at least 1 members given --join\n";
+    let settings = simulation::ScenarioFile::read(text).expect("the scenario is valid");
+    super::sweep(&simulation::Options { seeds: 3, settings, ..Default::default() });
+}
+
 /// Without the copy of m1, each write needs m3, and succeeds only when that link stays up for long
 /// enough. So writes are slow but never stuck, and m2 and m3 could serve without m1.
 #[test]
