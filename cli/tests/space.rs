@@ -70,11 +70,14 @@ fn a_member_on_a_full_disk_serves_reads_and_deletions_and_then_all_writes_again(
 #[test]
 fn a_log_that_outgrows_its_disk_loses_its_oldest_history() {
     let Some((mut members, _used)) = alone_on_tmpfs(18_620, "64m", 42 << 20) else { return };
-    // Each round writes a megabyte, and the state stays small.
-    for _ in 0..22 {
+    // Each round writes a megabyte, and the state stays small. Each character has six random bits,
+    // so even the compressed history would need 24 MB, and the disk has 23 MB.
+    for _ in 0..32 {
+        let bytes = (0..125_000).flat_map(|_| rt::random().to_le_bytes());
+        let value: String = bytes.map(|byte| char::from(b'0' + byte % 64)).collect();
         let object = serde_json::json!({
             "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "large"},
-            "data": {"v": "x".repeat(1_000_000)},
+            "data": {"v": value},
         });
         eventually("the write is taken", || {
             kubectl(&members, "delete configmap large --ignore-not-found").expect("deletes");
