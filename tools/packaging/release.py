@@ -26,9 +26,10 @@ ENVTEST_KUBECTL = """#!/bin/sh
 # Runs the first kubectl on PATH that is not a copy of this script.
 IFS=:
 for folder in $PATH; do
-  if [ -x "$folder/kubectl" ] && ! cmp -s "$folder/kubectl" "$0"; then
-    exec "$folder/kubectl" "$@"
-  fi
+  [ -x "$folder/kubectl" ] || continue
+  # Only the code 1 means another file. After an error, this script might run itself for ever.
+  cmp -s "$folder/kubectl" "$0"
+  if [ $? = 1 ]; then exec "$folder/kubectl" "$@"; fi
 done
 echo "Rutter brings no kubectl: install one on your PATH" >&2
 exit 127
