@@ -13,7 +13,12 @@ checksums='@CHECKSUMS@'
 
 # How long a service may take to start, which includes its join.
 start_seconds_max=150
+# How long a node may take to reach a member. It waits five seconds for each that does not answer.
+connect_seconds_max=30
+# Five seconds after it has connected, a node asks whether its Node exists. This includes a margin.
+answer_seconds=8
 settings=/etc/rutter
+flags_line='^[[:space:]]*FLAGS[[:space:]]*='
 
 usage() {
   cat <<END
@@ -102,8 +107,41 @@ choose_file() {
 has_services() { [ -d /run/systemd/system ] && [ "$(id -u):$prefix" = 0:/usr/local ]; }
 is_running() { systemctl --quiet is-active "$1"; }
 
-# Refuses what cannot work, before anything is changed. Sets the role's unit, and the packages that
-# are missing for it.
+# Two runs at once would each take the other's start for their own, and could save wrong flags. The
+# kernel releases the lock when the script ends, also by kill -9.
+await_other_runs() {
+  exec 9>/run/rutter-install.lock
+  flock --nonblock 9 && return 0
+  echo "waiting for another run of this script"
+  flock 9
+}
+
+# Prints the saved flags. Fails if systemd could read them differently than this script, as it does
+# with a continued line or with inner quotes.
+saved_flags() {
+  [ -e "$variables" ] || return 0
+  value=$(sed -nE "s/[[:space:]]*\$//; s/${flags_line}[[:space:]]*//p" "$variables" | tail -n 1 |
+    sed -E "s/^([\"'])(.*)\1\$/\2/")
+  case $value in *[\"\'\\]*) return 1 ;; esac
+  printf '%s\n' "$value"
+}
+
+# kept_flags SAVED: prints each saved flag with its values, unless a new flag has the same name.
+kept_flags() (
+  set -f
+  is_kept=yes
+  for word in $1; do
+    # A negative number is a value.
+    case $word in -[!0-9]*)
+      case "$flags " in *" ${word%%=*}"[\ =]*) is_kept='' ;; *) is_kept=yes ;; esac
+      ;;
+    esac
+    if [ -n "$is_kept" ]; then printf ' %s' "$word"; fi
+  done
+)
+
+# Refuses what cannot work, before anything is changed. Sets the role's unit, the packages that are
+# missing for it, and the file of its saved flags, which it adds to the new ones.
 check_machine() {
   unit='' missing=''
   [ ! -d "$program" ] || fail "$program is a folder: remove it, or choose another --prefix"
@@ -125,6 +163,13 @@ check_machine() {
       fail "this machine already runs the service $rival: first use the command uninstall"
     fi
   done
+
+  # A member that lost its saved addresses to one new flag would listen only on 127.0.0.1.
+  variables=$settings/$role.env
+  saved=$(saved_flags) || fail "cannot add to FLAGS in $variables: put it on one line, without" \
+    "inner quotes or backslashes, or edit it and restart $unit yourself"
+  flags=$(kept_flags "$saved")$flags
+
   case $role:$flags in
   member:* | *--runtime[\ =]process* | *--runtime[\ =]cri*) ;;
   *)
@@ -193,16 +238,39 @@ install_units() {
   done
   cp "$work/$name/systemd/rutter.sysusers" "$prefix/lib/sysusers.d/rutter.conf"
   sh "$work/$name/systemd/postinst" prepare >/dev/null
-  # An earlier run may have been killed.
+  # An earlier run may have been killed, and its service then runs with flags that are not saved.
+  for folder in /run/systemd/system/rutter*.service.d; do
+    if [ -e "$folder/first-start.conf" ]; then abandon_start "$(basename "$folder" .service.d)"; fi
+  done
   forget_first_start
   systemctl daemon-reload
+}
+
+# Prints the journal since the last restart began.
+output() { journalctl --quiet --output cat --since "@$began" "$@"; }
+
+# An agent also starts without its cluster, to keep its pods running. So only its log tells whether
+# a member has accepted it. If none has, `cluster_problem` says why.
+check_node_is_accepted() {
+  deadline=$(($(date +%s) + connect_seconds_max))
+  until output --unit rutter-node | grep -q 'connected to a member'; do
+    if [ "$(date +%s)" -ge $deadline ]; then
+      line=$(output --unit rutter-node | grep -E 'error"?[=:]' | tail -n 1)
+      cluster_problem="its log shows no connection to a member (${line:-and no error})"
+      return 0
+    fi
+    sleep 1
+  done
+  sleep $answer_seconds
+  case $(output --unit rutter-node | grep -E 'Node object was deleted|joined again' | tail -n 1) in
+  *deleted*) cluster_problem="its Node was deleted, so it needs a new --token" ;;
+  esac
 }
 
 # restart UNIT: fails unless the service becomes ready. `reason` then has its last words. If a node
 # has started but cannot run pods, `pod_problem` says why.
 restart() {
   began=$(date +%s.%6N)
-  output() { journalctl --quiet --output cat --since "@$began" "$@"; }
   reason="it was not ready after $start_seconds_max seconds"
   systemctl reset-failed "$1" 2>/dev/null || true
   if systemctl restart "$1" 2>/dev/null; then
@@ -213,6 +281,7 @@ restart() {
       if line=$(output --unit "$1" | grep -E 'serves the API|runs (no )?pods|"event":"ready"'); then
         pod_problem=$(printf '%s\n' "$line" |
           sed -nE 's/.*until this is solved: //p; s/.*"problem":"(([^"\\]|\\.)*)".*/\1/p')
+        if [ "$1" = rutter-node ]; then check_node_is_accepted; fi
         return 0
       fi
       [ "$(date +%s)" -lt $deadline ] || return 1
@@ -222,6 +291,12 @@ restart() {
   journalctl --sync
   reason=$(output --identifier rutter | grep -E '^rutter: |"error"' | tail -n 1)
   return 1
+}
+
+# A node that cannot run containers falls back to plain processes, and only its log says so.
+warn_of_plain_processes() {
+  journalctl --sync
+  output --unit "$1" | grep -o 'Pods are plain processes.*same port\.' | head -n 1
 }
 
 # Restarts a service that runs another program, or that has failed, perhaps in an earlier upgrade.
@@ -234,6 +309,7 @@ upgrade_service() {
   echo "restarting $1"
   restart "$1" || fail "$1 did not start (${reason:-no reason}): see \`journalctl -u $1\`, and" \
     "correct the cause or install the previous version again"
+  warn_of_plain_processes "$1"
 }
 
 install_dependencies() {
@@ -250,32 +326,16 @@ forget_first_start() {
   rm -f /run/systemd/system/rutter*.service.d/first-start.* $settings/*.first-token
 }
 
-# Takes a start back that has failed or was interrupted.
+# abandon_start UNIT: takes a start back that has failed or was interrupted.
 abandon_start() {
   forget_first_start
   systemctl daemon-reload
-  systemctl stop "$unit"
-  if systemctl --quiet is-enabled "$unit"; then systemctl --no-block start "$unit"; fi
+  systemctl stop "$1"
+  if systemctl --quiet is-enabled "$1"; then systemctl --no-block start "$1"; fi
 }
 
-# Prints each saved flag with its values, unless a new flag has the same name.
-kept_flags() (
-  set -f
-  is_kept=yes
-  # shellcheck disable=SC2013 # Each word is an argument of the service.
-  for word in $(sed -nE "s/^FLAGS=([\"']?)(.*)\1\$/\2/p" "$variables" | tail -n 1); do
-    case $word in -*)
-      case "$flags " in *" ${word%%=*}"[\ =]*) is_kept='' ;; *) is_kept=yes ;; esac
-      ;;
-    esac
-    if [ -n "$is_kept" ]; then printf ' %s' "$word"; fi
-  done
-)
-
 start_service() {
-  variables=$settings/$role.env first_start=/run/systemd/system/$unit.service.d/first-start
-  # A member that lost its saved addresses to one new flag would listen only on 127.0.0.1.
-  if [ -e "$variables" ]; then flags=$(kept_flags)$flags; fi
+  first_start=/run/systemd/system/$unit.service.d/first-start
   first_flags="${flags# } $founds"
 
   is_starting=yes
@@ -293,7 +353,7 @@ start_service() {
   echo "starting $unit${flags:+ with$flags}"
   restart "$unit" ||
     fail "$unit did not start (${reason:-no reason}): see \`journalctl -u $unit\`, and try again"
-  { grep -sv '^FLAGS=' "$variables" || true; } >"$variables.new"
+  { grep -svE "$flags_line" "$variables" || true; } >"$variables.new"
   echo "FLAGS=${flags# }" >>"$variables.new"
   mv "$variables.new" "$variables"
   forget_first_start
@@ -302,12 +362,13 @@ start_service() {
   is_starting=''
 
   echo "$unit is running, and starts with the machine"
+  warn_of_plain_processes "$unit"
   [ "$role" = node ] || echo "Next steps: sudo rutter status; rutter help kubeconfig"
 }
 
 clean_up() {
   rm -rf "$work" "$staged"
-  if [ -n "$is_starting" ]; then abandon_start; fi
+  if [ -n "$is_starting" ]; then abandon_start "$unit"; fi
 }
 
 uninstall() {
@@ -333,6 +394,7 @@ umask 022
 parse "$@"
 program=$prefix/bin/rutter staged=$prefix/bin/.rutter.new.$$
 search_path=$PATH PATH=$PATH:/usr/sbin:/sbin
+if has_services; then await_other_runs; fi
 check_machine
 if [ "$role" = uninstall ]; then
   uninstall
@@ -341,7 +403,7 @@ fi
 choose_file
 
 work=$(mktemp -d) || fail "cannot create a temporary folder: set TMPDIR"
-is_starting='' pod_problem=''
+is_starting='' pod_problem='' cluster_problem=''
 trap clean_up EXIT
 trap 'exit 1' HUP INT TERM
 download
@@ -360,10 +422,11 @@ if ! first=$(PATH=$search_path command -v rutter); then
 elif ! cmp -s "$first" "$program"; then
   echo "Your shell finds $first first: remove it, or put $prefix/bin earlier on your PATH."
 fi
+[ -z "$cluster_problem" ] || fail "the node runs, but is not in its cluster: $cluster_problem"
 case $pod_problem in
 '') ;;
 # That is no failure, because the plug-in usually comes with a DaemonSet.
-NetworkPluginNotReady*) echo "The node is NotReady until you install its CNI plug-in." ;;
+*'has no CNI configuration'*) echo "The node is NotReady until you install its CNI plug-in." ;;
 *) fail "the node is NotReady, and tries again by itself: correct this error ($pod_problem)" ;;
 esac
 }
