@@ -233,10 +233,11 @@ impl PodManager {
             self.note_driver_tokens(uid, context);
         }
 
-        // A sandbox waits while an earlier pod with the same name or claim may still run.
-        let is_sandbox = |action: &Action| matches!(action, Action::RunSandbox { .. });
-        if plan.actions.iter().any(is_sandbox) && self.hold_back(uid, orphans, context) {
-            plan.actions.retain(|action| !is_sandbox(action));
+        // Nothing begins to run while an earlier pod with the same name or claim may still run.
+        let begins_to_run =
+            |action: &Action| matches!(action, Action::RunSandbox { .. } | Action::Start { .. });
+        if plan.actions.iter().any(begins_to_run) && self.hold_back(uid, orphans, context) {
+            plan.actions.retain(|action| !begins_to_run(action));
         }
 
         // The volumes wait for their tokens and attachments. Preparing them shows which tokens

@@ -6,14 +6,15 @@
 //! for static pods of one name.
 //!
 //! A waiting pod gets no sandbox. The state file restores only pods that have one, so the order
-//! also holds if the agent restarts while no member answers.
+//! also holds if the agent restarts while no member answers. But an outdated state file can start
+//! the earlier pod again when the later one has its sandbox, so containers wait too.
 use super::claims;
 use super::object_cache::ObjectCache;
 use super::orphans::Orphans;
 use super::pod_state::PodState;
 use model::injected_bugs::{Bug, injected};
 
-/// The reason why a pod gets no sandbox yet.
+/// The reason why a pod gets no sandbox and starts no container yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Wait {
     /// The agent does not know yet which of the machine's pods have lost their objects.

@@ -91,6 +91,45 @@ fn a_lost_pod_that_a_restarted_agent_does_not_know_stops_first() {
     });
 }
 
+/// The newer pod has a sandbox already, so only its container's restart can be held back.
+#[test]
+fn a_pod_that_an_outdated_state_file_has_started_again_stops_before_its_successor_restarts() {
+    simulate(|mut cluster| async move {
+        let pod = |command: &[&str]| {
+            let container = json!({"name": "c", "image": "db", "command": command});
+            let spec = json!({"nodeName": "n1", "containers": [container]});
+            json!({"metadata": {"name": "db"}, "spec": spec})
+        };
+        let harness = cluster.harness.clone();
+        let file = harness.state_file(N1).expect("n1 is a node");
+        cluster.send("POST", "pods", pod(&["ignore-sigterm"])).await;
+        sleep(10).await;
+        let outdated = file.lock().content.clone();
+
+        // Only a pod that still has its sandbox is restored. So its removal fails until the pause
+        // before the next attempt is long enough for the successor's start.
+        harness.break_network_plugin(N1, true);
+        cluster.send("DELETE", "pods/db?gracePeriodSeconds=0", Value::Null).await;
+        sleep(20).await;
+        harness.break_network_plugin(N1, false);
+        cluster.send("POST", "pods", pod(&["exit", "1", "3000"])).await;
+        sleep(1).await;
+
+        harness.down(N1, false);
+        harness.members().into_iter().for_each(|member| harness.down(member, false));
+        file.lock().content = outdated;
+        harness.up(N1);
+        sleep(40).await;
+        harness.members().into_iter().for_each(|member| harness.up(member));
+        sleep(60).await;
+
+        let runs = cluster.machine.lives();
+        let [first, _, returned, restarted, ..] = &runs[..] else { panic!("{runs:?}") };
+        assert!(returned.uid == first.uid && restarted.uid != first.uid, "{runs:?}");
+        assert!(returned.to.is_some_and(|end| end <= restarted.from), "{runs:?}");
+    });
+}
+
 #[test]
 fn a_pod_whose_deletion_was_lost_has_converged_only_when_its_container_has_restarted() {
     simulate(|mut cluster| async move {
