@@ -154,8 +154,8 @@ pub(crate) const NEVER_DRAWN: [&str; 22] = [
     node_deletions::WORKLOAD.name,
 ];
 
-/// The workloads that a search does not add to a cluster with nodes. `log` has its own kind of
-/// cluster, `hostile` is too costly, and the others need a cluster that nothing else disturbs.
+/// The workloads that a search does not mix with others. `log` has its own kind of cluster,
+/// `hostile` is too costly, and the others need a cluster that nothing else disturbs.
 pub(crate) const NEVER_SEARCHED: [&str; 6] = [
     log::WORKLOAD.name,
     hostile::WORKLOAD.name,

@@ -5,7 +5,7 @@
 //! others, "Swarm testing"). Their fault phase is mostly short. That is cheap, and leaves a mistake
 //! less time to be covered up by a client's next change.
 use super::coverage::{LONG_FAULT_MILLIS, Reached};
-use crate::faults::{self, AGENTS, Fault, PlannedFault, Process, draw_fault};
+use crate::faults::{self, AGENTS, Fault, Plan, PlannedFault, Process, draw_fault};
 use crate::scenario::draw::{SERVICE_WORKLOADS, draw_rare_branches};
 use crate::scenario::size::Size;
 use crate::scenario::{ClientGroup, LOG_WORKLOAD, Scenario, SessionKind};
@@ -39,6 +39,17 @@ const INTERRUPTIONS: [&str; 12] = [
     "disk-stall",
 ];
 
+/// The workload whose entries take long to replicate.
+const LARGE_OBJECTS: &str = "large-objects";
+
+/// The workloads whose invariants judge each answer of the API, also a refusal or a timeout.
+const ANSWER_WORKLOADS: [&str; 3] = ["audited-writes", "second-opinions", "transactions"];
+
+/// The workloads that need a quiet cluster. Each has the one other workload that it needs, and the
+/// one kind of fault that it allows.
+const QUIET_WORKLOADS: [(&str, &str, &str); 2] =
+    [("late-pods", "cloud", "cloud-throttled"), ("node-deletions", "rollouts", "pause")];
+
 /// The source of a search's scenarios.
 pub(super) struct Generator {
     random: RandomStream,
@@ -62,7 +73,7 @@ impl Generator {
     /// Returns a small scenario that owes nothing to earlier runs. Each has one purpose, because
     /// settings that are drawn independently seldom suit each other.
     pub(super) fn small(&mut self) -> Scenario {
-        match self.random.below(26) {
+        match self.random.below(33) {
             0..=4 => self.for_the_log(),
             5..=8 => self.for_long_work(),
             9..=11 => self.for_races(),
@@ -70,6 +81,10 @@ impl Generator {
             17..=18 => self.for_a_lost_leader(),
             19 => self.for_a_long_outage(),
             20..=23 => self.for_a_late_interruption(),
+            24..=25 => self.for_a_late_fault_of_a_node(),
+            26..=28 => self.for_uncertain_answers(),
+            29 => self.for_a_distant_member(),
+            30 => self.for_a_quiet_cluster(),
             _ => self.for_permanent_faults(),
         }
     }
@@ -92,6 +107,9 @@ impl Generator {
         for _ in 0..self.random.between(1, 4) {
             let kind = self.kind_of_fault(&scenario);
             self.add_faults_of(kind, &mut scenario);
+            if self.random.chance(400) {
+                self.interrupt_a_return(&mut scenario);
+            }
         }
         scenario
     }
@@ -121,6 +139,78 @@ impl Generator {
         if self.random.chance(300) {
             self.add_fault(&mut scenario);
         }
+        scenario
+    }
+
+    /// Several workloads, and a part of a node that fails during their last actions. Only the
+    /// agent's own retries can then repair it.
+    fn for_a_late_fault_of_a_node(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[1], &[1], &[2, 4]);
+        let end = scenario.size.fault_phase_millis;
+        scenario.pause = end / 20;
+        self.add_workloads(&mut scenario, 4);
+        while scenario.plan.len() < 2 {
+            let kind = *self.random.pick(&faults::ALL);
+            let Some(step) = self.draw_fault(scenario.size, kind) else { continue };
+            if kind.workload().is_none() && step.targets == [Process::Agent(1)] {
+                let at = self.random.between(end / 2, end);
+                scenario.plan.push(PlannedFault { at, lasts: step.lasts.max(end - at), ..step });
+            }
+        }
+        self.maybe_keep_only_first(&mut scenario.plan);
+        scenario
+    }
+
+    /// Requests that are on their way when the leader is lost. Half of the time a second member is
+    /// lost too, so that no new leader tells the third what became of them.
+    fn for_uncertain_answers(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[3], &[1], &[2, 4]);
+        scenario.pause = *self.random.pick(&[20, 100]);
+        scenario.disk_micros = *self.random.pick(&[1_000, 20_000]);
+        let workload = (*self.random.pick(&ANSWER_WORKLOADS)).to_owned();
+        let count = self.random.between(3, CROWD_MAX) as u16;
+        scenario.client_groups.push(ClientGroup { workload, count });
+
+        let moment = self.random.between(500, scenario.size.fault_phase_millis * 3 / 4);
+        self.interrupt(&mut scenario, Process::Member(1), moment);
+        self.interrupt(&mut scenario, Process::Member(3), moment);
+        self.maybe_keep_only_first(&mut scenario.plan);
+        for step in &mut scenario.plan {
+            step.lasts = step.lasts.max(self.random.between(0, 2 * LONG_FAULT_MILLIS));
+        }
+        scenario
+    }
+
+    /// A member in another region that must catch up with large entries. Only QUIC limits how fast
+    /// they arrive.
+    fn for_a_distant_member(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[3], &[1], &[2]);
+        scenario.sessions = SessionKind::Quic;
+        scenario.rare_branches.clear();
+        scenario.disk_micros = 1_000;
+        scenario.pause = 100;
+        scenario.checkpoint_entries = *self.random.pick(&[100, 20_000]);
+        scenario.client_groups.push(ClientGroup { workload: LARGE_OBJECTS.into(), count: 1 });
+        let latency = self.random.between(20, 80);
+        let lines =
+            ["at 0s for 3s crash m2".into(), format!("at 0s for ever latency m2 {latency}")];
+        scenario.plan = lines.map(|line| PlannedFault::read(&line).expect("it is valid")).into();
+        scenario
+    }
+
+    /// One of the workloads that need a quiet cluster.
+    fn for_a_quiet_cluster(&mut self) -> Scenario {
+        let (workload, companion, fault) = *self.random.pick(&QUIET_WORKLOADS);
+        let kind = faults::find(fault).expect("the kind exists");
+        // A cloud answers in seconds.
+        let seconds = if kind.workload().is_some() { 30 } else { 4 };
+        let mut scenario = self.without_faults(&[1], &[1, 3], &[seconds]);
+        scenario.rare_branches.clear();
+        scenario.pause = 200;
+        let groups =
+            [companion, workload].map(|name| ClientGroup { workload: name.into(), count: 1 });
+        scenario.client_groups = groups.into();
+        self.add_faults_of(kind, &mut scenario);
         scenario
     }
 
@@ -170,11 +260,12 @@ impl Generator {
         if self.random.chance(500) {
             self.add_fault(&mut scenario);
         } else if scenario.size.members == 1 {
-            // The same faults hit again when the cluster has dealt with them.
-            let again =
-                |step: PlannedFault| PlannedFault { at: step.at + 2 * LONG_FAULT_MILLIS, ..step };
-            let repeated: Vec<PlannedFault> = scenario.plan.iter().cloned().map(again).collect();
-            scenario.plan.extend(repeated);
+            // The same kind hits again when the cluster has dealt with the first faults.
+            let first_count = scenario.plan.len();
+            self.add_faults_of(kind, &mut scenario);
+            for step in &mut scenario.plan[first_count..] {
+                step.at += 2 * LONG_FAULT_MILLIS;
+            }
         }
         scenario
     }
@@ -265,6 +356,14 @@ impl Generator {
     fn interrupt_first_leader(&mut self, scenario: &mut Scenario) {
         let moment = self.random.below(scenario.size.fault_phase_millis * 3 / 4);
         self.interrupt(scenario, Process::Member(1), moment);
+    }
+
+    /// Interrupts the target of a fault again just after that has ended, while it catches up.
+    fn interrupt_a_return(&mut self, scenario: &mut Scenario) {
+        let Some(step) = scenario.plan.get(self.position(scenario.plan.len())) else { return };
+        let Some(process) = step.targets.first().copied() else { return };
+        let moment = step.at + step.lasts + self.random.below(1_000);
+        self.interrupt(scenario, process, moment);
     }
 
     /// Adds a fault that hits `process` at `moment`.
@@ -419,6 +518,13 @@ impl Generator {
         }
     }
 
+    /// In half of the cases, drops all faults but the first.
+    fn maybe_keep_only_first(&mut self, plan: &mut Plan) {
+        if self.random.chance(500) {
+            plan.truncate(1);
+        }
+    }
+
     fn remove_one<T>(&mut self, items: &mut Vec<T>) {
         if items.len() > 1 {
             items.remove(self.position(items.len()));
@@ -454,17 +560,29 @@ pub(super) fn is_reasonable(scenario: &Scenario) -> bool {
     let mut needed_workloads = scenario.plan.iter().filter_map(|step| step.fault.workload());
     is_small
         && !may_lose_events
+        && is_quiet_enough(scenario)
         && (!is_long || idles_cheaply)
         && needed_workloads.all(|workload| scenario.has_workload(workload))
         && (!has_permanent_faults(scenario) || can_serve(scenario))
+}
+
+/// Whether each workload that needs a quiet cluster has one.
+fn is_quiet_enough(scenario: &Scenario) -> bool {
+    let mut present = QUIET_WORKLOADS.iter().filter(|(name, ..)| scenario.has_workload(name));
+    present.all(|(_, companion, fault)| {
+        scenario.client_groups.len() == 2
+            && scenario.has_workload(companion)
+            && scenario.plan.iter().all(|step| step.fault.name == *fault)
+    })
 }
 
 /// Whether the invariant `service` can judge this scenario, which has permanent faults. It allows
 /// no failed request, so nothing else may disturb the healthy processes for long.
 fn can_serve(scenario: &Scenario) -> bool {
     let mut workloads = scenario.client_groups.iter().map(|group| &*group.workload);
-    workloads.all(|name| name == LOG_WORKLOAD || SERVICE_WORKLOADS.contains(&name))
-        && scenario.plan.iter().all(faults::permanent::allows)
+    workloads.all(|name| {
+        [LOG_WORKLOAD, LARGE_OBJECTS].contains(&name) || SERVICE_WORKLOADS.contains(&name)
+    }) && scenario.plan.iter().all(faults::permanent::allows)
         && scenario.rare_branches.is_empty()
         && scenario.disk_micros <= 5_000
 }
