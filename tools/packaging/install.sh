@@ -256,7 +256,8 @@ check_node_is_accepted() {
   until output --unit rutter-node | grep -q 'connected to a member'; do
     if [ "$(date +%s)" -ge $deadline ]; then
       line=$(output --unit rutter-node | grep -E 'error"?[=:]' | tail -n 1)
-      cluster_problem="its log shows no connection to a member (${line:-and no error})"
+      line=${line:-if RUTTER_LOG hides the level info, check with \`kubectl get nodes\`}
+      cluster_problem="its log shows no connection to a member ($line)"
       return 0
     fi
     sleep 1
@@ -422,7 +423,7 @@ if ! first=$(PATH=$search_path command -v rutter); then
 elif ! cmp -s "$first" "$program"; then
   echo "Your shell finds $first first: remove it, or put $prefix/bin earlier on your PATH."
 fi
-[ -z "$cluster_problem" ] || fail "the node runs, but is not in its cluster: $cluster_problem"
+[ -z "$cluster_problem" ] || fail "the node runs, but $cluster_problem"
 case $pod_problem in
 '') ;;
 # That is no failure, because the plug-in usually comes with a DaemonSet.
