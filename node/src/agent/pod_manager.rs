@@ -80,8 +80,11 @@ impl PodManager {
 
     /// Records that the member has sent all pods. A pod that vanishes from now on was deleted, and
     /// was not lost in a recovery.
-    pub(super) fn finish_resync(&mut self) {
+    pub(super) fn finish_resync(&mut self, orphans: &Orphans) {
         self.is_after_recovery = false;
+        if orphans.has_searched() {
+            self.iter_mut().for_each(|state| state.is_established = true);
+        }
     }
 
     /// Syncs the waiting pods whose reason to wait has ended or changed.

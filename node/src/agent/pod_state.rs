@@ -80,6 +80,9 @@ pub(crate) struct PodState {
     pub(crate) deleted: bool,
     /// The pod's sandboxes, volumes and logs have been removed.
     pub(crate) removed: bool,
+    /// The pod is from the state file, or the agent has known all other pods of the machine at some
+    /// time since this one came. So no pod that is still unknown can be its predecessor.
+    pub(crate) is_established: bool,
     pub(crate) listing: Listing,
     /// A source of the volumes' files has changed since they were last written.
     pub(crate) volumes_stale: bool,
@@ -126,6 +129,7 @@ impl PodState {
             sync_at: Millis::EPOCH,
             deleted: false,
             removed: false,
+            is_established: false,
             listing: Listing::default(),
             volumes_stale: false,
             refresh_failed: false,
@@ -376,6 +380,7 @@ impl PodState {
     /// Uses the facts of the state file that the pod lacks.
     pub(crate) fn restore(&mut self, saved: SavedPod) {
         self.admission.get_or_insert(Ok(()));
+        self.is_established = true;
         self.address = self.address.or(saved.address);
         self.tokens.restore(saved.tokens);
     }

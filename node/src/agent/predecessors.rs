@@ -56,11 +56,64 @@ pub(super) fn reason_to_wait<'a>(
         }
     }
 
-    // A pod that has had a sandbox must get another after a reboot, even if no member answers.
-    (is_uncertain && state.observed.sandbox.is_none()).then_some(Wait::Uncertain)
+    // A pod that has had a sandbox must get another after a reboot, even if no member answers. But
+    // a pod that a restarted agent has just learned of may have a sandbox and a predecessor too.
+    let is_exempt = state.is_established && state.observed.sandbox.is_some();
+    (is_uncertain && !is_exempt).then_some(Wait::Uncertain)
 }
 
 /// Returns whether a container of the pod may run. That is unknown before the first listing.
 fn may_run(state: &PodState) -> bool {
     state.observed.active() || !state.listing.has_succeeded()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pod::observed::ObservedSandbox;
+    use api::typed::core_v1;
+    use model::revision::Millis;
+    use serde_json::{Value, json};
+
+    /// A pod with the claim `data`.
+    fn writer(name: &str) -> Value {
+        let volume = json!({"name": "data", "persistentVolumeClaim": {"claimName": "data"}});
+        json!({
+            "metadata": {"name": name, "namespace": "d", "uid": name},
+            "spec": {"containers": [{"name": "c"}], "volumes": [volume]},
+        })
+    }
+
+    fn with_sandbox(pod: &Value) -> PodState {
+        let mut state = PodState::new(core_v1::Pod::new(pod));
+        state.observed.sandbox = Some(ObservedSandbox::default());
+        state
+    }
+
+    #[test]
+    fn a_pod_with_a_sandbox_waits_for_the_bookmark_unless_it_is_established() {
+        // The state file has the earlier pod, and a member has sent only the later one so far.
+        let mut cache = ObjectCache::default();
+        cache.restore(vec![("pods".into(), writer("earlier").to_string().into())]);
+        let earlier = with_sandbox(&writer("earlier"));
+        let mut later = with_sandbox(&writer("later"));
+        let mut orphans = Orphans::default();
+        orphans.finish_search(Ok(Default::default()), |_| true, Millis::EPOCH);
+
+        let wait = |later: &_| reason_to_wait(later, [&earlier].into_iter(), &orphans, &cache);
+        assert_eq!(wait(&later), Some(Wait::Uncertain));
+        later.is_established = true;
+        assert_eq!(wait(&later), None);
+    }
+
+    #[test]
+    fn a_pod_with_a_sandbox_waits_for_the_search_for_orphans_unless_it_is_established() {
+        let (orphans, cache) = (Orphans::default(), ObjectCache::default());
+        let mut state = with_sandbox(&writer("db"));
+
+        let wait = |state: &_| reason_to_wait(state, std::iter::empty(), &orphans, &cache);
+        assert_eq!(wait(&state), Some(Wait::Uncertain));
+        state.is_established = true;
+        assert_eq!(wait(&state), None);
+    }
 }

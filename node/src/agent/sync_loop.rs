@@ -362,7 +362,7 @@ impl SyncLoop {
         for key in self.context.cache.advance(revision) {
             self.handle_change(&key);
         }
-        self.pods.finish_resync();
+        self.pods.finish_resync(&self.orphans);
         if self.context.cache.needs_resync {
             self.context.outbox.send(FromNode::Resync);
         }
