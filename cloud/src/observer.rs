@@ -60,7 +60,8 @@ impl Observer {
     }
 
     /// Returns the calls and the writes that are needed, in O(nodes + load balancers). They stay
-    /// the same until [`Observer::follow`] reports a change or a call ends.
+    /// the same until [`Observer::follow`] reports a change or a call ends. Only the deletion of a
+    /// machine also depends on pods and volumes, so it holds for this view alone.
     pub fn plan(&mut self, context: Context<'_>) -> (Vec<Call>, Decision) {
         let mut calls = Vec::new();
         let mut writes = Decision::default();

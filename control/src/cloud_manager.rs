@@ -113,6 +113,12 @@ impl CloudManager {
             calls.start(rt::now(), wanted.iter().chain(&due), |call| {
                 self.clone().call(call).boxed()
             });
+            // The observer does not follow the pods and volumes that keep a machine. So a deletion
+            // that must wait for its turn, or for the end of a pause, needs a new plan each round.
+            let deletions =
+                wanted.extract_if(.., |call| matches!(call, Call::DeleteInstance { .. }));
+            is_outdated |= deletions.count() > 0;
+
             let mut events = Decision::default();
             let finished = calls.finished(CLOUD_POLL).await;
             let view = leader.view();

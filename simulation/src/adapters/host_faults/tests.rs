@@ -1,5 +1,6 @@
-//! Tests the production agent in a simulated cluster while calls hang or resources run low. All
-//! times are virtual.
+//! Tests the production agent in a simulated cluster while calls hang, resources run low or its
+//! machine is about to go. All times are virtual.
+mod drained_machines;
 mod lost_containers;
 mod network;
 mod offline;
@@ -45,10 +46,19 @@ fn simulate_reaching<F: Future<Output = ()> + Send + 'static>(
     marks: &'static [&'static str],
     test: fn(TestCluster) -> F,
 ) {
+    simulate_in(SCENARIO, marks, test);
+}
+
+/// Like `simulate_reaching`, with the settings of another scenario. It must have two nodes.
+fn simulate_in<F: Future<Output = ()> + Send + 'static>(
+    settings: &'static str,
+    marks: &'static [&'static str],
+    test: fn(TestCluster) -> F,
+) {
     let run = move || {
         let _marks = model::marks::ExpectedMarks::new(marks);
         let scenario =
-            Scenario::drawn(1, &ScenarioFile::read(SCENARIO).expect("the scenario is valid"));
+            Scenario::drawn(1, &ScenarioFile::read(settings).expect("the scenario is valid"));
         let world = World::new(scenario.seed, scenario.order);
         let harness = Harness::new(&world, &scenario);
         let (passed, result) = tokio::sync::mpsc::unbounded_channel();
