@@ -253,6 +253,7 @@ fn a_restore_that_changes_no_object_of_a_kind_does_not_hide_its_next_change() {
 
 #[test]
 fn a_restore_without_a_broken_watch_is_found_although_the_version_is_the_same() {
+    let _marks = model::marks::ExpectedMarks::new(&["recorder-differs-from-source"]);
     let trial = Trial::start();
     trial.source.write("kept", "lost");
     trial.wait(Duration::from_secs(5));

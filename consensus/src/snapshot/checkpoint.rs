@@ -144,3 +144,22 @@ impl Checkpoints {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use store::disk::memory::MemoryDisk;
+
+    #[test]
+    fn an_unreadable_checkpoint_gives_way_to_an_older_one() {
+        let _marks = model::marks::ExpectedMarks::new(&["unreadable-checkpoint-skipped"]);
+        let disk = Arc::new(MemoryDisk::default());
+        let checkpoints = Checkpoints::new(disk.clone(), None);
+        let older = StateSnapshot { highest_member: 7, ..StateSnapshot::default() };
+        checkpoints.write(&older).expect("writes");
+        disk.create(&name(5)).expect("creates an empty file");
+
+        let newest = checkpoints.newest().expect("lists the files");
+        assert_eq!(newest.map(|snapshot| snapshot.highest_member), Some(7));
+    }
+}
