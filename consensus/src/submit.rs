@@ -287,7 +287,7 @@ impl Submitter {
             }
 
             let left = deadline.since(rt::now());
-            if left.is_zero() {
+            if left.is_zero() || model::rare_branch!("submit-gives-up-between-attempts") {
                 model::mark!("submit-ended-with-unknown-outcome", if unknown.is_some());
                 return Err(give_up(unknown, refusal));
             }

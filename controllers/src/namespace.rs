@@ -189,7 +189,7 @@ fn delete_leftovers(view: &View, name: &str, now: Millis) -> Decision {
     });
     let due = |object: &Object| leftover_due(view, object);
     let (late, young): (Vec<_>, Vec<_>) = content.partition(|object| due(object) <= now);
-    model::mark!("objects-outlived-their-namespace", if !late.is_empty() || !young.is_empty());
+    model::mark!("objects-outlived-their-namespace", if !late.is_empty());
     let mut decision = Decision::default();
     for object in young {
         decision.wake(due(object));

@@ -33,6 +33,7 @@ mod controller_writes;
 mod convergence;
 mod cron_schedule;
 mod daemon_pods;
+mod decisions_in_turn;
 mod decisions_reproducible;
 mod disruption_budget;
 mod dry_run;
@@ -235,6 +236,10 @@ pub const ALL: &[Invariant] = &[
     invariant!(
         decisions_reproducible,
         "each controller decision yields the same writes when it is computed again from its view"
+    ),
+    invariant!(
+        decisions_in_turn,
+        "a controller decides a key only on a view that has its earlier commands about that key"
     ),
     invariant!(cloud_live_machine, "Rutter deletes no Node whose machine exists in the cloud"),
     invariant!(cloud_zone_first, "with a cloud, no pod is bound to a new node without a zone"),

@@ -708,6 +708,7 @@ fn sync_container(
                     && !injected(Bug::InitNotRepeated));
             if again && due <= now {
                 model::mark!("container-restarted-in-new-sandbox", if has_new_sandbox);
+                model::mark!("completed-init-container-repeated", if !policy_restarts);
                 let level =
                     if has_new_image { 0 } else { backoff::level_after(newest, exit, times) };
                 let counts = RunCounts { attempt: newest.attempt + 1, level, round };

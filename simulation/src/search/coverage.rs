@@ -8,14 +8,16 @@
 //! finished. So nothing covers up what a mistake there has left, before convergence is checked.
 //!
 //! An *outcome* is a feature too: a kind of answer, of write or of Event. Outcomes tell runs apart
-//! also in code that nobody has marked.
+//! also in code that nobody has marked. A run with only one kind of fault has that as an outcome,
+//! because there no other fault covers up a mistake in the handling of that kind.
 use crate::evidence::Evidence;
 use crate::evidence::api_calls::{PathTarget, parse_path};
-use crate::faults::PlannedFault;
+use crate::faults::{PlannedFault, Process};
 use crate::scenario::Scenario;
 use crate::world::marks::Visit;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use store::time_jumps::{self, TimeJumps};
 
 /// Two marks are a pair if the second follows within so many virtual milliseconds.
 const PAIR_MILLIS: u64 = 200;
@@ -93,10 +95,12 @@ impl Coverage {
             let name = format!("workload {}", group.workload);
             reached.push(Reached { name, times: 1, ..Reached::default() });
         }
-        Self { cpu_millis, family: scenario.seed, reached, outcomes: BTreeMap::new() }
+        let outcomes = only_fault(scenario).map(|name| (name, 1)).into_iter().collect();
+        Self { cpu_millis, family: scenario.seed, reached, outcomes }
     }
 
-    /// Counts the kinds of answers that the clients have got, of writes, and of Events.
+    /// Counts the kinds of answers that the clients have got, of writes, and of Events. Also notes
+    /// how the log's time has jumped.
     pub(super) fn add_outcomes(&mut self, evidence: &Evidence) {
         let mut count = |outcome: String| *self.outcomes.entry(outcome).or_default() += 1;
         // Any request can fail during a fault, so those answers say nothing.
@@ -113,7 +117,16 @@ impl Coverage {
             };
             count(format!("{} {target} {}", call.method, call.code));
         }
+        let mut jumps = "the time has jumped".to_owned();
         for event in &evidence.members.reference.events {
+            let key = &event.object.key;
+            if (&*key.resource, &*key.name) == (model::cluster::RESOURCE, time_jumps::NAME)
+                && let Some(jump) = TimeJumps::of(Some(&event.object)).last()
+            {
+                // The effect of a jump depends on those before it.
+                jumps += if jump.to < jump.from { " back" } else { " forward" };
+                count(jumps.clone());
+            }
             count(match event.object.facet.field("reason") {
                 Some(reason) => format!("Event {reason}"),
                 None => format!("{:?} {}", event.event_type, event.object.key.resource),
@@ -137,6 +150,21 @@ fn feature_of(step: &PlannedFault) -> String {
         _ => "",
     };
     format!("{duration}fault {}", step.fault.name)
+}
+
+/// Names the faults of a scenario if they are all of one kind, and hit the same role.
+fn only_fault(scenario: &Scenario) -> Option<String> {
+    let describe = |step: &PlannedFault| {
+        let role = match step.targets.first() {
+            Some(Process::Member(1)) => " of the first leader",
+            Some(Process::Member(_)) => " of a follower",
+            Some(Process::Agent(_)) => " of a node",
+            None => "",
+        };
+        format!("only {}{role}", feature_of(step))
+    };
+    let mut names: BTreeSet<String> = scenario.plan.iter().map(describe).collect();
+    names.pop_first().filter(|_| names.is_empty())
 }
 
 #[cfg(test)]
@@ -166,6 +194,17 @@ mod tests {
             ("workload jobs", 1, vec![]),
         ];
         assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn faults_are_an_outcome_only_if_they_have_one_kind_and_one_role() {
+        let outcome = |plan: &str| {
+            only_fault(&Scenario::drawn(1, &ScenarioFile::read(plan).expect("it is valid")))
+        };
+        let followers = outcome("at 1s for 1s stop m2\nat 3s for 2s stop m3");
+        assert_eq!(followers.as_deref(), Some("only fault stop of a follower"));
+        assert_eq!(outcome("at 1s for 1s stop m1\nat 3s for 1s stop m2"), None);
+        assert_eq!(outcome("at 1s for 1s stop m2\nat 3s for 1s pause m2"), None);
     }
 
     #[test]

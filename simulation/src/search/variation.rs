@@ -5,7 +5,7 @@
 //! others, "Swarm testing"). Their fault phase is mostly short. That is cheap, and leaves a mistake
 //! less time to be covered up by a client's next change.
 use super::coverage::{LONG_FAULT_MILLIS, Reached};
-use crate::faults::{self, AGENTS, Fault, Plan, PlannedFault, Process, draw_fault};
+use crate::faults::{self, AGENTS, Fault, PlannedFault, Process, draw_fault};
 use crate::scenario::draw::{SERVICE_WORKLOADS, draw_rare_branches};
 use crate::scenario::size::Size;
 use crate::scenario::{ClientGroup, LOG_WORKLOAD, Scenario, SessionKind};
@@ -41,6 +41,11 @@ const INTERRUPTIONS: [&str; 12] = [
 
 /// The workload whose entries take long to replicate.
 const LARGE_OBJECTS: &str = "large-objects";
+/// Within these limits, a distant member gets all large objects before it must serve again. QUIC
+/// takes reordered datagrams for lost ones, so at a latency of 40 ms it carries only 150 kB/s.
+const DISTANT_OBJECTS_MAX: u64 = 10;
+const DISTANT_LATENCY_MAX: u64 = 20;
+const DISTANT_JITTER_MICROS_MAX: u64 = 200;
 
 /// The workloads whose invariants judge each answer of the API, also a refusal or a timeout.
 const ANSWER_WORKLOADS: [&str; 3] = ["audited-writes", "second-opinions", "transactions"];
@@ -73,7 +78,7 @@ impl Generator {
     /// Returns a small scenario that owes nothing to earlier runs. Each has one purpose, because
     /// settings that are drawn independently seldom suit each other.
     pub(super) fn small(&mut self) -> Scenario {
-        match self.random.below(33) {
+        match self.random.below(35) {
             0..=4 => self.for_the_log(),
             5..=8 => self.for_long_work(),
             9..=11 => self.for_races(),
@@ -85,6 +90,7 @@ impl Generator {
             26..=28 => self.for_uncertain_answers(),
             29 => self.for_a_distant_member(),
             30 => self.for_a_quiet_cluster(),
+            31..=32 => self.for_wrong_clocks(),
             _ => self.for_permanent_faults(),
         }
     }
@@ -157,12 +163,14 @@ impl Generator {
                 scenario.plan.push(PlannedFault { at, lasts: step.lasts.max(end - at), ..step });
             }
         }
-        self.maybe_keep_only_first(&mut scenario.plan);
+        if self.random.chance(500) {
+            scenario.plan.truncate(1);
+        }
         scenario
     }
 
-    /// Requests that are on their way when the leader is lost. Half of the time a second member is
-    /// lost too, so that no new leader tells the third what became of them.
+    /// Requests that are on their way when the leader is lost. Mostly their member gives up before
+    /// a new leader tells it what became of them, or a second member is lost too.
     fn for_uncertain_answers(&mut self) -> Scenario {
         let mut scenario = self.without_faults(&[3], &[1], &[2, 4]);
         scenario.pause = *self.random.pick(&[20, 100]);
@@ -174,7 +182,10 @@ impl Generator {
         let moment = self.random.between(500, scenario.size.fault_phase_millis * 3 / 4);
         self.interrupt(&mut scenario, Process::Member(1), moment);
         self.interrupt(&mut scenario, Process::Member(3), moment);
-        self.maybe_keep_only_first(&mut scenario.plan);
+        if self.random.chance(600) {
+            scenario.plan.truncate(1);
+            scenario.rare_branches.insert("submit-gives-up-between-attempts".into(), 500);
+        }
         for step in &mut scenario.plan {
             step.lasts = step.lasts.max(self.random.between(0, 2 * LONG_FAULT_MILLIS));
         }
@@ -188,10 +199,11 @@ impl Generator {
         scenario.sessions = SessionKind::Quic;
         scenario.rare_branches.clear();
         scenario.disk_micros = 1_000;
-        scenario.pause = 100;
+        scenario.network_micros = DISTANT_JITTER_MICROS_MAX;
+        scenario.pause = scenario.size.fault_phase_millis / DISTANT_OBJECTS_MAX;
         scenario.checkpoint_entries = *self.random.pick(&[100, 20_000]);
         scenario.client_groups.push(ClientGroup { workload: LARGE_OBJECTS.into(), count: 1 });
-        let latency = self.random.between(20, 80);
+        let latency = self.random.between(10, DISTANT_LATENCY_MAX);
         let lines =
             ["at 0s for 3s crash m2".into(), format!("at 0s for ever latency m2 {latency}")];
         scenario.plan = lines.map(|line| PlannedFault::read(&line).expect("it is valid")).into();
@@ -211,6 +223,24 @@ impl Generator {
             [companion, workload].map(|name| ClientGroup { workload: name.into(), count: 1 });
         scenario.client_groups = groups.into();
         self.add_faults_of(kind, &mut scenario);
+        scenario
+    }
+
+    /// Work that depends on the time, and clocks that go wrong again before the cluster has followed
+    /// their correction.
+    fn for_wrong_clocks(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[1], &[1], &[15, 30]);
+        scenario.pause = *self.random.pick(&[250, 1_000]);
+        let workload = workloads::cron_jobs::WORKLOAD.name.into();
+        scenario.client_groups.push(ClientGroup { workload, count: 1 });
+        let kind = faults::find("wrong-clocks").expect("the kind exists");
+        let mut at = self.random.below(scenario.size.fault_phase_millis);
+        for _ in 0..self.random.between(1, 3) {
+            let Some(step) = self.draw_fault(scenario.size, kind) else { continue };
+            let next = at + self.random.between(step.lasts - 5_000, step.lasts + 10_000);
+            scenario.plan.push(PlannedFault { at, ..step });
+            at = next;
+        }
         scenario
     }
 
@@ -288,6 +318,11 @@ impl Generator {
         scenario.rare_branches.clear();
         scenario.disk_micros = 1_000;
         scenario.plan = faults::permanent::draw(&mut self.random, scenario.size);
+        // A second fault of a process often makes it fail more plainly, which is the easier case.
+        if self.random.chance(500) {
+            scenario.plan.retain(|step| step.is_permanent);
+            scenario.plan.truncate(1);
+        }
         let workload = (*self.random.pick(&SERVICE_WORKLOADS)).to_owned();
         scenario.client_groups.push(ClientGroup { workload, count: 1 });
         scenario
@@ -518,13 +553,6 @@ impl Generator {
         }
     }
 
-    /// In half of the cases, drops all faults but the first.
-    fn maybe_keep_only_first(&mut self, plan: &mut Plan) {
-        if self.random.chance(500) {
-            plan.truncate(1);
-        }
-    }
-
     fn remove_one<T>(&mut self, items: &mut Vec<T>) {
         if items.len() > 1 {
             items.remove(self.position(items.len()));
@@ -579,9 +607,14 @@ fn is_quiet_enough(scenario: &Scenario) -> bool {
 /// Whether the invariant `service` can judge this scenario, which has permanent faults. It allows
 /// no failed request, so nothing else may disturb the healthy processes for long.
 fn can_serve(scenario: &Scenario) -> bool {
+    let mut latencies = scenario.plan.iter().filter(|step| step.fault.name == "latency");
+    let has_bandwidth = latencies.all(|step| step.amount <= DISTANT_LATENCY_MAX)
+        && scenario.network_micros <= DISTANT_JITTER_MICROS_MAX
+        && scenario.size.fault_phase_millis <= scenario.pause * DISTANT_OBJECTS_MAX;
     let mut workloads = scenario.client_groups.iter().map(|group| &*group.workload);
-    workloads.all(|name| {
-        [LOG_WORKLOAD, LARGE_OBJECTS].contains(&name) || SERVICE_WORKLOADS.contains(&name)
+    workloads.all(|name| match name {
+        LARGE_OBJECTS => has_bandwidth,
+        _ => name == LOG_WORKLOAD || SERVICE_WORKLOADS.contains(&name),
     }) && scenario.plan.iter().all(faults::permanent::allows)
         && scenario.rare_branches.is_empty()
         && scenario.disk_micros <= 5_000

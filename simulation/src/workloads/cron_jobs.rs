@@ -6,7 +6,7 @@ use crate::world::random::RandomStream;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-pub(super) const WORKLOAD: Workload = Workload {
+pub(crate) const WORKLOAD: Workload = Workload {
     name: "cron-jobs",
     description: "create, change and suspend CronJobs of all policies; delete their Jobs; refuse \
         their pods",
