@@ -105,7 +105,13 @@ impl LoadBalancers {
     }
 
     pub fn listed(&mut self, list: Vec<LoadBalancer>) {
+        let earlier = std::mem::take(&mut self.existing);
         self.existing = list.into_iter().map(|found| (found.service_uid.clone(), found)).collect();
+        for (uid, found) in earlier {
+            if !self.existing.contains_key(&uid) && injected(Bug::LostLoadBalancerNotNoticed) {
+                self.existing.insert(uid, found);
+            }
+        }
         self.has_listed = true;
     }
 

@@ -11,6 +11,7 @@ use crate::raft::state_machine::Raft;
 use crate::raft::types::{MemberInfo, Membership, StoredMembership};
 use crate::rpc::codec::MembershipChange;
 use crate::state::MemberState;
+use model::injected_bugs::{Bug, injected};
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Precondition};
 use openraft_rt::WatchReceiver;
@@ -104,7 +105,7 @@ pub(crate) async fn finish_interrupted_changes(raft: Raft, mut role: RoleWatch) 
         };
         match (changed, new_voters) {
             (Some(Err(_)), _) => return,
-            (None, Some(voters)) => {
+            (None, Some(voters)) if !injected(Bug::JointMembershipKept) => {
                 // After a failure, the next round tries again.
                 let changes = ChangeMembers::ReplaceAllVoters(voters);
                 if propose(&raft, &membership, changes).await.is_ok() {

@@ -66,6 +66,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     // An owner in foreground deletion may be waiting for this dependent.
     if let Some(before) =
         before.filter(|before| !before.facet.owners.is_empty() && (deleted || owners_changed))
+        && (deleted || !injected(Bug::ReleasedDependentMissed))
     {
         let value = AnyObject::FIELD.metadata().owner_references().decode(before);
         let references = List::<OwnerReference<'_>>::from_json(&value).iter();

@@ -45,7 +45,7 @@ pub(crate) const MOVE_CLOCKS: [&Fault; 3] =
     [&WRONG_CLOCKS, &CLOCK_JUMP, &certificates::LONG_POWER_OFF];
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 68] = [
+pub const ALL: [&Fault; 69] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -89,6 +89,7 @@ pub const ALL: [&Fault; 68] = [
     &cloud::UNLISTED_MACHINE,
     &cloud::REPLACED_MACHINE,
     &cloud::LOST_MACHINE,
+    &cloud::LOST_LOAD_BALANCERS,
     &cloud::ZONE_DOWN,
     &webhook::SLOW,
     &webhook::DOWN,

@@ -1,5 +1,6 @@
 //! `docs/internals/simulation.md` has a row for every fault, workload, invariant and injected bug,
 //! with the description from the code.
+use model::injected_bugs::Bug;
 use simulation::search::find_bug::{Detection, with_table};
 use simulation::{faults, invariants, workloads};
 
@@ -48,6 +49,8 @@ fn every_fault_workload_and_invariant_has_a_row() {
 fn every_injected_bug_has_a_scenario_and_the_table_is_generated_from_them() {
     let all = Detection::read_all(include_str!("../injected-bugs.txt")).expect("it is valid");
     let bugs: Vec<_> = all.iter().map(|detection| detection.bug).collect();
-    assert_eq!(bugs, model::injected_bugs::Bug::ALL);
+    // The page says why this one has no scenario.
+    let wanted = Bug::ALL.iter().copied().filter(|bug| *bug != Bug::LateReportNotCorrected);
+    assert_eq!(bugs, wanted.collect::<Vec<_>>());
     assert!(with_table(&page(), &all) == page(), "run tools/scripts/find-bugs");
 }

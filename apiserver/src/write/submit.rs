@@ -17,6 +17,7 @@ use api::status::{Reason, Status};
 use api::user::UserInfo;
 use consensus::SubmitError;
 use model::command::{Change, Command, CommandId, Outcome, Refusal, Write};
+use model::injected_bugs::{Bug, injected};
 use model::object::Object;
 use model::revision::Revision;
 use std::ops::RangeInclusive;
@@ -164,7 +165,15 @@ async fn submit_command(
         .iter()
         .map(|write| (write.key.clone(), write.change == Change::Delete))
         .collect();
-    match await_outcome(state, unconfirmed, command).await? {
+    let mut outcome = await_outcome(state, unconfirmed, command).await?;
+    if let Ok(done) = &mut outcome
+        && model::rare_branch!("write-result-lost")
+    {
+        // The outcome of a repeated command comes late, and has no objects.
+        done.objects.clear();
+        rt::sleep(RARE_DELAY).await;
+    }
+    match outcome {
         Ok(Done { objects, .. }) if objects.len() == keys.len() => Ok(Ok(objects)),
         Ok(Done { revisions, .. }) => {
             model::mark!("write-result-read-again");
@@ -241,7 +250,9 @@ async fn reread(
     // resourceVersion it would overwrite a change that it takes for its own.
     let own_versions = |view: &store::view::View| -> Option<Vec<Arc<Object>>> {
         let written = keys.iter().filter(|(_, deleted)| !deleted);
-        let own = |key| view.get_key(key).filter(|object| object.revision <= last).cloned();
+        let is_own =
+            |revision: Revision| revision <= last || injected(Bug::RetriedWriteShowsLaterVersion);
+        let own = |key| view.get_key(key).filter(|object| is_own(object.revision)).cloned();
         written.map(|(key, _)| own(key)).collect()
     };
     let present = rt::timeout(REVISION_WAIT_MAX, state.member().reached(last))

@@ -587,7 +587,13 @@ impl RaftStateMachine<Types> for StateMachine {
             )));
         })?;
         let restore = move |machine: &mut Self| {
+            let earlier = machine.membership.clone();
             machine.restore(&snapshot);
+            if earlier.log_id() != machine.membership.log_id()
+                && machine.snapshots.tuning.injected(Bug::SnapshotMembershipIgnored)
+            {
+                machine.membership = earlier;
+            }
             Ok(())
         };
         self.run_blocking(restore).await?;

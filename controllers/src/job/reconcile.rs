@@ -10,7 +10,8 @@ use crate::framework::fields::{saturated, set_nonzero};
 use crate::framework::objects::ObjectError;
 use crate::framework::owner_references::{controlled, without_owners};
 use crate::framework::writes::{
-    Writes, begin_deletion_without, drop_finalizer, replace, replace_with_memory, without_finalizer,
+    Writes, begin_deletion, begin_deletion_without, drop_finalizer, replace, replace_with_memory,
+    without_finalizer,
 };
 use crate::limits::QUOTA_RETRY_MILLIS;
 use api::event_recorder::KubernetesEvent;
@@ -19,6 +20,7 @@ use api::typed::batch_v1::Job;
 use api::typed::core_v1::Pod;
 use model::command::{Change, Write};
 use model::decision::Decision;
+use model::injected_bugs::{Bug, injected};
 use model::object::Object;
 use model::revision::Millis;
 use serde_json::{Value, json};
@@ -229,7 +231,11 @@ impl<'a> JobSync<'a> {
     /// Deletes an active pod and removes its finalizer. It counts as failed if `failed`, and
     /// otherwise not at all, regardless of how its containers exit.
     pub(super) fn delete_pod(&mut self, job_pod: &JobPod, failed: bool) -> Result<(), ObjectError> {
-        let write = begin_deletion_without(&job_pod.pod.object, TRACKING, self.now)?;
+        let write = if !failed && job_pod.tracked && injected(Bug::SurplusJobPodCounted) {
+            begin_deletion(&job_pod.pod.object, "", self.now)?
+        } else {
+            begin_deletion_without(&job_pod.pod.object, TRACKING, self.now)?
+        };
         if write.as_ref().is_some_and(|write| write.change != Change::Delete) {
             self.terminating.push(job_pod.index);
         }

@@ -258,6 +258,26 @@ bugs! {
         "a controller decides again while its command that has timed out can still be applied",
     DecisionOutlivesLoop "decision-outlives-loop"
         "a decision is submitted after the controllers have started again",
+    SnapshotMembershipIgnored "snapshot-membership-ignored"
+        "a member that installs a snapshot writes its earlier membership into later checkpoints",
+    JointMembershipKept "joint-membership-kept"
+        "the leader does not complete a change of the voters that was interrupted halfway",
+    TornWriteKept "torn-write-kept"
+        "a restart leaves a torn write in the log's file, and appends after it",
+    RetriedWriteShowsLaterVersion "retried-write-shows-later-version"
+        "a write whose command was retried returns a later version that another client wrote",
+    SurplusJobPodCounted "surplus-job-pod-counted"
+        "a pod that a Job deletes because it is suspended or has too many counts as failed",
+    ReleasedDependentMissed "released-dependent-missed"
+        "an owner that is being deleted still waits for a dependent that no longer names it",
+    ExistingAntiAffinityIgnored "existing-anti-affinity-ignored"
+        "the scheduler places a pod beside a pod whose required anti-affinity excludes it",
+    LostLoadBalancerNotNoticed "lost-load-balancer-not-noticed"
+        "a load balancer that has vanished from the cloud's list is not created again",
+    LateReportNotCorrected "late-report-not-corrected"
+        "an agent does not repeat a pod's status after a late, older report has replaced it",
+    RepeatedInitFailureIgnored "repeated-init-failure-ignored"
+        "a pod that never restarts stays Pending if an init container fails in a new sandbox",
 }
 
 thread_local! {

@@ -108,7 +108,8 @@ mod tests {
 
     #[test]
     fn a_pod_with_a_sandbox_waits_for_the_search_for_orphans_unless_it_is_established() {
-        let (orphans, cache) = (Orphans::default(), ObjectCache::default());
+        let orphans = Orphans::default();
+        let cache = ObjectCache::default();
         let mut state = with_sandbox(&writer("db"));
 
         let wait = |state: &_| reason_to_wait(state, std::iter::empty(), &orphans, &cache);

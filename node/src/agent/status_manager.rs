@@ -269,7 +269,10 @@ impl Reports {
 
     /// Makes the present status due again if it is in doubt and the stored status has changed.
     fn follow(&mut self, stored: &Value) {
-        if self.sent.is_none() && self.watched.as_ref().is_some_and(|last| last != stored) {
+        if self.sent.is_none()
+            && self.watched.as_ref().is_some_and(|last| last != stored)
+            && !injected(Bug::LateReportNotCorrected)
+        {
             model::mark!("doubted-pod-status-compared-again");
             self.acknowledged = None;
             self.watched = Some(stored.clone());

@@ -7,6 +7,7 @@
 use super::backoff;
 use super::observed::{ContainerRun, Exit, Observed};
 use super::spec::{Container, Pod, RestartAction};
+use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
 
 /// The round that the pod's containers should be in.
@@ -80,7 +81,11 @@ fn completion(pod: &Pod, observed: &Observed, round: u32) -> Option<(bool, Milli
     // Init containers run again in a new sandbox, and the main containers wait for them there. So a
     // main container of an earlier sandbox does not show that the initialization is over.
     let is_initialized = |sandbox: &str| {
-        pod.spec.containers.iter().filter_map(run).any(|main| main.sandbox == sandbox)
+        pod.spec
+            .containers
+            .iter()
+            .filter_map(run)
+            .any(|main| main.sandbox == sandbox || injected(Bug::RepeatedInitFailureIgnored))
     };
     let inits = pod.spec.init_containers.iter().filter(|container| !container.is_sidecar());
     let awaited = inits.filter(|init| run(init).is_some_and(|run| !is_initialized(&run.sandbox)));

@@ -4,6 +4,7 @@ use super::reason::Reason;
 use crate::class::Purpose;
 use crate::cluster::node::NodeInfo;
 use crate::limits::SCORE_MAX;
+use model::injected_bugs::{Bug, injected};
 
 /// Checks the required terms of the pod, and the required anti-affinity of existing pods.
 pub(super) fn filter(cycle: Cycle<'_>, node: &NodeInfo, overlay: &Overlay) -> Result<(), Reason> {
@@ -26,6 +27,7 @@ pub(super) fn filter(cycle: Cycle<'_>, node: &NodeInfo, overlay: &Overlay) -> Re
         Err(Reason::PodAntiAffinity)
     } else if violates(Purpose::ExistingAntiAffinity)
         && (overlay.repelled_by_higher || has_required_terms(cycle))
+        && !injected(Bug::ExistingAntiAffinityIgnored)
     {
         Err(Reason::ExistingAntiAffinity)
     } else {

@@ -184,6 +184,11 @@ impl SimulatedCloud {
         self.0.lock().end(|machine| !machine.instance.group.is_empty(), Ending::Fault);
     }
 
+    /// Removes all load balancers, without a call of Rutter.
+    pub(crate) fn destroy_load_balancers(&self) {
+        self.0.lock().load_balancers.clear();
+    }
+
     /// The machines that exist.
     pub(crate) fn machines(&self) -> Vec<CloudMachine> {
         self.0.lock().machines()

@@ -85,6 +85,13 @@ pub(super) const LOST_MACHINE: Fault = Fault {
     ..THROTTLED
 };
 
+pub(super) const LOST_LOAD_BALANCERS: Fault = Fault {
+    name: "lost-load-balancers",
+    description: "somebody deletes all load balancers in the cloud",
+    begin: |cluster, _| cluster.cloud().iter().for_each(|cloud| cloud.destroy_load_balancers()),
+    ..LOST_MACHINE
+};
+
 pub(super) const ZONE_DOWN: Fault = Fault {
     name: "zone-down",
     description: "all machines of a zone (1 or 2) are off, and the cloud creates none there",
@@ -97,7 +104,7 @@ pub(super) const ZONE_DOWN: Fault = Fault {
 };
 
 /// All kinds of this module.
-pub(super) const ALL: [&Fault; 8] = [
+pub(super) const ALL: [&Fault; 9] = [
     &THROTTLED,
     &LOST_REPLIES,
     &LATE_CALLS,
@@ -105,6 +112,7 @@ pub(super) const ALL: [&Fault; 8] = [
     &UNLISTED_MACHINE,
     &REPLACED_MACHINE,
     &LOST_MACHINE,
+    &LOST_LOAD_BALANCERS,
     &ZONE_DOWN,
 ];
 

@@ -154,6 +154,13 @@ pub(crate) fn check_members(harness: &Harness) -> Result<(), String> {
     if entered != wanted {
         return Err(format!("the members are {entered:?}, expected {wanted:?}"));
     }
+    // The hash of a state does not cover the membership, which a restart takes from a checkpoint.
+    for node in harness.members() {
+        let own = harness.member(node).map(|member| member.members()).unwrap_or_default();
+        if own != members {
+            return Err(format!("member {} knows other members than the leader: {own:?}", node.0));
+        }
+    }
     addresses::check_membership(harness, &members)
 }
 

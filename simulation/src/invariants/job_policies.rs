@@ -4,6 +4,8 @@
 //! - A finished Job is kept for its `ttlSecondsAfterFinished`.
 //! - No pod is created beyond the backoff limit, for an index that has an active pod, or in place
 //!   of a terminating pod under `podReplacementPolicy: Failed`.
+//! - A pod that the Job deletes itself is no longer tracked, so it does not count as failed.
+use super::job_counts::TRACKING;
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
 use crate::evidence::counterexample::Counterexample;
@@ -12,7 +14,7 @@ use crate::evidence::pods::{
 };
 use crate::workloads::FORGED_NAMESPACE;
 use api::kinds::conditions;
-use api::unstructured::{number, text};
+use api::unstructured::{items, number, text};
 use model::object::Object;
 use model::watch_event::{EventType, WatchEvent};
 
@@ -25,8 +27,21 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
         JOBS if begins_deletion(event) => check_expiry(evidence, event),
         JOBS => check_result(evidence, event),
         "pods" if event.event_type == EventType::Added => check_new_pod(command, &event.object),
+        "pods" if begins_deletion(event) => check_untracked(event),
         _ => Ok(()),
     })
+}
+
+fn check_untracked(event: &WatchEvent) -> Result<(), String> {
+    let pod = event.object.value();
+    let is_tracked = items(&pod, "/metadata/finalizers").iter().any(|name| name == TRACKING);
+    if is_tracked && event.event_type != EventType::Deleted {
+        return Err(format!(
+            "{} is deleted by its Job, but will count as failed",
+            event.object.key
+        ));
+    }
+    Ok(())
 }
 
 fn check_expiry(evidence: &Evidence, event: &WatchEvent) -> Result<(), String> {

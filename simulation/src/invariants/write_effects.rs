@@ -1,7 +1,8 @@
 //! A write does what its answer says, and no more than its author may do.
 //!
 //! - A request with an audit id takes effect once if it succeeds, and never if it is refused. It
-//!   changes only an object that meets its preconditions and its selector.
+//!   changes only an object that meets its preconditions and its selector, and its answer has the
+//!   version that it wrote.
 //! - A client neither cancels nor postpones a deletion, and creates nothing in a namespace that its
 //!   member knows to be terminating.
 //! - A client's write reserves and releases addresses and node ports in the same command.
@@ -85,6 +86,10 @@ fn check_call(
     }
     if call.method != "DELETE" && event.object.value_at(&["data", "stamp"]) != id {
         return Err(format!("revision {} lacks the request's data", event.revision));
+    }
+    let shown = text(&call.answer, "/metadata/resourceVersion");
+    if call.method != "DELETE" && !shown.is_empty() && shown != event.revision.0.to_string() {
+        return Err(format!("it wrote revision {}, but the answer shows {shown}", event.revision));
     }
     Ok(())
 }

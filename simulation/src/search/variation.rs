@@ -226,8 +226,8 @@ impl Generator {
         scenario
     }
 
-    /// Work that depends on the time, and clocks that go wrong again before the cluster has followed
-    /// their correction.
+    /// Work that depends on the time, and clocks that go wrong again before the cluster has
+    /// followed their correction.
     fn for_wrong_clocks(&mut self) -> Scenario {
         let mut scenario = self.without_faults(&[1], &[1], &[15, 30]);
         scenario.pause = *self.random.pick(&[250, 1_000]);

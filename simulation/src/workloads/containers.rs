@@ -23,7 +23,8 @@ async fn act(worker: &mut WorkloadClient) {
     let server = format!("server-{}", random.below(2));
     let pod = match random.below(10) {
         0..=1 => draw_server(random, &server),
-        2..=6 => draw_task(random),
+        2..=5 => draw_task(random),
+        6 => draw_half_started_task(random),
         7..=8 => return change_image(worker, &server).await,
         _ => return worker.ask_about_any("DELETE", PODS, Value::Null).await,
     };
@@ -60,6 +61,18 @@ fn draw_task(random: &mut RandomStream) -> Value {
     }
     let name = format!("task-{}", random.below(6));
     draw_pod(random, &name, policy, containers)
+}
+
+/// Draws a pod whose second container waits for a new image while the first runs. If it loses its
+/// sandbox then, its init container runs again, and may fail only this time.
+fn draw_half_started_task(random: &mut RandomStream) -> Value {
+    let mut second = draw_ending(random, "second");
+    second["image"] = format!("registry.example/second:{}", random.below(1_000)).into();
+    json!({"metadata": {"name": format!("half-{}", random.below(6))}, "spec": {
+        "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,
+        "initContainers": [container("init", &["toss", "600", "100"])],
+        "containers": [draw_ending(random, "main"), second],
+    }})
 }
 
 /// Draws a container that ends soon. It fails only in its first runs, so its back-off stays short.

@@ -126,6 +126,7 @@ const TABLE: &[(&str, Row)] = {
         ("unlisted-machine", Moves(CLOUD, "n2", MACHINE_MISSING)),
         ("replaced-machine", Moves(MACHINES, "n2", NODE_DOWN)),
         ("lost-machine", MovesAt(CLOUD, "at 12s for 1s", "", MACHINE_MISSING)),
+        ("lost-load-balancers", Invisible("the leader creates them again as soon as it notices")),
         ("zone-down", Moves(MACHINES, "1", NODE_DOWN)),
         ("webhook-slow", Moves(WEBHOOKS, "", WEBHOOK_ERRORS)),
         ("webhook-down", Moves(WEBHOOKS, "", WEBHOOK_ERRORS)),

@@ -57,8 +57,12 @@ fn arguments(kind: &str) -> &'static str {
         "unlisted-machine" | "replaced-machine" => "n2",
         "zone-down" => "1",
         "long-power-off" | "rotate-authority" => "",
-        "cloud-throttled" | "cloud-lost-replies" | "cloud-late-calls" | "cloud-stale-lists"
-        | "lost-machine" => "",
+        "cloud-throttled"
+        | "cloud-lost-replies"
+        | "cloud-late-calls"
+        | "cloud-stale-lists"
+        | "lost-machine"
+        | "lost-load-balancers" => "",
         "webhook-slow" | "webhook-down" | "webhook-wrong" | "webhook-inconsistent" => "",
         other => panic!("add arguments for the fault `{other}` here"),
     }

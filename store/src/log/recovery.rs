@@ -13,6 +13,7 @@ use crate::log::frame::{self, Kind, Position};
 use crate::log::index::{Damage, LogIndex, Offsets, Segment};
 use crate::log::reader::truncated_to;
 use crate::log::segment::{ScanEnd, SegmentHeader, later_batch, name, scan, sequence};
+use model::injected_bugs::{Bug, injected};
 
 /// Builds the log's state in memory from the files on `disk`. The log must belong to `cluster`, if
 /// one is given. It must not end before the end mark `reached`, a position that it is known to have
@@ -72,7 +73,7 @@ pub(crate) fn recover(
     if repair {
         // The last segment is compressed only if later ones were lost, as in a partial copy.
         disk.expand(&name(last))?;
-        if end.torn {
+        if end.torn && !injected(Bug::TornWriteKept) {
             model::mark!("torn-write-truncated");
             tracing::warn!(
                 segment = name(last),
