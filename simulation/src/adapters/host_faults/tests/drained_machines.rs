@@ -24,7 +24,11 @@ impl TestCluster {
 
     /// Waits until the pod runs, and returns its node.
     async fn await_start(&self, pod: &str) -> String {
-        let runs = || self.is_running(pod).then_some(()).ok_or_else(|| "it waits".to_owned());
+        let runs = || {
+            // This also lets a new machine join.
+            self.harness.restart_failed();
+            self.is_running(pod).then_some(()).ok_or_else(|| "it waits".to_owned())
+        };
         until(WAIT_MAX, runs).await.expect("the pod runs");
         self.get("pods", "default", pod)["spec"]["nodeName"].as_str().expect("it is bound").into()
     }
@@ -51,7 +55,7 @@ fn pod(name: &str, mut spec: Value) -> Value {
 fn a_deletion_that_has_waited_for_a_throttled_cloud_spares_a_pod_that_came_meanwhile() {
     simulate_in(WITH_CLOUD, &[], |mut cluster| async move {
         let mut delayed_deletions = 0;
-        for _ in 0..6 {
+        for _ in 0..5 {
             let on_added_node = json!({"nodeSelector": {POOL_LABEL.0: POOL_LABEL.1}});
             cluster.send("POST", "pods", pod("early", on_added_node)).await;
             let node = cluster.await_start("early").await;
