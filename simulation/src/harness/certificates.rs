@@ -235,17 +235,13 @@ impl Harness {
         });
     }
 
-    /// Starts a new member, but not while a rotation is about to begin. A member that joins at that
+    /// Holds a new member back while a rotation is about to begin. A member that joins at that
     /// moment gets no new key. It reports that and must be replaced, which a run can do only once.
-    pub(super) fn start_new_member(&self, member: Node) {
-        if self.certificates.lock().rotation_may_begin_until <= self.world.time() {
-            return self.start(member);
-        }
-        let harness = self.clone();
-        self.world.spawn_on(OPERATOR, "new member", async move {
+    pub(super) async fn await_requested_rotation(&self, member: Node) {
+        let is_new = member.0 > REPLACEMENT_OFFSET && !self.lock().entered.contains(&member);
+        while is_new && self.world.time() < self.certificates.lock().rotation_may_begin_until {
             rt::sleep(OPERATOR_PAUSE).await;
-            harness.start_new_member(member);
-        });
+        }
     }
 
     /// Sends the operator's next command of a rotation that began at the step `before`. It forces

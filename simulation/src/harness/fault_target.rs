@@ -50,7 +50,7 @@ impl FaultTarget for Harness {
             now
         };
         if replaced {
-            self.start_new_member(Node(member.0 + REPLACEMENT_OFFSET));
+            self.start(Node(member.0 + REPLACEMENT_OFFSET));
         }
     }
 
