@@ -23,7 +23,14 @@ pub(super) fn remove(
     context: &NodeContext,
 ) {
     let is_bound = |uid: &str| pods.get(uid).is_some() || injected(Bug::OrphansNotRemoved);
-    for uid in orphans.finish_search(listing, is_bound, clock::now()) {
+    let found = orphans.finish_search(listing, is_bound, clock::now());
+
+    // A pod that the state file lacks may be newer than the file. So until a member has sent all
+    // pods, the search only shows what must not start beside it.
+    if !context.cache_synced {
+        return;
+    }
+    for uid in found.into_iter().filter(|uid| orphans.begin_removal(uid)) {
         let interfaces = context.interfaces.clone();
         context.tasks.spawn("orphan removal", async move {
             let result = actions::remove(&interfaces, &uid, None).await;

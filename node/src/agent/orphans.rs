@@ -40,8 +40,8 @@ impl Orphans {
         due
     }
 
-    /// Returns the pods to remove now. `is_bound` protects pods that were bound to this node during
-    /// the search.
+    /// Returns the uids of the orphans. `is_bound` protects pods that were bound to this node
+    /// during the search.
     pub(crate) fn finish_search(
         &mut self,
         found: Result<UnknownPods, RuntimeError>,
@@ -67,7 +67,12 @@ impl Orphans {
             model::mark!("orphan-pod-still-running");
             self.schedule_search(now + ORPHAN_SEARCH_SOON);
         }
-        found.into_keys().filter(|uid| self.removing.insert(uid.clone())).collect()
+        found.into_keys().collect()
+    }
+
+    /// Marks the removal of an orphan as running, and returns whether none was running yet.
+    pub(crate) fn begin_removal(&mut self, uid: &str) -> bool {
+        self.removing.insert(uid.to_owned())
     }
 
     /// Returns whether a search has succeeded since the agent's start.
@@ -111,7 +116,9 @@ mod tests {
         let search = |orphans: &mut Orphans, now| {
             assert!(orphans.begin_search(now));
             let found = [("new".into(), None), ("old".into(), None)];
-            orphans.finish_search(Ok(found.into()), |uid| uid == "new", now)
+            let mut uids = orphans.finish_search(Ok(found.into()), |uid| uid == "new", now);
+            uids.retain(|uid| orphans.begin_removal(uid));
+            uids
         };
         let mut orphans = Orphans::default();
         orphans.schedule_search(Millis(0));

@@ -6,8 +6,9 @@
 //! for static pods of one name.
 //!
 //! A waiting pod gets no sandbox. The state file restores only pods that have one, so the order
-//! also holds if the agent restarts while no member answers. But an outdated state file can start
-//! the earlier pod again when the later one has its sandbox, so containers wait too.
+//! also holds if the agent restarts while no member answers. But an outdated state file can have
+//! the earlier pod when the later one has its sandbox, so containers wait too. Whichever of the two
+//! runs then keeps the other from starting.
 use super::claims;
 use super::object_cache::ObjectCache;
 use super::orphans::Orphans;
@@ -36,6 +37,10 @@ pub(super) fn reason_to_wait<'a>(
     let claims: Vec<_> =
         state.pod.iter().flat_map(|pod| claims::of_pod(pod)).map(|(_, key)| key).collect();
 
+    // A pod that has had a sandbox must get another after a reboot, even if no member answers. But
+    // a pod that a restarted agent has just learned of may have a sandbox and a predecessor too.
+    let is_exempt = state.is_established && state.observed.sandbox.is_some();
+
     let mut is_uncertain = !orphans.has_searched();
     for other in all.filter(|other| other.uid != state.uid && other.namespace == state.namespace) {
         let conflicts = other.name == state.name || claims.iter().any(|key| other.uses_claim(key));
@@ -45,8 +50,10 @@ pub(super) fn reason_to_wait<'a>(
         if other.deleted {
             return Some(Wait::Predecessor(other.name.clone()));
         }
-        // A member sends the existing pods first. Only its bookmark shows which ones are gone.
-        is_uncertain |= cache.is_unconfirmed(&other.key());
+        // A member sends the existing pods first. Only its bookmark shows which ones are gone:
+        // the other pod, or this one if the other has come since the agent knew all pods.
+        is_uncertain |= cache.is_unconfirmed(&other.key()) && !is_exempt;
+        is_uncertain |= cache.is_unconfirmed(&state.key()) && !other.is_established;
     }
 
     // An orphan's spec is unknown, so it may use any claim of its namespace.
@@ -56,10 +63,7 @@ pub(super) fn reason_to_wait<'a>(
         }
     }
 
-    // A pod that has had a sandbox must get another after a reboot, even if no member answers. But
-    // a pod that a restarted agent has just learned of may have a sandbox and a predecessor too.
-    let is_exempt = state.is_established && state.observed.sandbox.is_some();
-    (is_uncertain && !is_exempt).then_some(Wait::Uncertain)
+    is_uncertain.then_some(Wait::Uncertain)
 }
 
 /// Returns whether a container of the pod may run. That is unknown before the first listing.
@@ -104,17 +108,24 @@ mod tests {
         assert_eq!(wait(&later), Some(Wait::Uncertain));
         later.is_established = true;
         assert_eq!(wait(&later), None);
+
+        // The earlier pod may be gone, so it does not start beside a new one either.
+        let wait = |later: &_| reason_to_wait(&earlier, [later].into_iter(), &orphans, &cache);
+        assert_eq!(wait(&later), None);
+        later.is_established = false;
+        assert_eq!(wait(&later), Some(Wait::Uncertain));
     }
 
     #[test]
-    fn a_pod_with_a_sandbox_waits_for_the_search_for_orphans_unless_it_is_established() {
-        let orphans = Orphans::default();
+    fn even_an_established_pod_waits_for_the_search_for_orphans() {
+        let mut orphans = Orphans::default();
         let cache = ObjectCache::default();
         let mut state = with_sandbox(&writer("db"));
-
-        let wait = |state: &_| reason_to_wait(state, std::iter::empty(), &orphans, &cache);
-        assert_eq!(wait(&state), Some(Wait::Uncertain));
         state.is_established = true;
-        assert_eq!(wait(&state), None);
+
+        let wait = |orphans: &_| reason_to_wait(&state, std::iter::empty(), orphans, &cache);
+        assert_eq!(wait(&orphans), Some(Wait::Uncertain));
+        orphans.finish_search(Ok(Default::default()), |_| true, Millis::EPOCH);
+        assert_eq!(wait(&orphans), None);
     }
 }

@@ -188,7 +188,7 @@ impl SyncLoop {
         let pods = self.pods.iter().map(|state| state.sync_at);
         let register = self.registration.next_update(&self.context);
         let network = if self.has_objects() { self.network.next_update() } else { None };
-        let cleanup = if self.context.cache_synced { self.orphans.next_search() } else { None };
+        let cleanup = if self.has_objects() { self.orphans.next_search() } else { None };
         let longest =
             self.context.shutting_down_since.map_or(RELIST_EVERY, |_| SHUTDOWN_CHECK_EVERY);
         let others = [register, network, cleanup, self.facts.next_sample()];
@@ -210,7 +210,7 @@ impl SyncLoop {
             self.follow_up(follow_up);
             network_worker::start_updates(&mut self.network, &self.pods, &mut self.context, now);
         }
-        if self.context.cache_synced && self.orphans.begin_search(now) {
+        if self.has_objects() && self.orphans.begin_search(now) {
             orphan_worker::list(&self.pods, &self.context);
         }
         self.pods.wake_successors(&self.orphans, &self.context);
@@ -553,6 +553,7 @@ impl SyncLoop {
             self.with_pod(&uid, |state, _| state.restore(pod));
         }
         self.network.schedule(&NetworkPart::ALL, clock::now());
+        self.orphans.schedule_search(Millis::EPOCH);
         tracing::warn!(
             pods = self.pods.iter().count(),
             "no member answers; using the objects of the state file until one does"

@@ -41,6 +41,38 @@ impl TestCluster {
         self.start_writer(successor).await;
     }
 
+    /// Replaces the pod `db` by one with this command. Then restarts the agent with a state file
+    /// that has the first pod, and lets the members answer only 40 seconds later.
+    async fn restart_with_outdated_file(&mut self, command: &[&str]) {
+        let pod = |command: &[&str]| {
+            let container = json!({"name": "c", "image": "db", "command": command});
+            let spec = json!({"nodeName": "n1", "containers": [container]});
+            json!({"metadata": {"name": "db"}, "spec": spec})
+        };
+        let harness = self.harness.clone();
+        let file = harness.state_file(N1).expect("n1 is a node");
+        self.send("POST", "pods", pod(&["ignore-sigterm"])).await;
+        sleep(10).await;
+        let outdated = file.lock().content.clone();
+
+        // Only a pod that still has its sandbox is restored. So its removal fails until the pause
+        // before the next attempt is long enough for the successor's start.
+        harness.break_network_plugin(N1, true);
+        self.send("DELETE", "pods/db?gracePeriodSeconds=0", Value::Null).await;
+        sleep(20).await;
+        harness.break_network_plugin(N1, false);
+        self.send("POST", "pods", pod(command)).await;
+        sleep(1).await;
+
+        harness.down(N1, false);
+        harness.members().into_iter().for_each(|member| harness.down(member, false));
+        file.lock().content = outdated;
+        harness.up(N1);
+        sleep(40).await;
+        harness.members().into_iter().for_each(|member| harness.up(member));
+        sleep(60).await;
+    }
+
     /// Checks for ten seconds, in which the other members join the recovered one.
     async fn check_convergence(&self) -> Result<(), String> {
         let check = || {
@@ -95,38 +127,23 @@ fn a_lost_pod_that_a_restarted_agent_does_not_know_stops_first() {
 #[test]
 fn a_pod_that_an_outdated_state_file_has_started_again_stops_before_its_successor_restarts() {
     simulate(|mut cluster| async move {
-        let pod = |command: &[&str]| {
-            let container = json!({"name": "c", "image": "db", "command": command});
-            let spec = json!({"nodeName": "n1", "containers": [container]});
-            json!({"metadata": {"name": "db"}, "spec": spec})
-        };
-        let harness = cluster.harness.clone();
-        let file = harness.state_file(N1).expect("n1 is a node");
-        cluster.send("POST", "pods", pod(&["ignore-sigterm"])).await;
-        sleep(10).await;
-        let outdated = file.lock().content.clone();
-
-        // Only a pod that still has its sandbox is restored. So its removal fails until the pause
-        // before the next attempt is long enough for the successor's start.
-        harness.break_network_plugin(N1, true);
-        cluster.send("DELETE", "pods/db?gracePeriodSeconds=0", Value::Null).await;
-        sleep(20).await;
-        harness.break_network_plugin(N1, false);
-        cluster.send("POST", "pods", pod(&["exit", "1", "3000"])).await;
-        sleep(1).await;
-
-        harness.down(N1, false);
-        harness.members().into_iter().for_each(|member| harness.down(member, false));
-        file.lock().content = outdated;
-        harness.up(N1);
-        sleep(40).await;
-        harness.members().into_iter().for_each(|member| harness.up(member));
-        sleep(60).await;
+        cluster.restart_with_outdated_file(&["exit", "1", "3000"]).await;
 
         let runs = cluster.machine.lives();
         let [first, _, returned, restarted, ..] = &runs[..] else { panic!("{runs:?}") };
         assert!(returned.uid == first.uid && restarted.uid != first.uid, "{runs:?}");
         assert!(returned.to.is_some_and(|end| end <= restarted.from), "{runs:?}");
+    });
+}
+
+#[test]
+fn an_outdated_state_file_neither_starts_a_pod_beside_its_successor_nor_stops_the_successor() {
+    simulate(|mut cluster| async move {
+        cluster.restart_with_outdated_file(&["ignore-sigterm"]).await;
+
+        let runs = cluster.machine.lives();
+        let [_, successor] = &runs[..] else { panic!("{runs:?}") };
+        assert_eq!(successor.to, None);
     });
 }
 
