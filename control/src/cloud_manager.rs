@@ -27,6 +27,7 @@ use cloud::{description, instances, load_balancers};
 use consensus::{Leader, Member};
 use controllers::framework::events::write_once;
 use futures::FutureExt as _;
+use futures::future::join;
 use model::command::{Command, CommandId, Outcome};
 use model::decision::{Decision, ProposedCommand};
 use model::object::Object;
@@ -101,11 +102,13 @@ impl CloudManager {
             is_outdated |= observer.follow(&leader.view());
             // The view must be newer than the lists. Otherwise something that a newer leader has
             // asked for would look like a leftover, and be deleted.
+            let mut plan = None;
             if is_outdated && let Some(view) = leader.confirm().await {
                 observer.follow(&view);
                 let decision;
                 (wanted, decision) = observer.plan(context(&view, leader.now()));
-                is_outdated = !Self::submit(leader, OBSERVER_AGENT, &view, decision).await;
+                plan = Some((view, decision));
+                is_outdated = false;
             }
 
             // Calls run concurrently, and each round records those that have finished.
@@ -119,8 +122,16 @@ impl CloudManager {
                 wanted.extract_if(.., |call| matches!(call, Call::DeleteInstance { .. }));
             is_outdated |= deletions.count() > 0;
 
+            // The calls do not wait for the plan's writes. Those can take seconds, in which a pod
+            // may arrive on a machine that the plan deletes.
+            let write_plan = async {
+                let Some((view, decision)) = plan else { return true };
+                Self::submit(leader, OBSERVER_AGENT, &view, decision).await
+            };
+            let (finished, is_written) = join(calls.finished(CLOUD_POLL), write_plan).await;
+            is_outdated |= !is_written;
+
             let mut events = Decision::default();
-            let finished = calls.finished(CLOUD_POLL).await;
             let view = leader.view();
             for finished in finished {
                 // A call that has succeeded must not start again if the next plan fails.
