@@ -5,12 +5,14 @@
 //! (`keeper`).
 //!
 //! A rotation has two steps. After the first, members trust both CAs, and nodes renew their
-//! certificates. The second ends the trust in the old CA. Two rules hold throughout:
+//! certificates. The second ends the trust in the old CA. Three rules hold throughout:
 //!
 //! - A member saves a CA before it uses it, and reports it only then. So a restart never takes a
 //!   member back behind the step that the operator has seen.
 //! - The new key goes to no new member or backup while the old CA is trusted, because a stolen old
 //!   key would otherwise obtain the new one (`CurrentAuthority::exportable`).
+//! - A rotation and a join exclude each other, because a member that joins in between would get no
+//!   new key. Both write the record first, so the log decides which one waits (`Record::joining`).
 pub(crate) mod csr_signer;
 pub(crate) mod keeper;
 pub(crate) mod record;

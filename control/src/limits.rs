@@ -165,6 +165,9 @@ pub const REPORT_RETRIES: u32 = 10;
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long joining, or a change of membership, may take.
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a request to join keeps a rotation of the CA from beginning, if it adds no member. It
+/// covers `JOIN_TIMEOUT` and the steps before the change of membership.
+pub(crate) const JOIN_RESERVATION: Duration = Duration::from_secs(90);
 /// Sessions that one member serves.
 pub const SESSIONS_MAX: usize = 100_000;
 /// Sessions of peers without a certificate, shared fairly between addresses.

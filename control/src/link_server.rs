@@ -7,11 +7,15 @@
 //!
 //! A new member therefore joins in two sessions. In the first, `admit` exchanges its token for a
 //! certificate. In the second, `add_member` makes it a voter, and only then sends it the CA's key.
-use crate::authority::CurrentAuthority;
+use crate::authority::record::Record;
+use crate::authority::{CurrentAuthority, RotationInProgress};
 use crate::encryption::Encryption;
+use crate::error::Cause;
 use crate::format;
 use crate::join_tokens;
-use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT, JOINS_MAX, STRANGER_LINES_A_MINUTE};
+use crate::limits::{
+    HELLO_TIMEOUT, JOIN_TIMEOUT, JOINS_MAX, REPORT_RETRIES, STRANGER_LINES_A_MINUTE,
+};
 use crate::member_protocol::{
     MemberHealth, MemberRequest, MemberResponse, MemberStatus, NodeSession, ProblemLine, StateAt,
 };
@@ -20,7 +24,7 @@ use crate::nodes::{Nodes, admit_machine};
 use crate::peers::addresses;
 use crate::peers::{CONSENSUS, CONSENSUS_STANDING, Peers, standing_stream};
 use crate::stop::Stop;
-use crate::submit::{Actor, record_membership_change};
+use crate::submit::Actor;
 use api::cluster_network::{ClusterNetwork, NetworkChoice};
 use api::typed::core_v1::Node;
 use apiserver::authentication::agent::{AgentCertificate, token_of};
@@ -453,25 +457,17 @@ impl LinkServer {
             return MemberResponse::Refused { why };
         }
 
-        // 3. Record who joins, because Raft's own entry has no author. A retry is already recorded
-        //    in the log.
+        // 3. Record the join. If the membership has this id, an earlier request has done that.
         if !membership.iter().any(|entry| entry.info.id == info.id) {
             let named = |id| membership.iter().find(|entry| Some(entry.info.id) == id);
             let replacing = named(replaces)
                 .map(|replaced| format!(" to replace id {}", replaced.info.id))
                 .unwrap_or_default();
-            let what = format!(
+            let note = format!(
                 "adding member {} (id {}, at {}){replacing}",
                 info.name, info.id, info.link
             );
-            let actor = format!("system:rutter:member:{}", info.name);
-            if let Err(why) = record_membership_change(
-                &self.member,
-                Actor { actor: &actor, agent: "rutter control" },
-                &what,
-            )
-            .await
-            {
+            if let Err(why) = self.record_join(&info, &authority, &note).await {
                 return MemberResponse::Retry { why: why.to_string() };
             }
         }
@@ -500,6 +496,30 @@ impl LinkServer {
             Some(Err(why)) => MemberResponse::Retry { why: why.to_string() },
             None => MemberResponse::Retry { why: "the membership change timed out".into() },
         }
+    }
+
+    /// Writes who joins, because Raft's own entry has no author. The same write keeps a rotation
+    /// from beginning, and fails if one has replaced `authority` meanwhile.
+    async fn record_join(
+        &self,
+        info: &MemberInfo,
+        authority: &Authority,
+        note: &str,
+    ) -> Result<(), Cause> {
+        let actor = format!("system:rutter:member:{}", info.name);
+        let by = Actor { actor: &actor, agent: "rutter control" };
+        for _ in 0..REPORT_RETRIES {
+            let view = self.member.linearizable().await?;
+            let mut record = Record::read(&view);
+            if record.lineage.step > authority.lineage().step {
+                return Err(RotationInProgress.into());
+            }
+            record.joining.insert(info.id, self.member.now());
+            if record.write(&self.member, &view, by, note).await? {
+                return Ok(());
+            }
+        }
+        Err("the members are writing their keys".into())
     }
 
     /// This member's role, progress and health.

@@ -454,7 +454,6 @@ impl Harness {
     /// replacement of the member. Any other error leads to another try, and so does damage that no
     /// fault explains.
     async fn start_member(&self, node: Node, life: u32) {
-        self.await_requested_rotation(node).await;
         // After a recovery, an emptied machine waits for its turn to join.
         let Some(founder) = self.is_founder(node) else { return };
         let disk = self.devices[&node].open();

@@ -1,13 +1,16 @@
 //! The object `authority` of the reserved resource: what the log says about the cluster's CA.
+use crate::limits::JOIN_RESERVATION;
 use crate::submit::{Actor, command};
 use api::status::Status;
-use consensus::Member;
+use consensus::{Member, MembershipEntry};
 use model::cluster;
 use model::command::Outcome;
+use model::revision::Millis;
 use pki::authority::{Authority, Lineage};
 use pki::sealing::SealingKey;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use store::view::View;
 
 pub(crate) const NAME: &str = "authority";
@@ -21,6 +24,9 @@ pub(crate) struct Record {
     /// During a rotation: the new key, encrypted for each member id.
     pub(crate) sealed: BTreeMap<u64, String>,
     pub(crate) members: BTreeMap<u64, MemberRecord>,
+    /// The ids that are being added to the membership, each with the time of its last request.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) joining: BTreeMap<u64, Millis>,
 }
 
 /// What a member has recorded about itself.
@@ -79,8 +85,19 @@ impl Record {
         Ok(Some(new.replacing(own, lineage)))
     }
 
+    /// Drops the joins that have succeeded, or that are too old to succeed.
+    pub(crate) fn forget_ended_joins(&mut self, member: &Member, membership: &[MembershipEntry]) {
+        self.joining.retain(|id, asked| {
+            let was_added =
+                membership.iter().any(|entry| entry.info.id == *id) || member.was_removed(*id);
+            // The cluster's time may have been set back.
+            let age = Duration::from_millis(member.now().0.abs_diff(asked.0));
+            !was_added && age < JOIN_RESERVATION
+        });
+    }
+
     /// Replaces the record of `view`, which must be linearizable. Drops the entries of removed
-    /// members. Returns false if the record has changed meanwhile.
+    /// members and of ended joins. Returns false if the record has changed meanwhile.
     pub(crate) async fn write(
         mut self,
         member: &Member,
@@ -90,6 +107,7 @@ impl Record {
     ) -> Result<bool, Status> {
         let membership = member.members();
         self.members.retain(|id, _| membership.iter().any(|entry| entry.info.id == *id));
+        self.forget_ended_joins(member, &membership);
         let fields = serde_json::to_value(self).expect("strings and numbers are valid JSON");
         let write = cluster::write(NAME, fields, view.cluster_object(NAME));
         let write = write.map_err(|error| Status::internal(error.to_string()))?;

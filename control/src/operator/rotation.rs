@@ -3,7 +3,7 @@
 use crate::authentication;
 use crate::authority::record::Record;
 use crate::authority::{CurrentAuthority, NODE_AUTHORITY};
-use crate::limits::{REPORT_RETRIES, REQUEST_TIMEOUT};
+use crate::limits::{JOIN_RESERVATION, REPORT_RETRIES, REQUEST_TIMEOUT};
 use crate::submit::Actor;
 use api::kinds::apiregistration::api_service;
 use api::status::{Reason, Status};
@@ -70,6 +70,15 @@ impl Rotation<'_> {
                 return self.status().await;
             }
             let RotationState { view, mut record, authority, membership, .. } = progress;
+            record.forget_ended_joins(self.member, &membership);
+            if let Some(id) = record.joining.keys().next() {
+                model::mark!("rotation-refused-during-join");
+                return Err(conflict(format!(
+                    "a member with the id {id} is joining, and would get no new key: try again \
+                     when it has joined, or {} s after its last attempt",
+                    JOIN_RESERVATION.as_secs()
+                )));
+            }
 
             // The step is odd during a rotation, so this is the next odd number.
             let step = (record.lineage.step.max(authority.lineage().step) + 1) | 1;

@@ -1,5 +1,4 @@
 //! The keys and certificates on the simulated machines.
-use crate::world::clock::Nanos;
 use crate::world::trace::Node;
 use control::authority::{AuthorityStore, MemberKeys};
 use control::error::ControlError;
@@ -22,8 +21,6 @@ pub(super) struct CertificateFiles {
     pub(super) identities: BTreeMap<Node, NodeIdentity>,
     /// The rotations that faults have asked for, and those that have ended.
     pub(super) rotations: (u64, u64),
-    /// Until this time, a request that has had no answer can still begin a rotation.
-    pub(super) rotation_may_begin_until: Nanos,
     /// A power-off has let all certificates expire.
     pub(super) have_expired: bool,
 }

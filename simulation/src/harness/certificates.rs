@@ -24,8 +24,6 @@ use store::view::View;
 
 const OPERATOR: Node = Node(CLIENTS + 97);
 const OPERATOR_PAUSE: Duration = Duration::from_millis(700);
-/// A member works on a request to rotate for at most this long, also after its client has left.
-const ROTATE_REQUEST_NANOS_MAX: Nanos = 30_000_000_000;
 /// The minimum time between two new join tokens for the agent of a deleted Node.
 const REJOIN_INTERVAL: Nanos = 20_000_000_000;
 /// Simulated agents get their first certificate without a token.
@@ -235,15 +233,6 @@ impl Harness {
         });
     }
 
-    /// Holds a new member back while a rotation is about to begin. A member that joins at that
-    /// moment gets no new key. It reports that and must be replaced, which a run can do only once.
-    pub(super) async fn await_requested_rotation(&self, member: Node) {
-        let is_new = member.0 > REPLACEMENT_OFFSET && !self.lock().entered.contains(&member);
-        while is_new && self.world.time() < self.certificates.lock().rotation_may_begin_until {
-            rt::sleep(OPERATOR_PAUSE).await;
-        }
-    }
-
     /// Sends the operator's next command of a rotation that began at the step `before`. It forces
     /// the end only if nothing but a lost member lacks the new CA.
     async fn advance_rotation(&self, client: &mut ApiClient, before: u64) {
@@ -256,11 +245,7 @@ impl Harness {
         };
         if self.newest_authority().lineage().step == before {
             if lost.is_none() {
-                let end = self.world.time() + ROTATE_REQUEST_NANOS_MAX;
-                self.certificates.lock().rotation_may_begin_until = end;
-                if call(client, "POST", "authority/rotate", Value::Null).await.is_some() {
-                    self.certificates.lock().rotation_may_begin_until = 0;
-                }
+                call(client, "POST", "authority/rotate", Value::Null).await;
             }
             return;
         }

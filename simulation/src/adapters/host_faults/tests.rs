@@ -1,6 +1,7 @@
 //! Tests the production agent in a simulated cluster while calls hang, resources run low or its
 //! machine is about to go. All times are virtual.
 mod drained_machines;
+mod joining_members;
 mod lost_containers;
 mod network;
 mod offline;
