@@ -45,6 +45,9 @@ use std::task::Poll;
 use store::splicing::as_stored;
 use tokio::sync::{mpsc, oneshot};
 
+/// Why the outcome of a forwarded command is unknown if its leader has not answered.
+const LEADER_LOST: &str = "the leader was lost";
+
 /// The reason why a command has no outcome.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
@@ -289,6 +292,10 @@ impl Submitter {
             let left = deadline.since(rt::now());
             if left.is_zero() || model::rare_branch!("submit-gives-up-between-attempts") {
                 model::mark!("submit-ended-with-unknown-outcome", if unknown.is_some());
+                model::mark!(
+                    "submit-ended-after-leader-was-lost",
+                    if unknown.as_deref() == Some(LEADER_LOST)
+                );
                 return Err(give_up(unknown, refusal));
             }
             // An earlier attempt may still be committed during the pause.
@@ -614,8 +621,7 @@ impl Batcher {
             // A dead leader never answers, and the callers can retry as soon as there is a new one.
             let response = shared.until_leader_changes(lead, response).await;
             model::mark!("leader-changed-during-forward", if response.is_none());
-            let result = match response
-                .unwrap_or_else(|| Ok(Response::Unknown("the leader was lost".into())))
+            let result = match response.unwrap_or_else(|| Ok(Response::Unknown(LEADER_LOST.into())))
             {
                 Ok(Response::Forwarded { index }) => ProposalResult::Applied { index },
                 Ok(Response::NotAccepted(error)) => ProposalResult::NotAccepted(error),

@@ -102,6 +102,9 @@ impl View {
         // A later jump can leave that moment behind too, as when a clock that was wrong by a year
         // is first corrected to the wrong hour.
         let counted = if injected(Bug::SecondSetBackIgnored) { 1 } else { jumps.len() };
-        jumps[first..].iter().take(counted).map(|jump| jump.to).fold(start, Millis::min)
+        let moments = jumps[first..].iter().take(counted).map(|jump| jump.to);
+        let earliest = moments.fold(start, Millis::min);
+        model::mark!("timer-start-left-behind-twice", if earliest < jumps[first].to);
+        earliest
     }
 }

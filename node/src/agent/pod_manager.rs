@@ -231,6 +231,12 @@ impl PodManager {
             state.sync_at = state.sync_at.min(wake_at);
         }
 
+        model::mark!(
+            "rejected-pod-taken-down",
+            if !state.is_admitted()
+                && pod.metadata.deletion_timestamp.is_none()
+                && !plan.actions.is_empty()
+        );
         if has_adopted {
             model::mark!("agent-adopted-mounted-volumes");
             self.note_driver_tokens(uid, context);

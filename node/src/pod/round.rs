@@ -90,6 +90,8 @@ fn completion(pod: &Pod, observed: &Observed, round: u32) -> Option<(bool, Milli
     let inits = pod.spec.init_containers.iter().filter(|container| !container.is_sidecar());
     let awaited = inits.filter(|init| run(init).is_some_and(|run| !is_initialized(&run.sandbox)));
     if let Some(exit) = awaited.filter_map(last).find(|exit| exit.code != 0) {
+        let has_run_before = pod.spec.containers.iter().any(|main| run(main).is_some());
+        model::mark!("init-container-failed-in-new-sandbox", if has_run_before);
         return Some((true, exit.finished));
     }
     let ends = pod.spec.containers.iter().map(last).collect::<Option<Vec<_>>>()?;

@@ -238,7 +238,8 @@ pub fn frozen(pod: &Pod, before: Option<PodStatus<'_>>) -> Value {
     let mut status = final_status(pod, before).unwrap_or(pod.status()).json().clone();
     if !pod.spec.host_network && !injected(Bug::FinishedPodKeepsAddress) {
         let has_address = !PodStatus::new(&status).pod_ip().is_empty();
-        model::mark!("finished-pod-lost-sandbox-with-address", if has_address);
+        let stays = pod.metadata.deletion_timestamp.is_none();
+        model::mark!("finished-pod-lost-sandbox-with-address", if has_address && stays);
         PodStatus::FIELD.pod_ip().remove(&mut status);
         PodStatus::FIELD.pod_ips().remove(&mut status);
     }

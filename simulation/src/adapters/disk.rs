@@ -61,6 +61,8 @@ struct DiskState {
     /// Synced data may be lost in a way that a reader cannot detect.
     silent_loss: bool,
     bytes_lost: u64,
+    /// The segment in which a bit of the history has flipped last.
+    rotting: Option<u64>,
 }
 
 enum DirectoryChange {
@@ -114,6 +116,7 @@ impl Device {
             missed: Vec::new(),
             silent_loss: false,
             bytes_lost: 0,
+            rotting: None,
         })))
     }
 
@@ -246,7 +249,13 @@ impl Device {
             return false;
         }
 
-        let (_, id, bytes) = *state.random.pick(&segments[..old]);
+        // Damage is seldom alone, because a bad part of a disk grows.
+        let rotting = segments[..old].iter().find(|(_, id, _)| Some(*id) == state.rotting);
+        let (_, id, bytes) = match rotting {
+            Some(segment) if state.random.chance(600) => *segment,
+            _ => *state.random.pick(&segments[..old]),
+        };
+        state.rotting = Some(id);
         let at = usize::try_from(state.random.below(bytes.len() as u64)).unwrap_or(0);
         let Some(file) = state.files.get_mut(&id) else { return false };
         file.bytes[at] ^= 1 << state.random.below(8);

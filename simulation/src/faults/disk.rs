@@ -109,8 +109,8 @@ pub(super) const BIT_ROT: Fault = Fault {
 /// follower or the regular verification finds the damage.
 pub(crate) const DAMAGED_HISTORY: Fault = Fault {
     name: "damaged-history",
-    description: "a member writes a checkpoint, and AMOUNT bits flip in the segments before it; if \
-        AMOUNT is even, the member restarts at the end",
+    description: "a member writes a checkpoint, and AMOUNT bits flip in the segments before it; at \
+        the end, the member restarts if AMOUNT is even, or else another bit flips",
     rate: 100,
     lasts: (50, 25_000),
     amount_max: BITS_MAX,
@@ -122,9 +122,13 @@ pub(crate) const DAMAGED_HISTORY: Fault = Fault {
     },
     begin: |cluster, step| step.nodes().for_each(|node| cluster.damage_history(node, step.amount)),
     undo: |cluster, step| {
-        for node in step.nodes().filter(|_| step.amount.is_multiple_of(2)) {
-            cluster.down(node, false);
-            cluster.up(node);
+        for node in step.nodes() {
+            if step.amount.is_multiple_of(2) {
+                cluster.down(node, false);
+                cluster.up(node);
+            } else {
+                cluster.damage_history(node, 1);
+            }
         }
     },
 };

@@ -39,6 +39,11 @@ const INTERRUPTIONS: [&str; 12] = [
     "disk-stall",
 ];
 
+/// The kinds of faults after which a node starts with less than it had.
+const NODE_RESTARTS: [&str; 3] = ["reboot", "reboot-isolated", "reinstall"];
+/// The workloads whose pods ask most of their node.
+const NODE_WORKLOADS: [&str; 4] = ["hogs", "containers", "host-ports", "volumes"];
+
 /// The workload whose entries take long to replicate.
 const LARGE_OBJECTS: &str = "large-objects";
 /// Within these limits, a distant member gets all large objects before it must serve again. QUIC
@@ -78,7 +83,7 @@ impl Generator {
     /// Returns a small scenario that owes nothing to earlier runs. Each has one purpose, because
     /// settings that are drawn independently seldom suit each other.
     pub(super) fn small(&mut self) -> Scenario {
-        match self.random.below(35) {
+        match self.random.below(38) {
             0..=4 => self.for_the_log(),
             5..=8 => self.for_long_work(),
             9..=11 => self.for_races(),
@@ -91,6 +96,8 @@ impl Generator {
             29 => self.for_a_distant_member(),
             30 => self.for_a_quiet_cluster(),
             31..=32 => self.for_wrong_clocks(),
+            33..=34 => self.for_a_restarted_node(),
+            35 => self.for_a_missed_replacement(),
             _ => self.for_permanent_faults(),
         }
     }
@@ -169,6 +176,21 @@ impl Generator {
         scenario
     }
 
+    /// A node that starts anew while its pods begin and end. Its agent must then find out what the
+    /// earlier one has left half done.
+    fn for_a_restarted_node(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[1], &[1], &[2, 4]);
+        scenario.pause = 100;
+        let other = *self.random.pick(&NODE_WORKLOADS);
+        let groups = [("short-pods", 2), (other, 1)];
+        scenario.client_groups =
+            groups.map(|(name, count)| ClientGroup { workload: name.into(), count }).into();
+        let end = scenario.size.fault_phase_millis;
+        let moment = self.random.between(end * 3 / 4, end);
+        self.interrupt_with(&NODE_RESTARTS, &mut scenario, Process::Agent(1), moment);
+        scenario
+    }
+
     /// Requests that are on their way when the leader is lost. Mostly their member gives up before
     /// a new leader tells it what became of them, or a second member is lost too.
     fn for_uncertain_answers(&mut self) -> Scenario {
@@ -206,6 +228,29 @@ impl Generator {
         let latency = self.random.between(10, DISTANT_LATENCY_MAX);
         let lines =
             ["at 0s for 3s crash m2".into(), format!("at 0s for ever latency m2 {latency}")];
+        scenario.plan = lines.map(|line| PlannedFault::read(&line).expect("it is valid")).into();
+        scenario
+    }
+
+    /// A member that is away while another is replaced, and learns of that only from a snapshot. It
+    /// takes five members to keep a majority meanwhile.
+    fn for_a_missed_replacement(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[5], &[0], &[30]);
+        scenario.sessions = SessionKind::Simulated;
+        scenario.disk_micros = 1_000;
+        scenario.segment_bytes = 1 << 10;
+        scenario.keep_bytes = Some(1 << 10);
+        scenario.checkpoint_entries = 10;
+        scenario.pause = 150;
+        // Only the last member deletes old entries, so it must lead.
+        scenario.election_millis = vec![1_000, 1_000, 1_000, 1_000, 100];
+        let absence = self.random.pick(&["stop", "crash", "isolate"]);
+        let lines = [
+            "at 0s for 3s stop m1".into(),
+            format!("at 4s for {}s {absence} m4", self.random.between(15, 22)),
+            "at 5s for 500ms replace m2".into(),
+            "at 31s for 100ms stop m4".into(),
+        ];
         scenario.plan = lines.map(|line| PlannedFault::read(&line).expect("it is valid")).into();
         scenario
     }
@@ -403,9 +448,20 @@ impl Generator {
 
     /// Adds a fault that hits `process` at `moment`.
     fn interrupt(&mut self, scenario: &mut Scenario, process: Process, moment: u64) {
+        self.interrupt_with(&INTERRUPTIONS, scenario, process, moment);
+    }
+
+    /// Like `interrupt`, with a fault of one of these kinds.
+    fn interrupt_with(
+        &mut self,
+        kinds: &[&str],
+        scenario: &mut Scenario,
+        process: Process,
+        moment: u64,
+    ) {
         // Only a kind knows which processes it can hit, so this draws until one fits.
         for _ in 0..30 {
-            let name = *self.random.pick(&INTERRUPTIONS);
+            let name = *self.random.pick(kinds);
             let kind = faults::find(name).expect("the kind exists");
             let step = self.draw_fault(scenario.size, kind);
             if let Some(step) = step.filter(|step| step.targets.iter().all(|one| *one == process)) {
