@@ -27,7 +27,6 @@ use cloud::{description, instances, load_balancers};
 use consensus::{Leader, Member};
 use controllers::framework::events::write_once;
 use futures::FutureExt as _;
-use futures::future::join;
 use model::command::{Command, CommandId, Outcome};
 use model::decision::{Decision, ProposedCommand};
 use model::object::Object;
@@ -114,7 +113,11 @@ impl CloudManager {
             // Calls run concurrently, and each round records those that have finished.
             let due = observer.due_calls(&leader.view(), rt::now());
             calls.start(rt::now(), wanted.iter().chain(&due), |call| {
-                self.clone().call(call).boxed()
+                // In a task of its own, a call goes out at once, and not after this loop's writes.
+                // Those can take seconds, in which a pod may arrive on a machine that it deletes.
+                let (task, result) = self.clone().call(call).remote_handle();
+                rt::spawn("cloud call", task);
+                result.boxed()
             });
             // The observer does not follow the pods and volumes that keep a machine. So a deletion
             // that must wait for its turn, or for the end of a pause, needs a new plan each round.
@@ -122,16 +125,12 @@ impl CloudManager {
                 wanted.extract_if(.., |call| matches!(call, Call::DeleteInstance { .. }));
             is_outdated |= deletions.count() > 0;
 
-            // The calls do not wait for the plan's writes. Those can take seconds, in which a pod
-            // may arrive on a machine that the plan deletes.
-            let write_plan = async {
-                let Some((view, decision)) = plan else { return true };
-                Self::submit(leader, OBSERVER_AGENT, &view, decision).await
-            };
-            let (finished, is_written) = join(calls.finished(CLOUD_POLL), write_plan).await;
-            is_outdated |= !is_written;
+            if let Some((view, decision)) = plan {
+                is_outdated |= !Self::submit(leader, OBSERVER_AGENT, &view, decision).await;
+            }
 
             let mut events = Decision::default();
+            let finished = calls.finished(CLOUD_POLL).await;
             let view = leader.view();
             for finished in finished {
                 // A call that has succeeded must not start again if the next plan fails.
