@@ -30,7 +30,7 @@ use crate::pod::probe::{self, ProbeKind};
 use crate::pod::spec::{Container, Pod};
 use crate::pod::storage::DiskUsage;
 use crate::pod::unsupported::{NodeFeatures, bandwidth_annotation, find_unsupported};
-use crate::runtime::{ContainerSpec, Runtime, RuntimeError, SandboxSpec};
+use crate::runtime::{ContainerSpec, Runtime, RuntimeError, SandboxSpec, SandboxView};
 use crate::volume::Volumes;
 use crate::volume::driver::{self, VolumeDriver};
 use crate::volume::plugin_volumes::PluginVolumes;
@@ -106,8 +106,9 @@ impl PodInterfaces {
         let mut pods: UnknownPods =
             self.pods_with_volumes().into_iter().map(|uid| (uid, None)).collect();
         for view in views {
+            let may_run = may_run(&view);
             let running = pods.entry(view.uid).or_default();
-            if view.containers.iter().any(|container| container.end.is_none()) {
+            if may_run {
                 *running = Some(RunningPod { namespace: view.namespace, name: view.name });
             }
         }
@@ -665,10 +666,38 @@ async fn run_pre_stop_hook(
     ));
 }
 
+/// Returns whether a container of the sandbox runs, or is about to. One that was created but not
+/// started before a power loss has no end either, but it never starts in its dead sandbox.
+fn may_run(sandbox: &SandboxView) -> bool {
+    let mut unended = sandbox.containers.iter().filter(|container| container.end.is_none());
+    unended.any(|container| container.started.is_some() || sandbox.ready)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runtime::{ContainerExit, ContainerView};
     use crate::volume::VolumeError;
+
+    #[test]
+    fn a_container_may_run_unless_it_has_ended_or_cannot_start() {
+        let created = ContainerView::default();
+        let started = ContainerView { started: Some(Default::default()), ..created.clone() };
+        let ended = ContainerView { end: Some(ContainerExit::default()), ..started.clone() };
+        let table = [
+            (&created, true, true),
+            (&created, false, false),
+            (&started, true, true),
+            (&started, false, true),
+            (&ended, true, false),
+            (&ended, false, false),
+        ];
+        for (container, ready, expected) in table {
+            let containers = vec![container.clone()];
+            let sandbox = SandboxView { ready, containers, ..SandboxView::default() };
+            assert_eq!(may_run(&sandbox), expected, "{sandbox:?}");
+        }
+    }
 
     #[test]
     fn each_failure_has_its_event() {
