@@ -116,6 +116,9 @@ impl Generator {
             scenario.election_millis = vec![300; scenario.size.members.into()];
             scenario.election_millis[usize::from(scenario.size.members) - 1] = 100;
             self.interrupt_first_leader(&mut scenario);
+            if self.random.chance(500) {
+                self.interrupt_a_return(&mut scenario);
+            }
         }
         for _ in 0..self.random.between(1, 4) {
             let kind = self.kind_of_fault(&scenario);
