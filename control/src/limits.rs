@@ -168,6 +168,9 @@ pub const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a request to join keeps a rotation of the CA from beginning, if it adds no member. It
 /// covers `JOIN_TIMEOUT` and the steps before the change of membership.
 pub(crate) const JOIN_RESERVATION: Duration = Duration::from_secs(90);
+/// How long new joins wait after a join has kept a rotation from beginning. The operator has the
+/// time beyond `JOIN_RESERVATION` to ask again.
+pub(crate) const ROTATION_RESERVATION: Duration = Duration::from_secs(180);
 /// Sessions that one member serves.
 pub const SESSIONS_MAX: usize = 100_000;
 /// Sessions of peers without a certificate, shared fairly between addresses.

@@ -7,8 +7,8 @@
 //!
 //! A new member therefore joins in two sessions. In the first, `admit` exchanges its token for a
 //! certificate. In the second, `add_member` makes it a voter, and only then sends it the CA's key.
+use crate::authority::CurrentAuthority;
 use crate::authority::record::Record;
-use crate::authority::{CurrentAuthority, RotationInProgress};
 use crate::encryption::Encryption;
 use crate::error::Cause;
 use crate::format;
@@ -512,7 +512,17 @@ impl LinkServer {
             let view = self.member.linearizable().await?;
             let mut record = Record::read(&view);
             if record.lineage.step > authority.lineage().step {
-                return Err(RotationInProgress.into());
+                return Err("the log names a newer certificate authority than the asked member \
+                    has; `rutter authority status` and `rutter status` say what to do"
+                    .into());
+            }
+            if record.awaits_rotation(&self.member) {
+                model::mark!("join-waits-for-refused-rotation");
+                return Err(
+                    "a rotation of the certificate authority is about to begin; try again \
+                    after `rutter authority finish`"
+                        .into(),
+                );
             }
             record.joining.insert(info.id, self.member.now());
             if record.write(&self.member, &view, by, note).await? {

@@ -1,5 +1,5 @@
 //! The object `authority` of the reserved resource: what the log says about the cluster's CA.
-use crate::limits::JOIN_RESERVATION;
+use crate::limits::{JOIN_RESERVATION, ROTATION_RESERVATION};
 use crate::submit::{Actor, command};
 use api::status::Status;
 use consensus::{Member, MembershipEntry};
@@ -27,6 +27,10 @@ pub(crate) struct Record {
     /// The ids that are being added to the membership, each with the time of its last request.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) joining: BTreeMap<u64, Millis>,
+    /// When a join has last kept a rotation from beginning. Further joins then wait, or a member
+    /// that tries again and again could put the rotation off for ever.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) rotation_refused: Option<Millis>,
 }
 
 /// What a member has recorded about itself.
@@ -90,10 +94,13 @@ impl Record {
         self.joining.retain(|id, asked| {
             let was_added =
                 membership.iter().any(|entry| entry.info.id == *id) || member.was_removed(*id);
-            // The cluster's time may have been set back.
-            let age = Duration::from_millis(member.now().0.abs_diff(asked.0));
-            !was_added && age < JOIN_RESERVATION
+            !was_added && age(member, *asked) < JOIN_RESERVATION
         });
+    }
+
+    /// Returns whether an operator is about to ask for a rotation again.
+    pub(crate) fn awaits_rotation(&self, member: &Member) -> bool {
+        self.rotation_refused.is_some_and(|at| age(member, at) < ROTATION_RESERVATION)
     }
 
     /// Replaces the record of `view`, which must be linearizable. Drops the entries of removed
@@ -116,6 +123,11 @@ impl Record {
         let outcome = outcome.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(matches!(outcome, Outcome::Done { .. }))
     }
+}
+
+/// Returns how far `moment` is from now. It lies ahead if the cluster's time was set back.
+fn age(member: &Member, moment: Millis) -> Duration {
+    Duration::from_millis(member.now().0.abs_diff(moment.0))
 }
 
 #[cfg(test)]

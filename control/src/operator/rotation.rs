@@ -3,7 +3,7 @@
 use crate::authentication;
 use crate::authority::record::Record;
 use crate::authority::{CurrentAuthority, NODE_AUTHORITY};
-use crate::limits::{JOIN_RESERVATION, REPORT_RETRIES, REQUEST_TIMEOUT};
+use crate::limits::{JOIN_RESERVATION, REPORT_RETRIES, REQUEST_TIMEOUT, ROTATION_RESERVATION};
 use crate::submit::Actor;
 use api::kinds::apiregistration::api_service;
 use api::status::{Reason, Status};
@@ -71,14 +71,23 @@ impl Rotation<'_> {
             }
             let RotationState { view, mut record, authority, membership, .. } = progress;
             record.forget_ended_joins(self.member, &membership);
-            if let Some(id) = record.joining.keys().next() {
+            if let Some(id) = record.joining.keys().next().copied() {
                 model::mark!("rotation-refused-during-join");
-                return Err(conflict(format!(
-                    "a member with the id {id} is joining, and would get no new key: try again \
-                     when it has joined, or {} s after its last attempt",
-                    JOIN_RESERVATION.as_secs()
-                )));
+                record.rotation_refused = Some(self.member.now());
+                let note = "hold back new members for a rotation of the certificate authority";
+                if !record.write(self.member, &view, self.by, note).await? {
+                    continue;
+                }
+                let message = format!(
+                    "the rotation has not begun, because a member with the id {id} is joining and \
+                     would get no new key: try again when it has joined, or in {} s; no other \
+                     member can join for {} s",
+                    JOIN_RESERVATION.as_secs(),
+                    ROTATION_RESERVATION.as_secs()
+                );
+                return Err(Status::new(409, Reason::Conflict, message));
             }
+            record.rotation_refused = None;
 
             // The step is odd during a rotation, so this is the next odd number.
             let step = (record.lineage.step.max(authority.lineage().step) + 1) | 1;
