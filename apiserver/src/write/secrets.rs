@@ -1,7 +1,7 @@
 //! Seals the Secrets of a command. Each write of a client passes here on its way to the log.
 use crate::encryption::key::{EncryptionKey, is_exempt};
 use crate::encryption::state::EncryptionState;
-use crate::encryption::{applies_to, sealed_with};
+use crate::encryption::{Keys, applies_to, sealed_with};
 use crate::limits::{KEY_POLL, KEY_WAIT_MAX};
 use crate::state::ServerState;
 use api::status::{Reason, Status};
@@ -10,14 +10,19 @@ use model::object::Object;
 use std::sync::Arc;
 use store::view::View;
 
-/// Returns `writes` with sealed Secrets. A last write then refuses the command if the active key
-/// has changed, so that a slow command cannot store a Secret under a forgotten key.
+/// Returns `writes` with sealed Secrets, and the key that has sealed them, if any. A last write
+/// then refuses the command if the active key has changed, so that a slow command cannot store a
+/// Secret under a forgotten key.
 ///
 /// # Errors
 /// 503 if there is no key, 413 if a sealed Secret is too large.
-pub(super) async fn seal_all(state: &ServerState, writes: &[Write]) -> Result<Vec<Write>, Status> {
+pub(super) async fn seal_all(
+    state: &ServerState,
+    writes: &[Write],
+) -> Result<(Vec<Write>, Keys), Status> {
     let mut view = state.member().view();
     let mut sealed = writes.to_vec();
+    let used = Keys::default();
     if writes.iter().any(is_plain)
         && let Some(key) = active_key(state, &mut view).await?
     {
@@ -25,8 +30,9 @@ pub(super) async fn seal_all(state: &ServerState, writes: &[Write]) -> Result<Ve
             seal(&key, write)?;
         }
         sealed.push(EncryptionState::unchanged(&view));
+        used.set([key]);
     }
-    Ok(sealed)
+    Ok((sealed, used))
 }
 
 /// Opens the result of a write. Only a deletion can succeed without the key.

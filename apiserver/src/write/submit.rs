@@ -74,7 +74,7 @@ pub async fn submit_draft(
     draft: &Draft,
     transaction: &str,
 ) -> Result<Option<RangeInclusive<Revision>>, Status> {
-    let writes = secrets::seal_all(&request.state, &draft.writes()).await?;
+    let (writes, _) = secrets::seal_all(&request.state, &draft.writes()).await?;
     size::check(request, &writes)?;
     let note = request.origin.note(Some(transaction));
     let command = Command { note, ..command(request, draft.base.revision(), writes) };
@@ -92,14 +92,17 @@ async fn submit_secrets(
 ) -> Result<Result<Vec<Arc<Object>>, RefusedWrite>, Status> {
     let state = &request.state;
     for _ in 0..WRITE_ATTEMPTS {
-        match submit_unchanged(request, read, secrets::seal_all(state, &writes).await?).await? {
+        let (sealed, own_key) = secrets::seal_all(state, &writes).await?;
+        match submit_unchanged(request, read, sealed).await? {
             // This is the write that `seal_all` has appended: the active key has changed.
             Err(refused) if refused.write == writes.len() => {
                 model::mark!("encryption-key-changed-during-write")
             }
             Err(refused) => return Ok(Err(refused)),
             Ok(all) => {
-                return Ok(Ok(all.iter().map(|secret| secrets::shown(state, secret)).collect()));
+                // If the answer is late, the member may have forgotten the key already.
+                let open = |one| own_key.open(one).unwrap_or_else(|_| secrets::shown(state, one));
+                return Ok(Ok(all.iter().map(open).collect()));
             }
         }
     }
