@@ -328,6 +328,7 @@ async fn a_namespace_that_was_created_again_does_not_show_its_predecessor() {
     assert_eq!(ended.code, 200, "{}", ended.body);
     made(&api, "/api/v1/namespaces", json!({"metadata": {"name": "a"}})).await;
     bind(&api, "a", "edit").await;
+    let _marks = model::marks::ExpectedMarks::new(&["list-revision-expired"]);
     let exact = format!("{MAPS}?resourceVersion={then}&resourceVersionMatch=Exact");
     let watch = format!("{MAPS}?watch=1&timeoutSeconds=1&resourceVersion={then}");
     for (name, asof, listed, returned) in [("edit", 403, 410, false), ("root", 200, 200, true)] {

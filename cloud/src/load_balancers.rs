@@ -174,6 +174,10 @@ impl LoadBalancers {
                 }
                 None => {
                     model::mark!("load-balancer-outdated", if self.existing.contains_key(uid));
+                    model::mark!(
+                        "load-balancer-vanished",
+                        if !self.existing.contains_key(uid) && !service.ingress.is_empty()
+                    );
                     let spec = Arc::new(LoadBalancerSpec { digest, ..spec.clone() });
                     calls.push(Call::EnsureLoadBalancer {
                         service: key,

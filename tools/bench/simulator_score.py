@@ -168,14 +168,18 @@ def summarize(score):
         found, measured = len(found_times(score[search])), len(score[search])
         lines.append(f"{title.capitalize()}: {found} of {measured} measured bugs were found.")
     seeds, guided = (found_times(score[search]) for search in SEARCHES)
-    both = seeds.keys() & guided.keys()
-    # The times of two programs cannot be compared, because their builds may differ in speed.
-    if both := [bug for bug in both if len({program_of(score[one][bug]) for one in SEARCHES}) == 1]:
+    if both := seeds.keys() & guided.keys():
         before, after = (sum(times[bug] for bug in both) for times in (seeds, guided))
         lines.append(
-            f"The {len(both)} bugs that both have found with one program took {before:.0f} s and "
-            f"{after:.0f} s, which is {after / before:.0%}."
+            f"The {len(both)} bugs that both have found took {before:.0f} s and {after:.0f} s, "
+            f"which is {after / before:.0%}."
         )
+        programs = {program_of(score[search][bug]) for search in SEARCHES for bug in both}
+        if len(programs) > 1:
+            lines.append(
+                f"These times are from {len(programs)} programs. They can be compared only if all "
+                "had the same build settings and the same kind of machine."
+            )
     return lines
 
 

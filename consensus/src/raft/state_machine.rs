@@ -589,6 +589,10 @@ impl RaftStateMachine<Types> for StateMachine {
         let restore = move |machine: &mut Self| {
             let earlier = machine.membership.clone();
             machine.restore(&snapshot);
+            model::mark!(
+                "snapshot-removed-a-voter",
+                if earlier.voter_ids().any(|id| machine.membership.get_node(&id).is_none())
+            );
             if earlier.log_id() != machine.membership.log_id()
                 && machine.snapshots.tuning.injected(Bug::SnapshotMembershipIgnored)
             {

@@ -38,8 +38,8 @@ impl Technique {
     /// Its share of the CPU time, in percent. The others divide that of `Replay` when it is done.
     pub(super) fn share(self) -> u64 {
         match self {
-            Self::Replay => 70,
-            Self::Small => 15,
+            Self::Replay => 65,
+            Self::Small => 20,
             Self::Vary => 7,
             Self::Branch => 7,
             Self::Ordinary => 1,
