@@ -26,7 +26,7 @@ jobs:
     container:
       # Debian 12 with Rust. The tests of containers and networks need root and a /tmp that is not
       # an overlay file system.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
       volumes: [/tmp]
     env:
@@ -46,8 +46,8 @@ jobs:
           path: |
             /usr/local/cargo/registry
             /var/cache/rutter-target
-          key: rust-1.95-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
-          restore-keys: rust-1.95-
+          key: rust-1.100-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
+          restore-keys: rust-1.100-
       - name: Recall the parts that have failed on main
         uses: actions/cache/restore@v4
         with:
@@ -76,7 +76,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init
     steps:
       - uses: actions/checkout@v4

@@ -15,7 +15,7 @@ jobs:
     container:
       # The program needs the glibc of its builder or a later one, so this is the oldest system.
       # The tests need root and a /tmp that is not an overlay file system.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
       volumes: [/tmp]
     steps:

@@ -34,7 +34,7 @@ jobs:
     timeout-minutes: 240
     container:
       # Making the file system of a virtual machine needs the right to mount.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4

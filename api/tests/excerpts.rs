@@ -11,6 +11,7 @@ use model::revision::{Millis, Revision};
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use serde_json::{Value, json};
+use std::assert_matches;
 
 fn kind() -> &'static Kind {
     kinds::builtin().iter().find(|kind| &*kind.resource == "pods").expect("pods are built in")
@@ -133,5 +134,5 @@ fn the_size_limit_counts_the_parts_that_an_excerpt_lacks() {
     assert_eq!(new["spec"], json!({"containers": [{"name": "c"}]}));
 
     new["status"] = json!({"message": half});
-    assert!(matches!(remainder.body(new), Err(BodyError::TooLarge(_))));
+    assert_matches!(remainder.body(new), Err(BodyError::TooLarge(_)));
 }

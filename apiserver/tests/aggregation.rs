@@ -17,6 +17,7 @@ use hyper::header::{HeaderValue, LOCATION};
 use hyper::{Method, StatusCode};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -393,11 +394,11 @@ fn a_body_fails_if_its_server_breaks_or_the_member_stops() {
             let Content::Relayed(body) = response.content else { panic!("{}", response.code) };
             body
         };
-        assert!(matches!(open("broken").await.next().await, Some(Err(_))));
+        assert_matches!(open("broken").await.next().await, Some(Err(_)));
 
         let mut log = open("a/log").await;
         assert!(log.next().now_or_never().is_none());
         cluster.api.end_streams();
-        assert!(matches!(log.next().await, Some(Err(_))));
+        assert_matches!(log.next().await, Some(Err(_)));
     });
 }

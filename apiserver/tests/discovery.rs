@@ -5,6 +5,7 @@ use crate::serve;
 use crate::serve::{ask, ask_as, standalone};
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 const VERBS: &str = "create,delete,deletecollection,get,list,patch,update,watch";
@@ -299,7 +300,7 @@ async fn openapi_v2_has_custom_kinds_while_they_are_defined() {
     assert_eq!(widget, json!({"type": "object", "x-kubernetes-group-version-kind": null}));
     assert_eq!(get(&server, "/openapi/v2", "text/html").await.code, 406);
     let nobody = ask_as(&server, None, "GET", "/openapi/v2", &[], "").await;
-    assert!(matches!(nobody.code, 401 | 403), "{}", nobody.code);
+    assert_matches!(nobody.code, 401 | 403, "{}", nobody.code);
 }
 
 #[tokio::test]

@@ -33,7 +33,7 @@ async fn serve(answer: impl Fn(&str) -> Answer) -> (String, String) {
     let chain = names.signed_by(&own, &issuer).expect("a certificate").pem();
     let certificate = CertificateDer::from_pem_slice(chain.as_bytes()).expect("a certificate");
     let key = PrivateKeyDer::from_pem_slice(own.serialize_pem().as_bytes()).expect("a key");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(https::ring_provider());
     let tls = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions")

@@ -7,6 +7,7 @@ use futures::future::{Either, select};
 use futures::{SinkExt as _, StreamExt as _};
 use https::{Identity, Tls, Trust};
 use messages::StreamKind;
+use std::assert_matches;
 use std::time::Duration;
 use testing::{Need, eventually_async, require};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -222,22 +223,14 @@ async fn logs_and_commands_reach_the_node() {
         (3, &serde_json::json!("7"))
     );
     let streams = streams.lock().clone();
-    assert!(
-        matches!(
-            &streams[0].what,
+    assert_matches!(&streams[0].what,
             StreamKind::Logs {
                 follow: true, tail_lines: Some(5), container, ..
-            } if container == "c"
-        ),
-        "{streams:?}"
-    );
-    assert!(
-        matches!(
-            &streams[1].what,
-            StreamKind::Exec { stdin: true, command, .. } if *command == ["fail"]
-        ),
-        "{streams:?}"
-    );
+            } if container == "c",
+        "{streams:?}");
+    assert_matches!(&streams[1].what,
+            StreamKind::Exec { stdin: true, command, .. } if *command == ["fail"],
+        "{streams:?}");
     https.server.stop().await;
 }
 

@@ -9,6 +9,7 @@ use apiserver::server::ApiServer;
 use futures::{FutureExt as _, StreamExt as _};
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 const MERGE: [&str; 1] = ["Content-Type: application/merge-patch+json"];
@@ -82,12 +83,7 @@ async fn act(api: &ApiServer, (namespace, name, action): &(usize, usize, Action)
             ask(api, "DELETE", &format!("{all}?labelSelector={selector}"), &[], "").await
         }
     };
-    assert!(
-        matches!(reply.code, 200 | 201 | 404 | 409),
-        "{action:?}: {} {}",
-        reply.code,
-        reply.body
-    );
+    assert_matches!(reply.code, 200 | 201 | 404 | 409, "{action:?}: {} {}", reply.code, reply.body);
 }
 
 /// A list's revision, and its objects by namespace and name.

@@ -81,14 +81,12 @@ fn acceptor() -> tokio_rustls::TlsAcceptor {
     let params = rcgen::CertificateParams::new(vec!["elsewhere".to_owned()]).expect("names");
     let certificate = params.self_signed(&key).expect("a certificate").der().clone();
     let key = rustls_pki_types::PrivateKeyDer::try_from(key.serialize_der()).expect("a key");
-    let config = rustls::ServerConfig::builder_with_provider(Arc::new(
-        rustls::crypto::ring::default_provider(),
-    ))
-    .with_safe_default_protocol_versions()
-    .expect("versions")
-    .with_no_client_auth()
-    .with_single_cert(vec![certificate], key)
-    .expect("an identity");
+    let config = rustls::ServerConfig::builder_with_provider(Arc::new(https::ring_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("versions")
+        .with_no_client_auth()
+        .with_single_cert(vec![certificate], key)
+        .expect("an identity");
     Arc::new(config).into()
 }
 

@@ -23,6 +23,7 @@ const LOG_FOLDER: &str = "log/";
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// Why a file cannot be unpacked.
+#[derive(Debug)]
 enum Flaw {
     Foreign,
     TooLarge,
@@ -129,6 +130,7 @@ fn read_entries(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn packed() -> (BTreeMap<String, Vec<u8>>, Vec<u8>) {
         let text = Vec::from_iter((0..2_000_u32).flat_map(|number| number.pow(2).to_le_bytes()));
@@ -157,13 +159,13 @@ mod tests {
     #[test]
     fn another_or_a_larger_archive_is_refused() {
         let (_, bytes) = packed();
-        assert!(matches!(read(&mut bytes.as_slice(), 4_000), Err(Flaw::TooLarge)));
+        assert_matches!(read(&mut bytes.as_slice(), 4_000), Err(Flaw::TooLarge));
 
         for length in [0, 10, 5_000] {
             let mut other = GzEncoder::new(Vec::new(), Compression::fast());
             other.write_all(&vec![b'x'; length]).expect("writes to memory");
             let other = other.finish().expect("writes to memory");
-            assert!(matches!(read(&mut other.as_slice(), BYTES_MAX), Err(Flaw::Foreign)));
+            assert_matches!(read(&mut other.as_slice(), BYTES_MAX), Err(Flaw::Foreign));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Times in the user's time zone. The server speaks only UTC.
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned, civil};
+use jiff::{Timestamp, ZonedDateTime, civil};
 use model::revision::Millis;
 use std::sync::LazyLock;
 
@@ -32,21 +32,21 @@ pub(crate) fn localize(sentence: &str) -> String {
 }
 
 /// Reads `2026-12-18 14:02` or `2026-12-18`, or the last `14:02` that is not after `now`.
-pub(crate) fn parse(text: &str, now: &Zoned) -> Option<Millis> {
+pub(crate) fn parse(text: &str, now: &ZonedDateTime) -> Option<Millis> {
     let zone = now.time_zone();
     let time = if let Ok(time) = text.parse::<civil::DateTime>() {
-        time.to_zoned(zone.clone()).ok()?
+        time.to_zoned_datetime(zone.clone()).ok()?
     } else {
         let padding = if text.find(':')? == 1 { "0" } else { "" };
         let time: civil::Time = format!("{padding}{text}").parse().ok()?;
         let day = if time <= now.time() { now.date() } else { now.date().yesterday().ok()? };
-        day.to_datetime(time).to_zoned(zone.clone()).ok()?
+        day.to_datetime(time).to_zoned_datetime(zone.clone()).ok()?
     };
     time.timestamp().as_millisecond().try_into().ok().map(Millis)
 }
 
 /// The present time in the zone of `$TZ`, or else of the machine, or else in UTC.
-pub(crate) fn now() -> Zoned {
+pub(crate) fn now() -> ZonedDateTime {
     static ZONE: LazyLock<Option<TimeZone>> = LazyLock::new(|| {
         let name = std::env::var("TZ").unwrap_or_else(|_| "/etc/localtime".into());
         let name = name.trim_start_matches(':');
@@ -56,11 +56,11 @@ pub(crate) fn now() -> Zoned {
         TimeZone::get(name).or_else(|_| TimeZone::posix(name)).ok()
     });
     let now = Timestamp::from_millisecond(rt::wall().0.cast_signed()).unwrap_or_default();
-    now.to_zoned(ZONE.clone().unwrap_or(TimeZone::UTC))
+    now.to_zoned_datetime(ZONE.clone().unwrap_or(TimeZone::UTC))
 }
 
-fn format_at(time: &str, now: &Zoned) -> Option<String> {
-    let time = time.parse::<Timestamp>().ok()?.to_zoned(now.time_zone().clone());
+fn format_at(time: &str, now: &ZonedDateTime) -> Option<String> {
+    let time = time.parse::<Timestamp>().ok()?.to_zoned_datetime(now.time_zone().clone());
     let pattern = if time.date() == now.date() { "%H:%M:%S" } else { "%Y-%m-%d %H:%M:%S" };
     Some(time.strftime(pattern).to_string())
 }
@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn local_times_are_read_and_written() {
-        let now: Zoned = "2026-12-18T14:30:00+01:00[Europe/Berlin]".parse().expect("a time");
+        let now: ZonedDateTime =
+            "2026-12-18T14:30:00+01:00[Europe/Berlin]".parse().expect("a time");
         for (text, utc, shown) in [
             ("14:02", "2026-12-18T13:02:00Z", "14:02:00"),
             ("0:30:05", "2026-12-17T23:30:05Z", "00:30:05"),

@@ -6,7 +6,6 @@ use crate::cluster::text;
 use nix::sys::signal::{Signal, kill};
 use parking_lot::Mutex;
 use pki::authority::{Authority, CertificateSubject, Identity};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -64,7 +63,7 @@ impl AggregatedServer {
         for authority in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
             roots.add(authority.expect("PEM")).expect("a CA");
         }
-        let provider = Arc::new(default_provider());
+        let provider = Arc::new(https::ring_provider());
         let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
         builder.build().expect("the bundle has a CA")
     }
@@ -73,7 +72,7 @@ impl AggregatedServer {
     fn serve(&self, socket: TcpStream) -> Result<(), Box<dyn Error>> {
         let own = CertificateDer::from_pem_slice(self.identity.certificate_pem.as_bytes());
         let key = PrivateKeyDer::from_pem_slice(self.identity.key_pem.as_bytes());
-        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        let config = ServerConfig::builder_with_provider(Arc::new(https::ring_provider()))
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(self.verifier())
             .with_single_cert(vec![own.expect("PEM")], key.expect("PEM"))?;

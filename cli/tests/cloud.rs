@@ -8,6 +8,7 @@ use cloud::messages::{LoadBalancerSpec, NewInstance, Port, Target};
 use cloud::provider::{CloudError, CloudProvider};
 use contract::check_contract;
 use parking_lot::Mutex;
+use std::assert_matches;
 use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
@@ -111,7 +112,7 @@ async fn a_local_load_balancer_checks_sources_and_health_and_a_refusal_changes_n
     let range = LoadBalancerSpec { source_ranges: vec!["all".into()], ..open };
     for (spec, reason) in [(udp, "only TCP"), (spec(18_083, page), "in use"), (range, "range")] {
         let result = ensure(spec).await;
-        assert!(matches!(&result, Err(CloudError::Refused(text)) if text.contains(reason)));
+        assert_matches!(&result, Err(CloudError::Refused(text)) if text.contains(reason));
         assert_eq!(get(address, 18_082).as_deref(), Some("page"), "{result:?}");
     }
 
@@ -131,7 +132,7 @@ async fn machines_and_load_balancers_come_back_after_the_provider_is_killed() {
     };
     let machine = cloud.create_instance("c", new("a")).await.expect("valid");
     let escape = cloud.create_instance("c", new("../cloud")).await;
-    assert!(matches!(escape, Err(CloudError::Refused(_))), "{escape:?}");
+    assert_matches!(escape, Err(CloudError::Refused(_)));
     let spec = spec(18_085, serve(Arc::new(Mutex::new("page"))));
     let balancer = cloud.ensure_load_balancer("c", spec.clone()).await.expect("valid");
     let address = &*balancer.addresses[0];

@@ -15,6 +15,7 @@ use model::revision::Millis;
 use reconciler::Reconciler;
 use reconciler::cluster_model::Model;
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::time::Duration;
 use store::context::Context;
 use store::view::View;
@@ -295,7 +296,7 @@ fn an_invalid_machine_delays_only_its_own_node() {
     leader.list(vec![bad, machine("n2", 2, "")]);
     assert!(leader.node("n1")["spec"]["providerID"].is_null());
     assert_eq!(leader.node("n2")["spec"]["providerID"], "test://i-2");
-    assert!(matches!(&leader.events("InvalidInstance")[..], [one] if one.contains("IP address")));
+    assert_matches!(&leader.events("InvalidInstance")[..], [one] if one.contains("IP address"));
 }
 
 #[test]
@@ -380,11 +381,11 @@ fn an_idle_node_is_drained_and_goes_after_its_machine() {
     assert!(cloud::has_taint(&leader.node("a-1"), DRAINING_TAINT));
     assert!(leader.scale(60).is_empty(), "the pod is still there");
     let due = leader.observer.due_calls(leader.model.view(), leader.now());
-    assert!(matches!(due.last(), Some(Call::Evict { node, .. }) if node == "a-1"), "{due:?}");
+    assert_matches!(due.last(), Some(Call::Evict { node, .. }) if node == "a-1", "{due:?}");
 
     leader.delete(&Key::new("pods", "default", "p"));
     let call = leader.settle().remove(0);
-    assert!(matches!(&call, Call::DeleteInstance { id, .. } if id == "i-1"), "{call:?}");
+    assert_matches!(&call, Call::DeleteInstance { id, .. } if id == "i-1");
     assert_eq!(leader.groups(), "a");
     assert!(leader.answer(call, Ok(Answer::Done)).is_empty());
     assert_eq!(leader.groups(), "");
@@ -494,7 +495,7 @@ fn a_machine_without_a_node_is_deleted_if_rutter_created_it_and_it_has_no_volume
     leader.put("persistentvolumes", local_volume("a-2"));
     let calls =
         leader.list(vec![machine("a-1", 1, "a"), machine("a-2", 2, "a"), machine("n1", 3, "")]);
-    assert!(matches!(&calls[..], [Call::DeleteInstance { id, .. }] if id == "i-1"), "{calls:?}");
+    assert_matches!(&calls[..], [Call::DeleteInstance { id, .. }] if id == "i-1", "{calls:?}");
 
     assert!(leader.events("MachineKept")[0].contains("a-2"));
     (0..9).for_each(|number| leader.put("pods", pod(&format!("p{number}"), "", "1")));

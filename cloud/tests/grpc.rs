@@ -10,6 +10,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use pki::authority::{Authority, CertificateSubject};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -117,7 +118,7 @@ async fn only_a_grpc_status_throttles_or_refuses_and_a_malformed_reply_is_no_lis
     let socket = dir.join("socket");
     let cloud = client(&socket);
     let down = cloud.list_instances("c").await;
-    assert!(matches!(&down, Err(CloudError::Failed(text)) if text.contains("connect")), "{down:?}");
+    assert_matches!(&down, Err(CloudError::Failed(text)) if text.contains("connect"));
 
     let one = instance_list(1);
     let ok = "grpc-status=0";
@@ -133,7 +134,7 @@ async fn only_a_grpc_status_throttles_or_refuses_and_a_malformed_reply_is_no_lis
         (403, &[], "other=0", "Failed(\"HTTP status 403"),
         (404, &one, ok, "Failed(\"HTTP status 404"),
         (200, &[], ok, "Failed(\"the body is not one"),
-        (200, &one[..one.len() - 1], ok, "Failed(\"the body is not one"),
+        (200, &one[..one.len() - 1], ok, "Failed(\"Unexpected EOF"),
         (200, &one.repeat(2), ok, "Failed(\"the body is not one"),
         (200, &[1, 0, 0, 0, 0], ok, "Failed(\"protocol error: received message with"),
         (200, &[0, 0, 0, 0, 1, 0xff], ok, "Failed(\"malformed message"),
@@ -169,7 +170,7 @@ async fn a_dropped_call_closes_its_connection_and_a_crash_fails_the_call() {
 
     let crash = async { drop(read_request().await) };
     let (result, ()) = futures::future::join(cloud.describe("cluster"), crash).await;
-    assert!(matches!(result, Err(CloudError::Failed(_))), "{result:?}");
+    assert_matches!(result, Err(CloudError::Failed(_)));
 }
 
 /// Serves `provider` to the clients of `authority`, and returns the URL.
@@ -180,8 +181,13 @@ async fn serve_tls(authority: &Authority, provider: Arc<dyn CloudProvider>) -> S
     let key = PrivateKeyDer::from_pem_slice(own.key_pem.as_bytes()).expect("PEM");
     let mut roots = rustls::RootCertStore::empty();
     roots.add(parse(&own.authority_pem)).expect("a CA");
-    let clients = rustls::server::WebPkiClientVerifier::builder(roots.into()).build();
-    let config = rustls::ServerConfig::builder()
+    let ring = Arc::new(https::ring_provider());
+    let clients =
+        rustls::server::WebPkiClientVerifier::builder_with_provider(roots.into(), ring.clone())
+            .build();
+    let config = rustls::ServerConfig::builder_with_provider(ring)
+        .with_safe_default_protocol_versions()
+        .expect("ring has both versions")
         .with_client_cert_verifier(clients.expect("there is a CA"))
         .with_single_cert(vec![parse(&own.certificate_pem)], key);
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.expect("the key fits")));
@@ -227,6 +233,6 @@ async fn both_sides_of_mutual_tls_are_verified_and_new_files_are_used_at_once() 
     for (of_server, of_client) in [(&other, &trusted), (&trusted, &other)] {
         write(of_server, of_client);
         let result = cloud.describe("c").await;
-        assert!(matches!(result, Err(CloudError::Failed(_))), "{result:?}");
+        assert_matches!(result, Err(CloudError::Failed(_)));
     }
 }

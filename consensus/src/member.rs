@@ -67,10 +67,10 @@ use store::watch::{RevisionTooOld, WatchFilter};
 ///
 /// // A retry has the same id, so it gets the first outcome.
 /// let retry = member.submit(command(1, create.clone())).await?;
-/// assert!(matches!(retry, Outcome::Done { .. }));
+/// std::assert_matches!(retry, Outcome::Done { .. });
 /// // Another command is refused, because the object exists now.
 /// let other = member.submit(command(2, create)).await?;
-/// assert!(matches!(other, Outcome::Refused { .. }));
+/// std::assert_matches!(other, Outcome::Refused { .. });
 /// # Ok(())
 /// # }
 /// ```

@@ -4,6 +4,7 @@ use crate::net::{Network, Setup, done, leader, put};
 use consensus::{Health, Member, StartError, Tuning};
 use model::command::Condition;
 use model::injected_bugs::Bug;
+use std::assert_matches;
 use store::disk::memory::MemoryDisk;
 use testing::{eventually_async, seen};
 
@@ -44,7 +45,7 @@ async fn a_diverged_leader_or_follower_stops_permanently() -> Test {
     for leads in [false, true] {
         let (network, members, disks) = differing(leads).await;
         let health = wait_until_unhealthy(&members[2]).await;
-        assert!(matches!(health, Health::Diverged { .. }), "{health:?}");
+        assert_matches!(health, Health::Diverged { .. });
         assert!(
             members[2].submit(put(2, "b", "x", Condition::Absent)).await.is_err(),
             "it serves no writes"
@@ -86,7 +87,7 @@ async fn without_a_majority_no_member_is_marked_as_diverged() -> Test {
     twice(&members[0]).await;
     let old = leader(&two).await;
     let health = wait_until_unhealthy(&two[old]).await;
-    assert!(matches!(health, Health::Disputed { .. }), "{health:?}");
+    assert_matches!(health, Health::Disputed { .. });
     // The third member decides: the former leader may start again if it was right, and the diverged
     // member is found.
     network.kill([1, 3][old]).await;
@@ -94,7 +95,7 @@ async fn without_a_majority_no_member_is_marked_as_diverged() -> Test {
     if old == 0 {
         let first = network.start(1, disks[0].clone()).await;
         let health = wait_until_unhealthy(&members[2]).await;
-        assert!(matches!(health, Health::Diverged { .. }), "{health:?}");
+        assert_matches!(health, Health::Diverged { .. });
         done(&first.submit(put(3, "c", "x", Condition::Absent)).await?);
     }
     Ok(())

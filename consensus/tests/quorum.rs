@@ -5,6 +5,7 @@ use crate::net::{Network, done, leader, put};
 use bytes::Bytes;
 use consensus::{Health, Member, SubmitError};
 use model::command::{Condition, Outcome, Refusal};
+use std::assert_matches;
 use std::time::Duration;
 use store::disk::memory::MemoryDisk;
 use store::watch::WatchFilter;
@@ -103,7 +104,7 @@ async fn an_isolated_leader_neither_writes_nor_reads() -> Test {
     let other = &members[(old + 1) % 3];
     done(&other.submit(put(3, "b", "x", Condition::Absent)).await?);
     let (write, read) = lonely.await.expect("ends");
-    assert!(matches!(write, Err(SubmitError::Unknown(_))), "{write:?}");
+    assert_matches!(write, Err(SubmitError::Unknown(_)));
     assert!(read.is_err(), "a read in a minority");
     assert!(!name_is(&members[old].view(), "b"));
     network.heal();
@@ -134,9 +135,9 @@ async fn a_command_for_one_term_is_cancelled_when_the_term_ends() -> Test {
     let (cancelled, written) = futures::future::join(waiting, replace_leader).await;
 
     done(&written?);
-    assert!(matches!(cancelled, Ok(None)), "{cancelled:?}");
+    assert_matches!(cancelled, Ok(None));
     let late = old_leader.submit_or_cancel(put(3, "old", "x", Condition::Absent)).await;
-    assert!(matches!(late, Ok(None)), "{late:?}");
+    assert_matches!(late, Ok(None));
     assert!(!name_is(&*other.linearizable().await?, "old"));
     Ok(())
 }
@@ -196,7 +197,7 @@ async fn all_members_restart_from_their_logs() -> Test {
         assert!(name_is(&view, "a49"));
     }
     let twice = again[1].submit(put(1, "a0", "x", Condition::Absent)).await?;
-    assert!(matches!(twice, Outcome::Done { .. }), "the outcome survives: {twice:?}");
+    assert_matches!(twice, Outcome::Done { .. }, "the outcome survives: {twice:?}");
     Ok(())
 }
 
@@ -242,10 +243,7 @@ async fn a_removed_member_learns_of_its_removal_and_stops_serving() -> Test {
     removed(&three).await;
     assert!(three.unhealthy_reason().is_some_and(|why| why.contains("was removed")));
     let refused = three.submit(put(2, "b", "x", Condition::Absent)).await;
-    assert!(
-        matches!(refused, Err(SubmitError::Unavailable(_) | SubmitError::Unknown(_))),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Err(SubmitError::Unavailable(_) | SubmitError::Unknown(_)));
     assert!(three.linearizable().await.is_err());
     // The leader of two members is removed too, and the other member continues alone.
     let old = leader(&members[..2]).await;
@@ -328,7 +326,7 @@ async fn a_leadership_transfer_is_reported_to_subscribers() -> Test {
     let new = leader(&members).await;
     assert_ne!(old, new);
     let refused = deposed.submit(put(1, "a", "x", Condition::Absent)).await;
-    assert!(matches!(refused, Err(SubmitError::Unavailable(_))), "{refused:?}");
+    assert_matches!(refused, Err(SubmitError::Unavailable(_)));
     let elected = members[new].as_leader().expect("it leads");
     assert!(elected.term() > deposed.term());
     done(&elected.submit(put(2, "a", "x", Condition::Absent)).await?);
@@ -350,11 +348,9 @@ async fn commands_submitted_together_share_entries_and_fail_alone() -> Test {
     let applied: Vec<bool> =
         results.iter().map(|result| matches!(result, Ok(Outcome::Done { .. }))).collect();
     assert_eq!(applied, [true, false, true, false, true], "{results:?}");
-    assert!(
-        matches!(
-            results[..],
-            [_, Ok(Outcome::Refused { .. }), _, Err(SubmitError::TooLarge(_)), _]
-        ),
+    assert_matches!(
+        results[..],
+        [_, Ok(Outcome::Refused { .. }), _, Err(SubmitError::TooLarge(_)), _],
         "{results:?}"
     );
     assert!(member.view().index() <= index + 2);
@@ -364,8 +360,9 @@ async fn commands_submitted_together_share_entries_and_fail_alone() -> Test {
         seen.changed().await;
     }
     let deposed = elected.submit_all(vec![create(6, "e"), create(7, "f")]).await;
-    assert!(
-        matches!(deposed[..], [Err(SubmitError::Unavailable(_)), Err(SubmitError::Unavailable(_))]),
+    assert_matches!(
+        deposed[..],
+        [Err(SubmitError::Unavailable(_)), Err(SubmitError::Unavailable(_))],
         "{deposed:?}"
     );
     Ok(())
@@ -417,7 +414,7 @@ async fn many_callers_at_once_are_batched_and_watched_without_a_gap() -> Test {
                 let outcome = member
                     .submit(put(id, &format!("c{client}-{number}"), "x", Condition::Absent))
                     .await;
-                assert!(matches!(outcome, Ok(Outcome::Done { .. })), "{outcome:?}");
+                assert_matches!(outcome, Ok(Outcome::Done { .. }));
             }
         }));
     }

@@ -7,6 +7,7 @@ use consensus::{
 use model::cluster::{Cluster, Format};
 use model::command::{Command, CommandId, Condition, Entry};
 use model::revision::{Millis, Revision};
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 use store::disk::Disk;
@@ -80,7 +81,7 @@ async fn a_backup_is_recovered_at_any_revision_and_lost_revisions_expire() {
     }
     let refused = |moment| read(&disk, Some(moment)).err();
     assert_eq!(refused(Moment::Revision(Revision(21))), Some(RecoveryError::TooLate(Revision(20))));
-    assert!(matches!(refused(Moment::Time(Default::default())), Some(RecoveryError::TooEarly(_))));
+    assert_matches!(refused(Moment::Time(Default::default())), Some(RecoveryError::TooEarly(_)));
 
     let recovery = read(&disk, Some(Moment::Revision(Revision(12)))).expect("reads");
     let recovered = start_recovered(&recovery).await;
@@ -158,7 +159,7 @@ async fn a_backup_begins_at_a_base_snapshot_and_refuses_a_gap() {
     .await;
     assert_eq!(read(&late, None).expect("reads").view().hash(), member.view().hash());
     let too_early = read(&late, Some(Moment::Revision(Revision(2)))).err();
-    assert!(matches!(too_early, Some(RecoveryError::TooEarly(_))), "{too_early:?}");
+    assert_matches!(too_early, Some(RecoveryError::TooEarly(_)));
 }
 
 /// Verifies all files, and repairs them from `member`.
@@ -287,7 +288,7 @@ async fn a_member_stops_before_an_older_copy_overwrites_its_committed_entries() 
     write(&majority[leader(&majority).await], 100..101).await;
     let holder = network.start(2, disks[1].clone()).await;
     eventually_async("it stops", async || holder.status().health != Health::Healthy).await;
-    assert!(matches!(holder.status().health, Health::Ahead { .. }), "{:?}", holder.status());
+    assert_matches!(holder.status().health, Health::Ahead { .. }, "{:?}", holder.status());
 
     let disk: Arc<dyn Disk> = Arc::new(disks[1].clone());
     let recovered = Recovery::of_member(&disk, None).expect("reads").view();

@@ -406,6 +406,7 @@ impl AuthorityStore for Directory {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
     use std::os::unix::fs::PermissionsExt;
 
     fn identity() -> MemberIdentity {
@@ -530,6 +531,6 @@ mod tests {
         let error = Directory::open(&temporary.path().join("m1"))
             .map(|_| ())
             .expect_err("the parent is a file");
-        assert!(matches!(error, ControlError::Directory(_)));
+        assert_matches!(error, ControlError::Directory(_));
     }
 }

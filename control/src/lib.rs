@@ -13,6 +13,8 @@
 //!
 //! `backup` and `recovery` also hold the code of the commands that work on directories outside a
 //! running member.
+// To prove that a session's task is `Send`, the compiler follows it into the calls of webhooks.
+#![recursion_limit = "256"]
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod admin_kubeconfig;
 mod authentication;

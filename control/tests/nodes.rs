@@ -19,6 +19,7 @@ use model::object::key::Key as ObjectKey;
 use model::usage::{Sample, Usage, UsageReport, UsageSubject};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -472,7 +473,7 @@ async fn a_connection_for_streams_is_no_session_and_needs_its_node() {
     let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}});
     let key = put(&member, "nodes", node).await;
     let mut agent = Agent::connect_with(&nodes, "n1", &first).await;
-    assert!(matches!(agent.receiver.json().await, Ok(Some(StreamReply::Ready))));
+    assert_matches!(agent.receiver.json().await, Ok(Some(StreamReply::Ready)));
     assert_eq!(nodes.count(), 0);
 
     write(&member, Write { key, condition: Condition::Exists, change: Change::Delete }).await;
@@ -506,8 +507,9 @@ async fn the_streams_of_one_namespace_do_not_block_another() {
     assert!(open("second").await.is_ok());
     let (_sender, mut oldest) = at_node.recv().await.expect("a stream");
     let ended = rt::timeout(Duration::from_secs(60), oldest.read_to_end(&mut Vec::new())).await;
-    assert!(
-        matches!(ended, Some(Err(_))),
+    assert_matches!(
+        ended,
+        Some(Err(_)),
         "the oldest stream is reset although its client does not read"
     );
     assert!(first[0].read_u8().await.is_err());

@@ -12,6 +12,7 @@ use messages::FromNode;
 use pki::authority::Key;
 use pki::token::{Role, Token};
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::path::Path;
 use std::time::Duration;
 use testing::eventually_async;
@@ -294,7 +295,7 @@ async fn a_member_is_replaced_by_one_of_its_name() {
         rt::timeout(Duration::from_secs(1), third.failed()).await
     })
     .await;
-    assert!(matches!(&why, ControlError::Removed { name, .. } if name == "m3"), "{why}");
+    assert_matches!(&why, ControlError::Removed { name, .. } if name == "m3", "{why}");
     assert_eq!(code_of_stale_read(&third).await, 503, "a removed member refuses even stale reads");
     third.stop().await;
     let again = start(&config("m3", dir.path(), StartMode::Resume))
@@ -447,10 +448,10 @@ async fn startup_errors_have_one_line() {
         Ok(_) => panic!("it started"),
         Err(error) => error,
     };
-    assert!(matches!(
+    assert_matches!(
         start_error(config("m1", dir.path(), StartMode::Resume)).await,
         ControlError::Nothing { .. }
-    ));
+    );
     let first = start(&config("m1", dir.path(), StartMode::Found)).await.expect("founds");
     eventually_async("the first leads", async || first.member().leading()).await;
     let at = vec![first.link().to_string()];

@@ -18,6 +18,7 @@ use model::object::key::Key;
 use parking_lot::Mutex;
 use reconciler::Reconciler;
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use testing::eventually_async;
@@ -252,7 +253,7 @@ async fn a_node_that_registers_passes_the_webhooks() {
     let view = cluster.member.view();
 
     let admitted = access.admit(&view, "n1", write.clone()).await.expect("it is admitted");
-    assert!(matches!(admitted.change, Change::Put(body) if body.facet.label("a") == Some("b")));
+    assert_matches!(admitted.change, Change::Put(body) if body.facet.label("a") == Some("b"));
     assert_eq!(cluster.requests()[0]["userInfo"]["username"], "system:node:n1");
 
     cluster.webhook.is_down.store(true, SeqCst);

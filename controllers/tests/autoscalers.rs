@@ -6,6 +6,7 @@ use controllers::horizontal_pod_autoscaler::{Query, Readings};
 use model::object::key::Key;
 use model::usage::{Sample, TimedSample, Usage};
 use serde_json::{Value, json};
+use std::assert_matches;
 use store::context::Context;
 
 const DEPLOYMENTS: &str = "deployments.apps";
@@ -293,10 +294,8 @@ fn an_unknown_metric_is_reported_once_and_prevents_only_scaling_down() {
             Scaled::new(2, json!({"metrics": [metric, cpu()], "behavior": without_window()}));
         assert_eq!([web.after(&[1, 1]), web.after(&[20, 20])], [2, 2]);
         assert_eq!(web.reason("ScalingActive"), reason);
-        assert!(matches!(
-            &web.events(reason)[..],
-            [event] if event.starts_with("1 ") && event.contains(expected)
-        ));
+        assert_matches!(&web.events(reason)[..],
+            [event] if event.starts_with("1 ") && event.contains(expected));
         assert_eq!(web.after(&[70, 70]), 3);
     }
 }

@@ -9,6 +9,7 @@ use model::limits::{COMMAND_WRITES_MAX, ENTRY_BYTES_MAX};
 use model::object::key::Key;
 use model::record::write_size;
 use serde_json::{Value, json};
+use std::assert_matches;
 use store::context::Context;
 
 /// The bytes that one decision may allocate. Decoding the largest object takes a tenth of them.
@@ -27,7 +28,7 @@ fn decide(cluster: &mut Cluster, controller: &str, resource: &str, name: &str) {
     for command in decision.commands {
         let bytes: usize = command.writes.iter().map(write_size).sum();
         assert!(command.writes.len() <= COMMAND_WRITES_MAX && bytes < ENTRY_BYTES_MAX);
-        assert!(matches!(cluster.submit(command.writes, ""), Outcome::Done { .. }));
+        assert_matches!(cluster.submit(command.writes, ""), Outcome::Done { .. });
     }
 }
 

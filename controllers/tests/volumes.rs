@@ -5,6 +5,7 @@ use api::volume_binding::objects::{CLAIMS, CLASSES, SELECTED_NODE, VOLUMES};
 use api::volume_binding::{Binding, Blocked, PodVolumes, Taken};
 use model::command::Outcome;
 use serde_json::{Value, json};
+use std::assert_matches;
 
 /// A cluster with two nodes, in which no pod gets a node by itself.
 struct Storage(Cluster);
@@ -347,7 +348,7 @@ fn the_scheduler_binds_volume_and_claim_and_later_pods_follow_the_volume() {
     assert!(storage.refusal("b", "n1", &none).contains("node affinity"));
     let stale = storage.schedule("b", "n2", &mut Taken::default()).expect("it fits");
     storage.delete(CLAIMS, "c");
-    assert!(matches!(storage.0.submit(stale.writes, ""), Outcome::Refused { .. }));
+    assert_matches!(storage.0.submit(stale.writes, ""), Outcome::Refused { .. });
 }
 
 #[test]

@@ -164,7 +164,7 @@ impl TestCluster {
     /// Submits a command, for example with a note. It gets a new id.
     pub fn submit(&mut self, command: Command) -> Revision {
         let outcome = self.model.submit(command);
-        assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
+        std::assert_matches!(outcome, Outcome::Done { .. });
         self.append_written();
         self.view().revision()
     }

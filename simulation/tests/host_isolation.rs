@@ -21,6 +21,11 @@ unsafe extern "C" {
 /// `RTLD_NEXT`: finds libc's function of the same name.
 const NEXT: *mut c_void = -1_isize as *mut c_void;
 
+/// The flags of open(2) that create a file, on x86-64 and arm64. The second is without
+/// `O_DIRECTORY`, which it always comes with.
+const O_CREAT: c_int = 0o100;
+const O_TMPFILE: c_int = 0o20_000_000;
+
 thread_local! {
     static WITHIN: Cell<bool> = const { Cell::new(false) };
 }
@@ -71,10 +76,36 @@ guarded! {
     pthread_create(
         thread: *mut c_void, attributes: *const c_void, body: *const c_void, argument: *mut c_void
     ) -> c_int = c"pthread_create";
-    open64(path: *const c_char, flags: c_int, mode: c_uint) -> c_int = c"open64";
-    open(path: *const c_char, flags: c_int, mode: c_uint) -> c_int = c"open";
     socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int = c"socket";
     getenv(name: *const c_char) -> *mut c_char = c"getenv";
+}
+
+/// Like `guarded!`, for the functions that open a file. They are variadic.
+macro_rules! guarded_open {
+    ($($name:ident = $text:literal;)*) => {$(
+        /// Records the call and forwards it to libc.
+        ///
+        /// # Safety
+        /// The same as for libc's function.
+        #[unsafe(no_mangle)]
+        pub unsafe extern "C" fn $name(path: *const c_char, flags: c_int, mut rest: ...) -> c_int {
+            note($text);
+            let creates = flags & O_CREAT != 0 || flags & O_TMPFILE != 0;
+            // SAFETY: a call that can create a file has a mode, and libc has a function with this
+            // name and signature.
+            unsafe {
+                let mode = if creates { rest.next_arg::<c_uint>() } else { 0 };
+                let next: unsafe extern "C" fn(*const c_char, c_int, ...) -> c_int =
+                    std::mem::transmute(dlsym(NEXT, $text.as_ptr()));
+                next(path, flags, mode)
+            }
+        }
+    )*};
+}
+
+guarded_open! {
+    open = c"open";
+    open64 = c"open64";
 }
 
 /// Removes and returns the recorded calls.

@@ -260,6 +260,7 @@ fn read_block(input: &mut dyn Read) -> Result<Vec<u8>, SnapshotError> {
 mod tests {
     use super::*;
     use crate::state::StoredOutcome;
+    use std::assert_matches;
 
     #[test]
     fn a_flipped_bit_is_not_taken_for_a_later_version() {
@@ -268,10 +269,10 @@ mod tests {
         for bit in 0..128 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            assert!(matches!(read(&mut &flipped[..]), Err(SnapshotError::Damaged(_))), "bit {bit}");
+            assert_matches!(read(&mut &flipped[..]), Err(SnapshotError::Damaged(_)), "bit {bit}");
         }
         bytes[8..16].copy_from_slice(&[4u32, !4].map(u32::to_le_bytes).concat());
-        assert!(matches!(read(&mut &bytes[..]), Err(SnapshotError::Version)));
+        assert_matches!(read(&mut &bytes[..]), Err(SnapshotError::Version));
     }
 
     /// As version 1 wrote it: outcomes without their times.

@@ -1,6 +1,7 @@
 //! Properties of every log: applying is deterministic, hash and indexes equal their rebuild, and
 //! past views are unchanged.
 use crate::random_log;
+use std::assert_matches;
 
 use model::command::{Change, Condition, Entry, Outcome, Write};
 use model::object::facet::Facet;
@@ -372,7 +373,7 @@ fn a_changed_entry_breaks_the_chain_of_replay() {
         Options { read_only: true, ..Options::default() },
     )
     .expect("opens");
-    assert!(matches!(replay(&log, None, &mut |_| false), Err(HistoryError::Chain { index: 1 })));
+    assert_matches!(replay(&log, None, &mut |_| false), Err(HistoryError::Chain { index: 1 }));
 }
 
 #[test]
@@ -420,10 +421,10 @@ fn history_before_the_retained_log_is_reported_as_not_retained() {
         Revision(360)
     );
     assert_eq!(history.view_at(last).expect("reads").expect("there").hash(), state.view().hash());
-    assert!(matches!(
+    assert_matches!(
         history.view_at(Revision(340)),
         Err(HistoryError::NotRetained { oldest: Revision(350) })
-    ));
+    );
     assert!(matches!(
         history.replay_after(Revision(10)),
         Err(HistoryError::NotRetained { oldest: Revision(350) })

@@ -9,6 +9,7 @@ use model::revision::{Millis, Revision};
 use model::splice::Splice;
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use std::assert_matches;
 use store::apply::{apply, apply_entry};
 use store::splicing::as_stored;
 use store::state::State;
@@ -113,7 +114,7 @@ fn a_malformed_splice_refuses_its_whole_command() {
         let mut state = with_boat();
         let spliced = Write { key: key("a"), condition, change: Change::Splice(splice.into()) };
         let outcome = submit(&mut state, vec![put("b", Condition::Absent, &json!(1)), spliced]);
-        assert!(matches!(outcome, Outcome::Refused { write: 1, refusal: Refusal::Malformed(_) }));
+        assert_matches!(outcome, Outcome::Refused { write: 1, refusal: Refusal::Malformed(_) });
         assert_eq!(state.view().hash(), with_boat().view().hash());
     }
 }

@@ -1,4 +1,5 @@
 //! Converts between YAML and JSON values. Only the first document of a stream is read.
+mod decimals;
 mod field_lines;
 mod lines;
 
@@ -89,8 +90,9 @@ fn parse_within(
             max_total_replayed_events: alias_events_max,
         },
     };
-    let parsed: Parsed = serde_saphyr::from_str_with_options(first_document(text), options)
-        .map_err(|error| {
+    let document = decimals::without_leading_zeros(first_document(text));
+    let parsed: Parsed =
+        serde_saphyr::from_str_with_options(&document, options).map_err(|error| {
             let line = error.location().and_then(|place| usize::try_from(place.line()).ok());
             if !exceeds_limit(&error) {
                 return YamlError { message: error.to_string(), line };
@@ -195,7 +197,19 @@ mod tests {
         let right =
             json!([420, -420, 420, 0, 31, 5, 1000, "0644", "1:30", true, false, true, "0.0.0.0"]);
         assert_eq!(parse(text.as_bytes()).expect("YAML").value, right);
-        assert_eq!(parse(b"089").expect("YAML").value.as_f64(), Some(89.0));
+    }
+
+    #[test]
+    fn a_number_with_a_leading_zero_that_cannot_be_octal_is_decimal() {
+        assert_eq!(parse(b"089").expect("YAML").value, json!(89));
+        let text = "\u{feff}é: [08, -009, +0_8, &n 019, *n, '08', !!str 08, 08a, a 08] # 08\n\
+            block: |\n  08\n\
+            last: 09";
+        let right = json!({
+            "é": [8, -9, 8, 19, 19, "08", "08", "08a", "a 08"], "block": "08\n", "last": 9,
+        });
+        assert_eq!(parse(text.as_bytes()).expect("YAML").value, right);
+        assert_eq!(super::parse_file("a: 08\nb: c: 08").expect_err("two keys").line, Some(2));
     }
 
     #[test]

@@ -45,8 +45,8 @@ impl Signer {
     #[must_use]
     pub fn random() -> Self {
         let mut seed = [0; 32];
-        for part in seed.chunks_exact_mut(8) {
-            part.copy_from_slice(&rt::random().to_le_bytes());
+        for part in seed.as_chunks_mut().0 {
+            *part = rt::random().to_le_bytes();
         }
         Self::from_seed(&seed)
     }

@@ -93,13 +93,11 @@ impl Handshake {
 }
 
 /// Sends `messages` and closes, or stops when the client closes. Client messages are ignored.
-#[must_use]
 pub fn send_only(messages: BoxStream<'static, Message>) -> Upgrade {
     relay_only(messages.map(Ok).boxed())
 }
 
 /// Like `send_only`, for messages whose source can fail. The close frame then has the error.
-#[must_use]
 pub(crate) fn relay_only(messages: BoxStream<'static, io::Result<Message>>) -> Upgrade {
     Box::new(move |client| send(client, messages).boxed())
 }

@@ -131,6 +131,7 @@ impl SharedLimit {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[tokio::test]
     async fn a_client_that_blocks_its_threads_delays_no_other() {
@@ -163,6 +164,6 @@ mod tests {
             workers.drive(&holder, Box::pin(work))
         });
         let all = futures::future::try_join_all(requests);
-        assert!(matches!(rt::timeout(testing::TIMEOUT, all).await, Some(Ok(_))));
+        assert_matches!(rt::timeout(testing::TIMEOUT, all).await, Some(Ok(_)));
     }
 }

@@ -4,6 +4,7 @@ use crate::serve::ask;
 use crate::serve::clock::with_clock;
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
+use std::assert_matches;
 
 const HISTORY: &str = "/apis/history.rutter.dev/v1";
 const IN_A: &str = "/apis/history.rutter.dev/v1/namespaces/a";
@@ -20,7 +21,7 @@ async fn answers(api: &ApiServer, user: &str, object: &str, revision: u64) -> St
     let mut text = String::new();
     for path in paths {
         let reply = get(api, user, &format!("{IN_A}/{path}")).await;
-        assert!(matches!(reply.code, 200 | 400 | 404), "{path}: {}", reply.body);
+        assert_matches!(reply.code, 200 | 400 | 404, "{path}: {}", reply.body);
         text += &reply.body;
     }
     text

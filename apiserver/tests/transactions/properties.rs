@@ -3,6 +3,7 @@ use super::{Cluster, HISTORY, MAPS, SECRETS, WEB, map, object, secret, workload}
 use proptest::prelude::*;
 use proptest::sample::{Index, subsequence};
 use serde_json::{Value, json};
+use std::assert_matches;
 
 const SERVICES: &str = "/api/v1/namespaces/a/services";
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/a/deployments";
@@ -108,7 +109,7 @@ async fn undo_twice(writes: Vec<Write>, choose: impl Fn(usize) -> usize, force: 
         );
     }
     let Some(undo) = reply.json()["status"]["revisions"][0].as_u64() else {
-        assert!(matches!(reply.code, 201 | 400 | 409 | 422), "{}", reply.body);
+        assert_matches!(reply.code, 201 | 400 | 409 | 422, "{}", reply.body);
         return assert_eq!(cluster.revision().await, revision, "{}", reply.body);
     };
     assert_ne!(state(&cluster).await, before_undo);

@@ -26,7 +26,7 @@ impl WebhookServer {
         let names = ["hook.default.svc".to_owned(), "127.0.0.1".to_owned()];
         let own = rcgen::generate_simple_self_signed(names).expect("a certificate");
         let key = own.signing_key.serialize_der().try_into().expect("a key");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(https::ring_provider());
         let config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("versions")

@@ -2,6 +2,7 @@
 use super::*;
 use crate::Cli;
 use clap::{CommandFactory as _, Parser as _};
+use std::assert_matches;
 
 /// Returns the arguments that a file with `text` adds to `line`, or the error.
 fn added(line: &str, text: &str) -> Result<String, String> {
@@ -121,7 +122,7 @@ fn the_file_can_set_every_flag() {
         for flag in (Reader { program: &program, command }).flags(command) {
             assert!(flag.get_long().is_some_and(|name| !COMMANDS.contains(&name)), "{flag:?}");
             let action = flag.get_action();
-            assert!(matches!(action, ArgAction::Set | ArgAction::Append | ArgAction::SetTrue));
+            assert_matches!(action, ArgAction::Set | ArgAction::Append | ArgAction::SetTrue);
         }
     }
 }

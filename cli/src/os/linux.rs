@@ -70,10 +70,7 @@ pub(crate) unsafe fn tune_allocator(command: Option<&LinuxCommand>) {
     // SAFETY: the caller is the only thread.
     unsafe {
         match command {
-            Some(LinuxCommand::Control(_)) => {
-                allocator::delay_purges();
-                allocator::return_large_blocks();
-            }
+            Some(LinuxCommand::Control(_)) => allocator::return_large_blocks(),
             Some(LinuxCommand::Node(_)) => allocator::purge_at_once(),
             _ => {}
         }

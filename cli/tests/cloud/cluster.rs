@@ -4,6 +4,7 @@ use crate::cluster::Cluster;
 use cloud::grpc::{CloudEndpoint, GrpcCloud};
 use cloud::provider::{CloudError, CloudProvider as _};
 use serde_json::{Value, json};
+use std::assert_matches;
 use testing::eventually;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -68,7 +69,7 @@ async fn check_provider(cluster: &Cluster) {
     let provider_id = node["spec"]["providerID"].as_str().unwrap_or_default();
     let id = provider_id.strip_prefix("local://").expect("the Node has a provider ID");
     let deleted = cloud.delete_instance(&name, id).await;
-    assert!(matches!(deleted, Err(CloudError::Refused(_))), "{deleted:?}");
+    assert_matches!(deleted, Err(CloudError::Refused(_)));
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 //! and a load balancer, and deletes them.
 use cloud::messages::{Cloud, Group, LoadBalancerSpec, NewInstance, Port};
 use cloud::provider::{CloudError, CloudProvider};
+use std::assert_matches;
 use std::time::Duration;
 use testing::eventually_within;
 
@@ -57,7 +58,7 @@ async fn check_instances(cloud: &dyn CloudProvider, own: &str, other: &str, grou
     };
     let unknown = NewInstance { group: "no-such-group".into(), ..new.clone() };
     let refused = cloud.create_instance(own, unknown).await;
-    assert!(matches!(refused, Err(CloudError::Refused(_))), "an unknown group: {refused:?}");
+    assert_matches!(refused, Err(CloudError::Refused(_)), "an unknown group: {refused:?}");
 
     let (first, concurrent) = futures::future::join(create(), create()).await;
     assert!(!first.id.is_empty(), "an instance has an ID");
@@ -71,7 +72,7 @@ async fn check_instances(cloud: &dyn CloudProvider, own: &str, other: &str, grou
 
     assert_eq!(cloud.list_instances(other).await, Ok(Vec::new()), "another cluster sees nothing");
     let foreign = cloud.delete_instance(other, &first.id).await;
-    assert!(matches!(foreign, Ok(()) | Err(CloudError::Refused(_))), "{foreign:?}");
+    assert_matches!(foreign, Ok(()) | Err(CloudError::Refused(_)));
     assert_eq!(create().await.id, first.id, "another cluster deletes nothing");
 
     assert_eq!(cloud.delete_instance(own, &first.id).await, Ok(()));

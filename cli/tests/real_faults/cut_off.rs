@@ -10,6 +10,7 @@ use http_body_util::BodyExt as _;
 use hyper::Method;
 use hyper::body::Incoming;
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::time::Duration;
 use testing::{eventually_async, seen};
 
@@ -69,8 +70,8 @@ async fn write_while_the_leader_returns(machines: &Machines) {
     .await;
 
     // On a slow machine, the member gives up before it has reached the others again.
-    assert!(matches!(revoked, 401 | 503 | 504), "a deleted account got {revoked}");
-    assert!(matches!(allowed, 201 | 503 | 504), "a valid account got {allowed}");
+    assert_matches!(revoked, 401 | 503 | 504, "a deleted account got {revoked}");
+    assert_matches!(allowed, 201 | 503 | 504, "a valid account got {allowed}");
     majority.expect(404, &[get(&format!("{MAPS}/revoked"))]).await;
 }
 

@@ -120,6 +120,7 @@ pub(crate) async fn serve<F: Future<Output = Bytes>>(
 mod tests {
     use super::*;
     use link::peer::Peer;
+    use std::assert_matches;
     use std::time::Duration;
 
     #[tokio::test]
@@ -149,8 +150,8 @@ mod tests {
         assert_eq!(both, (Ok("one".into()), Ok("two".into())));
 
         drop(stop);
-        assert!(matches!(slow.await, Err(TransportError::Broken(_))));
+        assert_matches!(slow.await, Err(TransportError::Broken(_)));
         assert!(driver.await.expect("no panic").is_ok());
-        assert!(matches!(stream.call("late".into()).await, Err(TransportError::Unreachable(_))));
+        assert_matches!(stream.call("late".into()).await, Err(TransportError::Unreachable(_)));
     }
 }

@@ -19,6 +19,7 @@ use debugger::forecast::external::{self, Role};
 use model::command::{Change, Condition, Outcome, Write};
 use model::ip_family::IpFamily;
 use model::object::{Identity, Object};
+use std::assert_matches;
 use store::view::View;
 
 /// The resources that are not copied. The holder of a Lease no longer runs, and would delay the
@@ -100,7 +101,7 @@ impl TestOrigin {
         for part in divide(objects.map(|object| creation(object)).collect()) {
             let outcome = submit(member, by, member.view().revision(), part).await;
             let outcome = outcome.map_err(|error| ControlError::Log(error.into()))?;
-            assert!(matches!(outcome, Outcome::Done { .. }), "the new cluster has no objects");
+            assert_matches!(outcome, Outcome::Done { .. }, "the new cluster has no objects");
         }
         Ok(())
     }

@@ -18,6 +18,7 @@ use model::revision::Millis;
 use reconciler::Reconciler;
 use reconciler::cluster_model::{Model, pods};
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::collections::BTreeSet;
 use store::apply::apply;
 use store::context::Context;
@@ -109,7 +110,7 @@ impl Cluster {
             vec![Write { key, condition: Condition::Absent, change: Change::Put(body) }],
             "",
         );
-        assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
+        assert_matches!(outcome, Outcome::Done { .. });
     }
 
     /// Changes an object as a client does: a changed spec is a new generation.
@@ -161,7 +162,7 @@ impl Cluster {
             vec![Write { key: object.key.clone(), condition, change: Change::Put(body) }],
             "",
         );
-        assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
+        assert_matches!(outcome, Outcome::Done { .. });
     }
 
     /// Deletes an object as the API server does. `finalizer` is a finalizer to add, such as
@@ -266,11 +267,7 @@ impl Cluster {
         for (written, again) in written.iter().zip(again) {
             let Command { writes, note, .. } = &written.entry.commands[0];
             assert!(!writes.is_empty(), "an empty command of {what}");
-            assert!(
-                matches!(written.outcome, Outcome::Done { .. }),
-                "{what}: {:?}",
-                written.outcome
-            );
+            assert_matches!(written.outcome, Outcome::Done { .. }, "{what}: {:?}", written.outcome);
             assert_eq!(
                 (writes, &**note),
                 (&again.writes, &*again.note),

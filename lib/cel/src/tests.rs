@@ -2,6 +2,7 @@
 use crate::limits::{EXPRESSION_COST_MAX, OBJECT_COST_MAX, STACK_BYTES};
 use crate::{Bindings, Budget, Effort, Environment, Error, Program, Value};
 use serde_json::{Value as Json, json};
+use std::assert_matches;
 
 fn object() -> Json {
     let numbers = Vec::from_iter(0..1_000);
@@ -154,14 +155,14 @@ fn chains_of_variables_fit_half_of_the_stack() {
             ["true".to_owned()].into_iter().chain(links).collect()
         };
         let (results, _) = run_with_variables(&chain("[1].all(n, V)"), &["variables.v600"]);
-        assert!(matches!(&results[0], Err(Error::Failed(_))), "{results:?}");
+        assert_matches!(&results[0], Err(Error::Failed(_)), "{results:?}");
         let (results, _) = run_with_variables(&chain("[1].all(n, V)"), &["variables.v200"]);
         assert_eq!(results, [Ok(true)]);
 
         // Each of these evaluations is shallow, because the variables before it have their results.
         let sources = ["variables.v60 != null", "variables.v100 != null", "variables.v101 != null"];
         let (results, _) = run_with_variables(&chain("[V]"), &sources);
-        assert!(matches!(results[..], [Ok(true), Ok(true), Err(Error::Failed(_))]), "{results:?}");
+        assert_matches!(results[..], [Ok(true), Ok(true), Err(Error::Failed(_))], "{results:?}");
     };
     let thread = std::thread::Builder::new().stack_size(STACK_BYTES / 2).spawn(check);
     thread.expect("a thread").join().expect("the checks hold");

@@ -24,9 +24,19 @@ static MORE: [&dyn SignatureVerificationAlgorithm; 5] = [
     &Ecdsa { curve: ECDSA_P521, id: ECDSA_SHA256, hash: &SHA256 },
 ];
 
+/// The algorithms of ring alone.
+///
+/// rustls deprecates this provider because it has no post-quantum key exchange. Its successor,
+/// aws-lc-rs, would add a large C library to every build.
+#[must_use]
+#[expect(deprecated, reason = "see above")]
+pub fn ring_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 /// ring, with these algorithms after its own.
 pub static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
-    let ring = rustls::crypto::ring::default_provider();
+    let ring = ring_provider();
     let WebPkiSupportedAlgorithms { all, mapping } = ring.signature_verification_algorithms;
     let scheme = (SignatureScheme::ECDSA_NISTP521_SHA512, &MORE[..3]);
     let signature_verification_algorithms = WebPkiSupportedAlgorithms {

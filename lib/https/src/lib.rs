@@ -17,6 +17,6 @@ mod verifier;
 
 pub use client::Client;
 pub use connection::{Protocol, Sender, Stream, connect, dial, root_cause};
-pub use ecdsa::PROVIDER;
+pub use ecdsa::{PROVIDER, ring_provider};
 pub use proxy::Proxy;
 pub use tls::{Identity, Tls, TlsError, Trust, is_unknown_authority};

@@ -18,12 +18,12 @@ impl Proxy {
     #[must_use]
     pub fn parse(url: &str) -> Option<Self> {
         let any_server = Uri::from_static("https://server");
-        let proxy = Matcher::builder().all(url).build().intercept(&any_server)?;
+        let proxy = Matcher::builder().all(url).build_strict().ok()?.intercept(&any_server)?;
         if url.starts_with("socks4") { None } else { Some(Self(proxy)) }
     }
 
     /// The proxy for `server` by `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`. As in Go, loopback
-    /// addresses have none, and `ALL_PROXY` has no effect.
+    /// addresses have none, and neither `ALL_PROXY` nor a value that is no URL has an effect.
     #[must_use]
     pub fn from_env(server: &Uri) -> Option<Self> {
         let host = host(server);
@@ -35,7 +35,8 @@ impl Proxy {
             values.into_iter().flatten().find(|value| !value.is_empty()).unwrap_or_default()
         };
         let proxy = variable(&format!("{}_proxy", server.scheme_str()?));
-        Matcher::builder().all(proxy).no(variable("no_proxy")).build().intercept(server).map(Self)
+        let matcher = Matcher::builder().all(proxy).no(variable("no_proxy")).build_lossy();
+        matcher.intercept(server).map(Self)
     }
 
     /// Opens a tunnel to the host and port of `server`. The proxy resolves the name.

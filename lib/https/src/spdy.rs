@@ -277,6 +277,7 @@ fn dictionary() -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn the_dictionary_is_that_of_spdy_3() {
@@ -309,12 +310,10 @@ mod tests {
                 }
             }
             assert_eq!(frames.len(), 4, "in pieces of {size}");
-            assert!(matches!(
-                &frames[1],
+            assert_matches!(&frames[1],
                 Frame::Open {
                     stream: 3, headers,
-                } if headers["port"] == "80" && headers["streamtype"] == "data"
-            ));
+                } if headers["port"] == "80" && headers["streamtype"] == "data");
             assert_eq!(
                 frames[2],
                 Frame::Data { stream: 3, bytes: Bytes::from_static(b"hello"), end: true }

@@ -17,7 +17,7 @@ where
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
     drop(rt::spawn("listener", async move {
-        for number in 1.. {
+        for number in 1..=usize::MAX {
             let (stream, _) = listener.accept().await.expect("a connection");
             drop(rt::spawn("connection", serve(number, stream)));
         }
@@ -38,7 +38,7 @@ async fn server_with(change: fn(&mut rcgen::CertificateParams)) -> (SocketAddr, 
     let key = rcgen::KeyPair::generate().expect("a key");
     let own = parameters.self_signed(&key).expect("a certificate");
     let key = key.serialize_der().try_into().expect("a key");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crate::ring_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions")
@@ -95,7 +95,7 @@ async fn a_server_behind_a_proxy_is_trusted_only_with_its_authority() {
     .await;
     let get_with = async |tls| {
         let mut client = Client::new(tls);
-        client.proxies = Some(Matcher::builder().https(format!("http://{proxy}")).build());
+        client.proxies = Some(Matcher::builder().https(format!("http://{proxy}")).build_lossy());
         get(&client, "https://registry.test/v2/").await
     };
 

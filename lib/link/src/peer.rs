@@ -57,10 +57,11 @@ impl std::fmt::Display for Peer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn a_malformed_certificate_is_rejected() {
         let garbage = CertificateDer::from(vec![0x30, 0x82, 0xff]);
-        assert!(matches!(Peer::of_certificate(&garbage), Err(LinkError::ForeignCluster(_))));
+        assert_matches!(Peer::of_certificate(&garbage), Err(LinkError::ForeignCluster(_)));
     }
 }

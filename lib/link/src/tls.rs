@@ -24,6 +24,7 @@ use std::time::Duration;
 const PROTOCOL: &[u8] = b"rutter/1";
 
 /// The crypto provider used in production.
+#[expect(deprecated, reason = "`https::ring_provider` says why ring stays")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     // A stranger would choose the most costly key exchange.
     let kx_groups = vec![rustls::crypto::ring::kx_group::X25519];

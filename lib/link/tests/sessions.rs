@@ -9,6 +9,7 @@ use messages::limits::FRAME_BYTES_MAX;
 use model::revision::Millis;
 use pki::authority::{Authority, CertificateSubject, Identity, Key, cluster_of};
 use pki::token::{Role, Token};
+use std::assert_matches;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -102,7 +103,7 @@ async fn check_session_contract(held_by_node: Session, held_by_member: Session) 
     let long = vec![7; 5_000_000];
     assert_eq!(held_by_node.call(&long).await.expect("answers").len(), long.len() + 4);
     let refused = held_by_node.call(&vec![0; FRAME_BYTES_MAX + 1]).await;
-    assert!(matches!(refused, Err(LinkError::Frame(_))), "{refused:?}");
+    assert_matches!(refused, Err(LinkError::Frame(_)));
     // The session continues until one side closes it with a reason.
     assert_eq!(held_by_node.call(b"still").await.expect("answers"), "m1: still");
     held_by_member.close("the member stops");
@@ -184,7 +185,7 @@ async fn a_stream_that_ends_inside_a_frame_is_an_error() {
     let (_, mut receiver) = right.accept().await.expect("accepts");
     sender.write_all(&[0, 0, 0, 9, 1, 2]).await.expect("sends");
     sender.finish().await.expect("ends");
-    assert!(matches!(receiver.frame().await, Err(LinkError::Frame(_))));
+    assert_matches!(receiver.frame().await, Err(LinkError::Frame(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -196,12 +197,12 @@ async fn a_peer_of_another_cluster_is_rejected() {
     let stranger = Endpoint::dial(&node(&theirs, "n1")).expect("dials");
     let (accepted, dialled) = connect_pair(&serving, &stranger, &address).await;
     assert!(accepted.is_err());
-    assert!(matches!(dialled, Err(LinkError::ForeignCluster(_))), "{dialled:?}");
+    assert_matches!(dialled, Err(LinkError::ForeignCluster(_)));
     // Our member rejects a node that trusts our CA but has a certificate from another cluster.
     let liar = Identity { authority_pem: ours.certificate_pem().into(), ..node(&theirs, "n1") };
     let (accepted, _) =
         connect_pair(&serving, &Endpoint::dial(&liar).expect("dials"), &address).await;
-    assert!(matches!(accepted, Err(LinkError::ForeignCluster(_))), "{accepted:?}");
+    assert_matches!(accepted, Err(LinkError::ForeignCluster(_)));
     // A user certificate of this cluster is not valid for link.
     let person = CertificateSubject::Client {
         user: "kubernetes-admin".into(),
@@ -210,7 +211,7 @@ async fn a_peer_of_another_cluster_is_rejected() {
     let person = ours.issue(&person, now()).expect("issues");
     let (accepted, _) =
         connect_pair(&serving, &Endpoint::dial(&person).expect("dials"), &address).await;
-    assert!(matches!(accepted, Err(LinkError::ForeignCluster(_))), "{accepted:?}");
+    assert_matches!(accepted, Err(LinkError::ForeignCluster(_)));
     // A user certificate with a member's name, as earlier versions could issue, is rejected.
     let user = "system:rutter:member:m9".to_owned();
     let named = ours
@@ -218,13 +219,13 @@ async fn a_peer_of_another_cluster_is_rejected() {
         .expect("issues");
     let (accepted, _) =
         connect_pair(&serving, &Endpoint::dial(&named).expect("dials"), &address).await;
-    assert!(matches!(accepted, Err(LinkError::ForeignCluster(_))), "{accepted:?}");
+    assert_matches!(accepted, Err(LinkError::ForeignCluster(_)));
     // A node that listens is not accepted as a member.
     let (pretender, address) = serve(&node(&ours, "n2"));
     let (_, dialled) =
         connect_pair(&pretender, &Endpoint::dial(&node(&ours, "n1")).expect("dials"), &address)
             .await;
-    assert!(matches!(dialled, Err(LinkError::ForeignCluster(_))), "{dialled:?}");
+    assert_matches!(dialled, Err(LinkError::ForeignCluster(_)));
 }
 
 /// Builds a node certificate that is valid for the members' server name, as earlier versions issued
@@ -311,7 +312,7 @@ async fn the_old_authority_counts_until_its_rotation_ends() {
     }
     assert!(connect_pair(&serving, &of_both, &address).await.0.is_ok());
     let (accepted, dialled) = connect_pair(&serving, &of_old, &address).await;
-    assert!(matches!(accepted, Err(LinkError::ForeignCluster(_))), "{accepted:?}");
+    assert_matches!(accepted, Err(LinkError::ForeignCluster(_)));
     let error = match dialled {
         Ok(session) => session.closed().await,
         Err(error) => error,
@@ -349,7 +350,7 @@ async fn joining_pins_the_authority() {
     let (accepted, dialled) =
         connect_pair(&serving, &Endpoint::join([9; 32]).expect("dials"), &address).await;
     assert!(accepted.is_err());
-    assert!(matches!(dialled, Err(LinkError::ForeignCluster(_))), "{dialled:?}");
+    assert_matches!(dialled, Err(LinkError::ForeignCluster(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -387,7 +388,7 @@ async fn a_dead_peer_is_noticed() {
     assert!(rt::timeout(IDLE_MAX + Duration::from_secs(1), accepted.closed()).await.is_none());
     machine.shutdown_background();
     let end = rt::timeout(IDLE_MAX + Duration::from_secs(2), accepted.closed()).await;
-    assert!(matches!(end, Some(LinkError::Closed(_))), "{end:?}");
+    assert_matches!(end, Some(LinkError::Closed(_)));
     drop(open_session);
 }
 
@@ -479,8 +480,8 @@ async fn unreachable_and_invalid_addresses_are_errors() {
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").expect("binds");
     let address = socket.local_addr().expect("an address");
     let unanswered = dialling.connect(&address.to_string()).await;
-    assert!(matches!(unanswered, Err(LinkError::Unreachable { .. })), "{unanswered:?}");
-    assert!(matches!(dialling.connect("no-port").await, Err(LinkError::Address { .. })));
+    assert_matches!(unanswered, Err(LinkError::Unreachable { .. }));
+    assert_matches!(dialling.connect("no-port").await, Err(LinkError::Address { .. }));
     let taken = Endpoint::serve(address, &member(&authority, "m1"), authority.reset_secret("m1"));
     assert!(matches!(taken, Err(LinkError::AddressInUse { .. })));
 }

@@ -77,17 +77,18 @@ impl Note {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn notes_of_earlier_and_later_versions_are_read() {
         let request = r#"{"audit":"1","from":"10.0.0.1","rule":"r"}"#;
         let admission = r#"{"note":"n","began":1,"time":2}"#;
-        assert!(matches!(Note::parse(request), Note::Request(_)));
-        assert!(matches!(Note::parse(admission), Note::Admission(_)));
-        assert!(matches!(
+        assert_matches!(Note::parse(request), Note::Request(_));
+        assert_matches!(Note::parse(admission), Note::Admission(_));
+        assert_matches!(
             Note::parse(r#"{"node":"n","rules":3}"#),
             Note::Scheduling { rules: 3, .. }
-        ));
+        );
         for text in [request, admission, r#"{"mark":"m"}"#, "scaled to 3", ""] {
             assert_eq!(Note::parse(text).encode(), text);
         }

@@ -112,12 +112,15 @@ const API_SERVER_NAMES: [&str; 5] =
     ["localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "127.0.0.1"];
 
 impl Key {
-    /// Generates a key pair.
+    /// Generates a key pair on the curve P-256.
     ///
     /// # Errors
     /// If the system's random generator fails.
     pub fn generate() -> Result<Self, PkiError> {
-        Ok(Self::of(&KeyPair::generate().map_err(certificate_error)?))
+        // rcgen's default is P-384, which makes each handshake slower, and for which
+        // `Identity::portable_key_pem` has no form.
+        let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256);
+        Ok(Self::of(&pair.map_err(certificate_error)?))
     }
 
     /// Generates a key pair with the algorithm of the private key `replaced` (PEM). An Ed25519 key
@@ -386,8 +389,8 @@ pub fn cluster_of_issuer(der: &[u8]) -> Option<String> {
 /// Unpredictable bytes.
 pub fn random_seed() -> [u8; 32] {
     let mut seed = [0; 32];
-    for word in seed.chunks_exact_mut(8) {
-        word.copy_from_slice(&rt::random().to_le_bytes());
+    for word in seed.as_chunks_mut().0 {
+        *word = rt::random().to_le_bytes();
     }
     seed
 }

@@ -68,6 +68,7 @@ mod tests {
         let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).expect("PEM");
         let mut roots = rustls::RootCertStore::empty();
         roots.add(der(authority)).expect("a CA");
+        #[expect(deprecated, reason = "`https::ring_provider` says why ring stays")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
         let now = UnixTime::since_unix_epoch(Duration::from_millis(NOW.0));

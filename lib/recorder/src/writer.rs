@@ -9,6 +9,7 @@ use consensus::{Member, SubmitError};
 use model::command::{Change, Command, CommandId, Condition, Outcome, Write};
 use model::object::key::Key;
 use model::recording::{self, Gap, Interruption, Recording};
+use std::assert_matches;
 use std::collections::BTreeSet;
 use store::view::View;
 
@@ -218,7 +219,7 @@ impl LogWriter {
             || SubmitError::Unavailable(self.member.unhealthy_reason().unwrap_or_default());
         let leader = self.member.as_leader().ok_or_else(stopped)?;
         for outcome in leader.submit_all(std::mem::take(&mut self.batch)).await {
-            assert!(matches!(outcome?, Outcome::Done { .. }), "only the recorder writes its log");
+            assert_matches!(outcome?, Outcome::Done { .. }, "only the recorder writes its log");
         }
         self.batch_bytes = 0;
         self.draft = (*self.member.view()).clone();

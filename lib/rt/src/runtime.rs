@@ -375,12 +375,6 @@ mod tests {
         registered: Cell<u32>,
     }
 
-    struct NoopWaker;
-
-    impl std::task::Wake for NoopWaker {
-        fn wake(self: std::sync::Arc<Self>) {}
-    }
-
     impl World for ManualWorld {
         fn now(&self) -> Instant {
             Instant(self.now.get())
@@ -403,8 +397,7 @@ mod tests {
         enter(still.clone(), || {
             assert_eq!((now(), wall(), unique()), (Instant(0), Millis(7), (7 << 64) | 3));
             let mut sleep = Box::pin(sleep(Duration::from_nanos(5)));
-            let waker = Waker::from(std::sync::Arc::new(NoopWaker));
-            let mut context = Context::from_waker(&waker);
+            let mut context = Context::from_waker(Waker::noop());
             assert!(
                 sleep.as_mut().poll(&mut context).is_pending()
                     && sleep.as_mut().poll(&mut context).is_pending()

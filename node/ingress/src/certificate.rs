@@ -69,8 +69,10 @@ impl TlsCertificate {
     /// # Errors
     /// If the name is not ASCII or the system's random generator fails.
     pub fn self_signed(host: &str) -> Result<Self, CertificateError> {
-        let generated = rcgen::generate_simple_self_signed([host.to_owned()])?;
-        Ok(Self { chain: generated.cert.pem(), key: generated.signing_key.serialize_pem() })
+        // rcgen's default is P-384, which makes each handshake slower.
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let certificate = rcgen::CertificateParams::new([host.to_owned()])?.self_signed(&key)?;
+        Ok(Self { chain: certificate.pem(), key: key.serialize_pem() })
     }
 
     /// Generates the certificate for hosts that have none.

@@ -63,9 +63,7 @@ impl EmbeddedProxy {
     /// If the default certificate cannot be generated.
     pub fn new(listen: ListenAddresses) -> Result<Self, ProxyError> {
         let router = Arc::new(Router::new()?);
-        let tls = rustls::ServerConfig::builder_with_provider(Arc::new(
-            rustls::crypto::ring::default_provider(),
-        ));
+        let tls = rustls::ServerConfig::builder_with_provider(Arc::new(https::ring_provider()));
         let tls = tls.with_safe_default_protocol_versions()?;
         let mut tls = tls.with_no_client_auth().with_cert_resolver(router.clone());
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];

@@ -125,15 +125,19 @@ pub(crate) async fn next(own: OwnAddress, members: &KnownMembers) -> IpAddr {
         return std::future::pending().await;
     }
     let groups = [MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv6Ifaddr];
-    let (connection, _handle, mut changes) = match rtnetlink::new_multicast_connection(&groups) {
+    let (connection, _handle, changes) = match rtnetlink::new_multicast_connection(&groups) {
         Ok(opened) => opened,
         Err(error) => {
             tracing::warn!(%error, "cannot watch addresses; restart the agent if the node moves");
             return std::future::pending().await;
         }
     };
+    // After a failure of the connection, only the timeout below wakes the loop.
+    let mut changes = changes.chain(futures::stream::pending());
     let listening = async {
-        connection.await;
+        if let Err(error) = connection.await {
+            tracing::warn!(%error, "cannot watch addresses any more; polling them instead");
+        }
         std::future::pending().await
     };
     let checking = async {

@@ -21,6 +21,7 @@ use node_linux::service_proxy::userspace::Userspace;
 use node_linux::state_file::DiskStateFile;
 use node_linux::volume::Directory;
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
@@ -103,7 +104,7 @@ async fn with_pod<T>(
     let member = async {
         let session = sessions.recv().await.expect("a session");
         let (mut sender, mut receiver) = session.accept().await.expect("a stream");
-        assert!(matches!(receiver.json().await, Ok(Some(FromNode::Hello { .. }))));
+        assert_matches!(receiver.json().await, Ok(Some(FromNode::Hello { .. })));
         let node = json!({
             "metadata": {"name": "n"},
             "status": {"allocatable": {"cpu": "1", "memory": "1Gi", "pods": "1"}},

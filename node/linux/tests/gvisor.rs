@@ -5,6 +5,7 @@ use contracts::runtime::until;
 use node::pod::resources::Limits;
 use node::runtime::exec_output::collect;
 use node::runtime::{ContainerSpec, ExecSpec, Runtime, RuntimeError, SandboxSpec};
+use std::assert_matches;
 use std::time::Duration;
 use testing::{Need, require};
 use tokio::io::AsyncReadExt as _;
@@ -44,7 +45,7 @@ async fn lifecycle(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let ended = collect(runtime.exec(&client, terminal).await.expect("execs")).await;
     assert_eq!(ended.expect("collects").code, 3);
     assert!(runtime.stats().await.expect("measures").iter().any(|one| one.counters.cpu_nanos > 0));
-    assert!(matches!(runtime.resize(&server, LIMITS).await, Err(RuntimeError::Config(_))));
+    assert_matches!(runtime.resize(&server, LIMITS).await, Err(RuntimeError::Config(_)));
 
     runtime.stop(&server, Duration::from_secs(60)).await.expect("stops");
     runtime.stop_sandbox(&id).await.expect("stops");

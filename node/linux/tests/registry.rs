@@ -6,6 +6,7 @@ use node_linux::image::registries::Registries;
 use node_linux::image::registry::pull;
 use node_linux::image::store::ImageStore;
 use serde_json::json;
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -119,7 +120,7 @@ async fn a_private_registry_requires_valid_credentials() {
     let known =
         |password: &str| Some(Credentials { user: "ann".into(), password: password.into() });
     for wrong in [None, known("guess")] {
-        assert!(matches!(pull(&images, &name, wrong).await, Err(RuntimeError::Pull(_))));
+        assert_matches!(pull(&images, &name, wrong).await, Err(RuntimeError::Pull(_)));
     }
     assert_eq!(
         pull(&images, &name, known("secret")).await.map(|image| image.names).expect("succeeds"),
@@ -150,7 +151,7 @@ async fn another_image_cannot_get_private_content_by_its_digest() {
     other_layer.insert(format!("/v2/app/blobs/{}", digest_of(&own)), own);
     for content in [empty, other_layer] {
         let found = pull(&images, &format!("{}/app:1", registry(content, false).await), None).await;
-        assert!(matches!(found, Err(RuntimeError::InvalidImage(_))), "{found:?}");
+        assert_matches!(found, Err(RuntimeError::InvalidImage(_)));
     }
 }
 
@@ -184,7 +185,7 @@ async fn a_slow_pull_does_not_block_other_pulls() {
     let other =
         rt::timeout(Duration::from_secs(10), pull(&images, &format!("{address}/app:1"), None))
             .await;
-    assert!(matches!(other, Some(Ok(_))), "{other:?}");
+    assert_matches!(other, Some(Ok(_)));
     drop(slow);
 }
 

@@ -14,6 +14,7 @@ use node::runtime::{ContainerSpec, Credentials, ExecSpec, Runtime, RuntimeError,
 use node::volume::Volumes as _;
 use node_linux::shim::protocol::frame;
 use node_linux::volume::Directory;
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -207,7 +208,7 @@ async fn bad_input(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
         "an exec in what does not run"
     );
     let nobody = Some(Credentials { user: "u".into(), password: "p".into() });
-    assert!(matches!(runtime.pull("localhost:1/x:1", nobody).await, Err(RuntimeError::Pull(_))));
+    assert_matches!(runtime.pull("localhost:1/x:1", nobody).await, Err(RuntimeError::Pull(_)));
     runtime.remove("../../etc").await.expect("nothing is there");
     runtime.remove_sandbox(&id).await.expect("removes");
 }

@@ -15,6 +15,7 @@ use node::runtime::{
 use node::streams::StreamServices;
 use node_linux::shim::protocol::{frame, take_frame};
 use parking_lot::Mutex;
+use std::assert_matches;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -159,7 +160,7 @@ async fn open(session: &Session, head: &NodeStream) -> (StreamReply, Sender, Rec
 
 async fn ready(session: &Session, head: &NodeStream) -> (Sender, Receiver) {
     let (reply, sender, receiver) = open(session, head).await;
-    assert!(matches!(reply, StreamReply::Ready), "{reply:?}");
+    assert_matches!(reply, StreamReply::Ready);
     (sender, receiver)
 }
 
@@ -489,10 +490,7 @@ async fn invalid_stream_requests_get_the_messages_of_kubernetes() {
     let (mut sender, mut receiver) = session.open().await.expect("opens");
     sender.frame(b"{\"dance\": true}").await.expect("sends");
     let reply: StreamReply = receiver.json().await.expect("reads").expect("a reply");
-    assert!(
-        matches!(&reply, StreamReply::Refused { code: 400, message } if message.contains("head")),
-        "{reply:?}"
-    );
+    assert_matches!(reply, StreamReply::Refused { code: 400, message } if message.contains("head"));
 }
 
 #[tokio::test]

@@ -453,7 +453,8 @@ async fn set_up_volumes(
     let mut images = BTreeMap::new();
     let mut published = BTreeMap::new();
     for volume in &request.pod.spec.volumes {
-        let failed = |source| SetUpError::Source { volume: volume.name.clone(), source };
+        let failed =
+            |source| SetUpError::Source { volume: volume.name.clone(), source: Box::new(source) };
         if let Some(source) = &volume.image {
             let layers = interfaces.runtime.layers(&source.reference).await;
             images.insert(

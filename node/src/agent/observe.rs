@@ -218,6 +218,7 @@ fn user(user: &User) -> Value {
 mod tests {
     use super::*;
     use crate::runtime::ContainerExit;
+    use std::assert_matches;
 
     #[test]
     fn a_ready_container_stays_ready_when_the_agent_restarts() {
@@ -300,10 +301,10 @@ mod tests {
             observed.containers["c"].iter().map(|attempt| attempt.id.as_str()).collect();
         assert_eq!(ids, ["a", "b"]);
         assert!(observed.stopping.is_empty(), "an exited container is no longer stopping");
-        assert!(matches!(
+        assert_matches!(
             observed.newest("c").map(|newest| &newest.state),
             Some(ContainerState::Running { since: Millis(5) })
-        ));
+        );
         apply_listing(
             &mut observed,
             &[view("s1", 1, true, vec![]), view("s0", 0, false, vec![])],

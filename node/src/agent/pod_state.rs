@@ -681,6 +681,7 @@ mod tests {
     use crate::pod::plan::{RunCounts, plan};
     use crate::pod::resources::limits;
     use serde_json::json;
+    use std::assert_matches;
     use std::time::Duration;
 
     fn state() -> PodState {
@@ -787,10 +788,8 @@ mod tests {
                 ActionResult::Image("c".into(), Err(RuntimeError::Pull("no".into()))),
                 Millis(9),
             );
-            assert!(matches!(
-                &state.observed.images["c"],
-                ImageState::Failed(failure) if failure.count == count
-            ));
+            assert_matches!(&state.observed.images["c"],
+                ImageState::Failed(failure) if failure.count == count);
         }
     }
 

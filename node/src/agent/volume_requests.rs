@@ -239,6 +239,7 @@ fn attachment(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn request(
         objects: &[(&str, Value)],
@@ -334,7 +335,7 @@ mod tests {
             [vec![node.clone()], vec![node.clone(), attachment(false)], vec![attachment(true)]]
         {
             let made = request(&objects, volume.clone(), &source);
-            assert!(matches!(made, Err(Unavailable::Waiting(_))), "{objects:?}");
+            assert_matches!(made, Err(Unavailable::Waiting(_)), "{objects:?}");
         }
         let objects = [node, attachment(true)];
         let made = request(&objects, volume.clone(), &source).expect("it is attached");

@@ -8,6 +8,7 @@ use reconciler::cluster_model::Model;
 use scheduler::Cache;
 use scheduler::explanation::Explanation;
 use serde_json::{Value, json};
+use std::assert_matches;
 use store::context::Context;
 use store::view::View;
 
@@ -58,7 +59,7 @@ impl TestCluster {
             if self.view().get_key(&key).is_some() { Condition::Exists } else { Condition::Absent };
         let body = api::kinds::body(resource, &value).expect("an object");
         let outcome = self.submit(vec![Write { key, condition, change: Change::Put(body) }]);
-        assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
+        assert_matches!(outcome, Outcome::Done { .. });
     }
 
     pub fn delete(&mut self, resource: &str, namespace: &str, name: &str) {
@@ -79,7 +80,7 @@ impl TestCluster {
         for draft in decision.commands {
             serde_json::from_str::<Value>(&draft.note).expect("a note is JSON");
             let outcome = self.submit(draft.writes);
-            assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
+            assert_matches!(outcome, Outcome::Done { .. });
         }
     }
 

@@ -2,6 +2,7 @@
 use crate::cluster::*;
 use model::limits::OBJECT_BYTES_MAX;
 use serde_json::{Value, json};
+use std::assert_matches;
 
 /// Pads the pod to `spare` bytes below the size limit.
 fn padded(pod: Value, spare: usize) -> Value {
@@ -35,10 +36,8 @@ fn a_pod_that_can_never_be_bound_gets_one_event() {
         world.put("nodes", node("n", "4"));
         world.add("pods", [refused, pod("b", "1")]);
         assert_eq!([world.node_of("a"), world.node_of("b")], ["", "n"]);
-        assert!(
-            matches!(&world.events("FailedScheduling")[..], [only] if only.contains(message)),
-            "{message}"
-        );
+        assert_matches!(&world.events("FailedScheduling")[..], [only] if only.contains(message),
+            "{message}");
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::cluster::*;
 use model::command::Outcome;
 use serde_json::{Value, json};
+use std::assert_matches;
 
 /// Has nodes of four CPUs.
 fn cluster(nodes: &[&str], pods: impl IntoIterator<Item = Value>) -> TestCluster {
@@ -54,7 +55,7 @@ fn preemption_is_refused_if_a_victim_the_pod_or_a_budget_has_changed() {
         let writes = world.decide().commands.remove(0).writes;
         let old = world.view().get(resource, "default", name).expect("the object exists").value();
         world.put(resource, app(old, "other"));
-        assert!(matches!(world.submit(writes), Outcome::Refused { .. }), "{name}");
+        assert_matches!(world.submit(writes), Outcome::Refused { .. }, "{name}");
     }
 }
 

@@ -50,8 +50,8 @@ impl RandomStream {
         hasher.update(&seed.to_le_bytes());
         hasher.update(name.as_bytes());
         let mut state = [0; 4];
-        for (word, bytes) in state.iter_mut().zip(hasher.finalize().as_bytes().chunks_exact(8)) {
-            *word = u64::from_le_bytes(bytes.try_into().expect("a chunk has eight bytes"));
+        for (word, bytes) in state.iter_mut().zip(hasher.finalize().as_bytes().as_chunks().0) {
+            *word = u64::from_le_bytes(*bytes);
         }
         Self { state, new_seed: None, applied_seed: 0 }
     }

@@ -438,6 +438,7 @@ pub(crate) fn remove_if_present(path: &Path) -> std::io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn real_disk_passes_the_contract_test() {
@@ -473,10 +474,10 @@ mod tests {
             1,
             "no lock was left either"
         );
-        assert!(matches!(
+        assert_matches!(
             RealDisk::open_read_only(&directory.path().join("none")),
             Err(DiskError::Missing(_))
-        ));
+        );
     }
 
     #[test]
@@ -512,9 +513,9 @@ mod tests {
         std::os::unix::fs::symlink("/proc/self/mem", &link).expect("links");
 
         let written = disk.append("failing", b"x");
-        assert!(matches!(&written, Err(DiskError::Io(why)) if why.ends_with("5)")), "{written:?}");
+        assert_matches!(&written, Err(DiskError::Io(why)) if why.ends_with("5)"));
         let error = std::fs::read(&link).expect_err("cannot be read");
-        assert!(matches!(read_error("failing", &error), DiskError::Damaged(_)), "{error}");
+        assert_matches!(read_error("failing", &error), DiskError::Damaged(_), "{error}");
     }
 
     #[test]
@@ -522,15 +523,10 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let first = RealDisk::open(directory.path()).expect("opens");
         let second = RealDisk::open(directory.path()).err();
-        assert!(
-            matches!(
-                &second,
-                Some(DiskError::Locked(owner)) if owner.contains(&std::process::id().to_string())
-            ),
-            "{second:?}"
-        );
+        assert_matches!(&second,
+                Some(DiskError::Locked(owner)) if owner.contains(&std::process::id().to_string()));
         let look = RealDisk::open_read_only(directory.path()).err();
-        assert!(matches!(look, Some(DiskError::Locked(_))), "{look:?}");
+        assert_matches!(look, Some(DiskError::Locked(_)));
         drop(first);
         RealDisk::open(directory.path()).expect("opens once the first is gone");
     }

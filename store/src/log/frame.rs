@@ -245,6 +245,7 @@ pub(crate) fn u64_at(bytes: &[u8], at: usize) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn head() -> FrameHeader {
         FrameHeader {
@@ -274,7 +275,7 @@ mod tests {
         let mut bytes = Vec::new();
         write(&mut bytes, &head(), b"hello");
         for at in 0..bytes.len() {
-            assert!(matches!(read(&bytes[..at]), Err(FrameError::Short(_))), "cut at {at}");
+            assert_matches!(read(&bytes[..at]), Err(FrameError::Short(_)), "cut at {at}");
             for bit in 0..8 {
                 let mut bad = bytes.clone();
                 bad[at] ^= 1 << bit;

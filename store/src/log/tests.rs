@@ -6,6 +6,7 @@ use super::*;
 use crate::disk::memory::MemoryDisk;
 use crate::log::frame::Kind;
 use bytes::Bytes;
+use std::assert_matches;
 
 const SMALL: Options = Options {
     cluster: Some(7),
@@ -237,7 +238,7 @@ fn out_of_order_entries_and_logs_of_other_clusters_are_refused() {
     assert_eq!(log.append(&entries(31..32, 1)), Err(LogError::Order { wanted: 30, found: 31 }));
     assert_eq!(log.append(&entries(29..30, 1)), Err(LogError::Order { wanted: 30, found: 29 }));
     assert_eq!(log.truncate_after(Some(40)), Err(LogError::Order { wanted: 30, found: 41 }));
-    assert!(matches!(log.save_vote(&[0; 2_000]), Err(LogError::TooLarge { .. })));
+    assert_matches!(log.save_vote(&[0; 2_000]), Err(LogError::TooLarge { .. }));
     let stranger = Log::open(Arc::new(disk.clone()), Options { cluster: Some(8), ..SMALL });
     assert_eq!(stranger.err(), Some(LogError::Cluster { wanted: 8, found: 7 }));
     assert!(Log::open(Arc::new(disk.clone()), Options { cluster: None, ..SMALL }).is_ok());

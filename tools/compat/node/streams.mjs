@@ -1,4 +1,5 @@
 // Logs, exec, attach, forwarding.
+import assert from "node:assert/strict";
 import { PassThrough, Readable } from "node:stream";
 import { collector, config, core, equal, eventually, k8s, step } from "./common.mjs";
 
@@ -21,6 +22,8 @@ export async function run(namespace) {
   });
   await step("log, followed", async () => {
     const out = collector();
+    // The client's own stream reports the abort below as an error, which nobody handles.
+    out.on("pipe", (log) => log.on("error", (error) => assert.equal(error.name, "AbortError")));
     const abort = await new k8s.Log(config).log(namespace, "s", "c", out, {
       follow: true,
       timestamps: true,

@@ -2,6 +2,7 @@
 //! on the simulated one.
 use node::pod::resources::Limits;
 use node::runtime::{ContainerSpec, ExecSpec, Runtime, RuntimeError, SandboxSpec, SandboxView};
+use std::assert_matches;
 use std::time::Duration;
 use testing::{eventually_async, seen};
 
@@ -88,7 +89,7 @@ async fn exit_codes(host: &impl Host, runtime: &dyn Runtime) {
     );
 
     assert!(runtime.start(&failing).await.is_err(), "a container runs only once");
-    assert!(matches!(exec(runtime, &failing).await, Err(RuntimeError::State(_))));
+    assert_matches!(exec(runtime, &failing).await, Err(RuntimeError::State(_)));
     runtime.stop(&failing, Duration::ZERO).await.expect("succeeds");
     assert_eq!(view(runtime, &pod.uid).await, ended);
     for _ in 0..2 {
@@ -136,7 +137,7 @@ async fn unknown_names(host: &impl Host, runtime: &dyn Runtime) {
             && runtime.images().await.expect("lists").iter().any(|listed| listed.id == image.id)
     );
     assert_eq!(runtime.image(&missing.image).await.expect("succeeds"), None);
-    assert!(matches!(runtime.pull("NO NAME", None).await, Err(RuntimeError::InvalidImage(_))));
+    assert_matches!(runtime.pull("NO NAME", None).await, Err(RuntimeError::InvalidImage(_)));
     let id = runtime.run_sandbox(host.sandbox("unknown")).await.expect("a sandbox");
     let results = [
         runtime.create(&id, missing).await.map(drop),
@@ -150,10 +151,10 @@ async fn unknown_names(host: &impl Host, runtime: &dyn Runtime) {
         "{results:?}"
     );
     // CRI leaves the choice to the runtime.
-    assert!(matches!(
+    assert_matches!(
         runtime.stop("nothing", Duration::ZERO).await,
         Ok(()) | Err(RuntimeError::NotFound(_))
-    ));
+    );
     runtime.remove("nothing").await.expect("succeeds");
     runtime.stop_sandbox("nothing").await.expect("succeeds");
     runtime.remove_sandbox(&id).await.expect("removes");

@@ -57,7 +57,9 @@ pub fn require_for(step: &str, needs: &[Need<'_>]) -> bool {
 #[must_use]
 pub fn tool(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("the test has a path");
-    test.ancestors().nth(3).expect("tests are in TARGET/PROFILE/deps").join("tools").join(name)
+    // How deep a test lies below TARGET/PROFILE depends on the version of Cargo.
+    let profile = test.ancestors().find(|folder| folder.join(".cargo-lock").exists());
+    profile.expect("the test is where Cargo has built it").with_file_name("tools").join(name)
 }
 
 impl Need<'_> {

@@ -1,4 +1,5 @@
 //! The Makefile says what a machine lacks, and CI refuses a skip that is not listed.
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -52,7 +53,7 @@ fn each_target_says_in_one_line_what_the_machine_lacks() {
             let printed = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
             let own: Vec<_> = printed.lines().filter(|line| !line.starts_with("make: ")).collect();
             assert!(!output.status.success(), "{target}");
-            assert!(matches!(own[..], [line] if line.contains(expected)), "{target}: {printed}");
+            assert_matches!(own[..], [line] if line.contains(expected), "{target}: {printed}");
         }
     }
 }

@@ -31,7 +31,7 @@ impl FieldLines {
         let mut open: Vec<Collection> = Vec::new();
         // The parser of the document's values reports a syntax error.
         for (event, span) in Parser::new_from_str(document).map_while(Result::ok) {
-            if matches!(event, Event::MappingEnd | Event::SequenceEnd) {
+            if matches!(event, Event::MappingEnd { .. } | Event::SequenceEnd { .. }) {
                 open.pop();
             }
             if !event.is_node() {
@@ -45,8 +45,8 @@ impl FieldLines {
                 lines.insert(path.clone(), span.start.line());
             }
             match event {
-                Event::MappingStart(..) => open.push(Collection { path, next: Next::Key }),
-                Event::SequenceStart(..) => open.push(Collection { path, next: Next::Item(0) }),
+                Event::MappingStart { .. } => open.push(Collection { path, next: Next::Key }),
+                Event::SequenceStart { .. } => open.push(Collection { path, next: Next::Item(0) }),
                 _ => {}
             }
         }

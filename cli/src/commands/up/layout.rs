@@ -187,6 +187,7 @@ pub fn targets(layout: &Layout) -> Result<Vec<ApiClient>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn a_standalone_member_is_not_taken_for_one_of_up() {
@@ -202,6 +203,6 @@ mod tests {
         assert_eq!(DirectoryState::read(dir.path()), DirectoryState::Empty);
 
         std::fs::create_dir(dir.path().join("identity.json")).expect("creates");
-        assert!(matches!(DirectoryState::read(dir.path()), DirectoryState::Unreadable(_)));
+        assert_matches!(DirectoryState::read(dir.path()), DirectoryState::Unreadable(_));
     }
 }

@@ -1,5 +1,5 @@
 //! The program's allocator, and its settings for a member and for an agent.
-use libmimalloc_sys::{mi_collect, mi_malloc, mi_option_set_default, mi_option_t};
+use libmimalloc_sys::{mi_collect, mi_malloc, mi_option_purge_delay, mi_option_set_default};
 use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout};
 
@@ -36,29 +36,15 @@ unsafe impl GlobalAlloc for Allocator {
     }
 }
 
-/// `mi_option_purge_delay`, for which the bindings have no constant.
-const PURGE_DELAY: mi_option_t = 15;
-
-/// Keeps freed memory for a second instead of 10 ms, unless `MIMALLOC_PURGE_DELAY` is set. A busy
-/// member would otherwise return the buffers of each entry to the kernel, and take page faults for
-/// the next entry.
-///
-/// # Safety
-/// No other thread may run, because mimalloc's options have no lock.
-pub(crate) unsafe fn delay_purges() {
-    // SAFETY: the caller is the only thread.
-    unsafe { mi_option_set_default(PURGE_DELAY, 1_000) };
-}
-
 /// Returns freed memory to the kernel at once, unless `MIMALLOC_PURGE_DELAY` is set. After any
 /// delay, a thread returns its memory only when it allocates or frees much again. So an idle agent
 /// would keep what its last burst of work has needed.
 ///
 /// # Safety
-/// No other thread may run.
+/// No other thread may run, because mimalloc's options have no lock.
 pub(crate) unsafe fn purge_at_once() {
     // SAFETY: the caller is the only thread.
-    unsafe { mi_option_set_default(PURGE_DELAY, 0) };
+    unsafe { mi_option_set_default(mi_option_purge_delay, 0) };
 }
 
 /// Returns the free memory of this thread to the kernel now.
@@ -77,14 +63,5 @@ pub(crate) unsafe fn return_large_blocks() {
     // SAFETY: the caller is the only thread.
     unsafe {
         nix::libc::mallopt(nix::libc::M_MMAP_THRESHOLD, 128 * 1024);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_option_has_the_documented_default_of_the_purge_delay() {
-        // SAFETY: no test changes an option.
-        assert_eq!(unsafe { libmimalloc_sys::mi_option_get(super::PURGE_DELAY) }, 10);
     }
 }

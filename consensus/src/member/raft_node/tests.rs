@@ -6,6 +6,7 @@ use crate::rpc::codec::{decode_response, encode_request};
 use crate::rpc::transport::{NoTransport, Transport};
 use crate::submit::SubmitError;
 use model::command::{Command, Outcome};
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, Ordering};
 use store::disk::memory::MemoryDisk;
 use store::disk::{Disk, DiskError};
@@ -78,7 +79,7 @@ async fn one(full: &Arc<AtomicBool>) -> RaftNode {
     .expect("starts");
     node.bootstrap().await.expect("founds");
     let outcome = node.submitter.submit(command(1), Proposer::AnyLeader).await;
-    assert!(matches!(outcome, Ok(Outcome::Done { .. })), "{outcome:?}");
+    assert_matches!(outcome, Ok(Outcome::Done { .. }));
     node
 }
 
@@ -88,21 +89,22 @@ async fn a_member_with_a_full_disk_is_unhealthy_and_refuses_requests() {
     let node = one(&full).await;
     full.store(true, Ordering::SeqCst);
     let outcome = node.submitter.submit(command(2), Proposer::AnyLeader).await;
-    assert!(
-        matches!(outcome, Err(SubmitError::Unknown(_))),
+    assert_matches!(
+        outcome,
+        Err(SubmitError::Unknown(_)),
         "the command was proposed but not acknowledged: {outcome:?}"
     );
     let Health::Disk(error) = node.status().health else { panic!("{:?}", node.status()) };
     assert!(error.contains("full"), "{error}");
-    assert!(matches!(
+    assert_matches!(
         node.submitter.submit(command(3), Proposer::AnyLeader).await,
         Err(SubmitError::Unavailable(_))
-    ));
+    );
     assert!(node.reader.linearizable().await.is_err());
     assert!(!node.shared.leadership().here);
     let response =
         decode_response(node.serve(2, encode_request(&Request::ReadIndex)).await).expect("a frame");
-    assert!(matches!(response, Response::Refused(_)), "{response:?}");
+    assert_matches!(response, Response::Refused(_));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -113,12 +115,12 @@ async fn a_member_that_differs_from_the_majority_stops_serving() {
     node.serve(2, result(hash.0)).await;
     assert_eq!(node.status().health, Health::Healthy);
     node.serve(2, result(hash.0 ^ 1)).await;
-    assert!(matches!(node.status().health, Health::Diverged { .. }), "{:?}", node.status());
+    assert_matches!(node.status().health, Health::Diverged { .. }, "{:?}", node.status());
     assert!(node.reader.linearizable().await.is_err());
-    assert!(matches!(
+    assert_matches!(
         node.submitter.submit(command(3), Proposer::AnyLeader).await,
         Err(SubmitError::Unavailable(_))
-    ));
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -126,10 +128,10 @@ async fn an_oversized_command_is_refused_before_it_is_proposed() {
     let node = one(&Arc::default()).await;
     let mut large = command(2);
     large.note = "x".repeat(crate::limits::COMMAND_BYTES_MAX + 1).into();
-    assert!(matches!(
+    assert_matches!(
         node.submitter.submit(large, Proposer::AnyLeader).await,
         Err(SubmitError::TooLarge(_))
-    ));
+    );
 }
 
 /// Members that call each other directly.
@@ -204,7 +206,7 @@ async fn a_member_joins_by_snapshot_and_restarts_from_its_checkpoint() {
     );
     // The snapshot includes the outcomes, so a retry gets the first one.
     let again = second.submitter.submit(command(7), Proposer::AnyLeader).await;
-    assert!(matches!(again, Ok(Outcome::Done { .. })), "{again:?}");
+    assert_matches!(again, Ok(Outcome::Done { .. }));
     let before = second.status();
     second.stop().await;
     members.members.lock().remove(&2);
@@ -247,8 +249,5 @@ async fn a_member_without_its_checkpoint_rebuilds_the_state_from_the_log() {
     let view = again.reader.linearizable().await.expect("reads");
     assert_eq!((view.revision(), view.hash()), (before.revision, before.hash.1));
     let retry = again.submitter.submit(command(7), Proposer::AnyLeader).await;
-    assert!(
-        matches!(retry, Ok(Outcome::Done { .. })),
-        "a retry finds its first outcome: {retry:?}"
-    );
+    assert_matches!(retry, Ok(Outcome::Done { .. }), "a retry finds its first outcome: {retry:?}");
 }

@@ -11,6 +11,7 @@ use crate::state::{Health, MemberState};
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{AsyncRuntime, StorageError};
+use std::assert_matches;
 use std::sync::Arc;
 use store::disk::Disk;
 use store::disk::memory::MemoryDisk;
@@ -131,5 +132,5 @@ async fn damage_found_by_replication_stops_the_member_only_if_the_entry_is_not_a
     assert_eq!(log.shared.health(), Health::Healthy);
 
     log.limited_get_log_entries(3, 4).await.expect_err("the member itself needs entry 3");
-    assert!(matches!(log.shared.health(), Health::Damaged(_)), "{:?}", log.shared.health());
+    assert_matches!(log.shared.health(), Health::Damaged(_), "{:?}", log.shared.health());
 }

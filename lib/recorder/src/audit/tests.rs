@@ -1,6 +1,7 @@
 //! Changes of one ConfigMap, and the users that an audit log gives them.
 use super::*;
 use serde_json::{Value, json};
+use std::assert_matches;
 
 const START_MS: u64 = 1_800_000_000_000;
 
@@ -102,9 +103,9 @@ fn a_deletion_is_found_although_the_clocks_differ() {
 fn only_a_cut_last_line_is_tolerated() {
     let read = |text: String| Attribution::default().add_audit_log(&mut text.as_bytes());
     let event = patch("ana", 0);
-    assert!(matches!(read(format!("{event}\n{{\"kind")), Ok(true)));
-    assert!(matches!(read(format!("{event}\n\n{event}")), Ok(false)));
-    assert!(matches!(read(format!("{event}\n{{}}\n")), Err(AuditError::Malformed { line: 2, .. })));
-    assert!(matches!(read("text".into()), Err(AuditError::Malformed { line: 1, .. })));
-    assert!(matches!(read(String::new()), Err(AuditError::Empty)));
+    assert_matches!(read(format!("{event}\n{{\"kind")), Ok(true));
+    assert_matches!(read(format!("{event}\n\n{event}")), Ok(false));
+    assert_matches!(read(format!("{event}\n{{}}\n")), Err(AuditError::Malformed { line: 2, .. }));
+    assert_matches!(read("text".into()), Err(AuditError::Malformed { line: 1, .. }));
+    assert_matches!(read(String::new()), Err(AuditError::Empty));
 }

@@ -88,7 +88,8 @@ fn read_u16(bytes: &[u8], at: usize) -> Option<u16> {
     Some(u16::from_be_bytes(*bytes.get(at..)?.first_chunk()?))
 }
 
-/// Parses by hand, because `simple-dns` rejects unknown record types, which must be forwarded.
+/// Parses only the question and the OPT record. `simple-dns` would reject a query for a malformed
+/// record elsewhere, which is for the upstream server to judge.
 ///
 /// # Errors
 /// The response code to send, or `None` to send nothing.
@@ -165,7 +166,7 @@ pub fn answer(zone: &Zone, bytes: &[u8], tcp: bool, rotation: usize) -> QueryAct
         return QueryAction::Reply(without_records(bytes, &query, RCODE::NoError));
     }
     // IXFR and AXFR.
-    if query.class != CLASS::IN as u16 || matches!(u16::from(query.kind), 251 | 252) {
+    if query.class != u16::from(CLASS::IN) || matches!(u16::from(query.kind), 251 | 252) {
         return QueryAction::Reply(without_records(bytes, &query, RCODE::Refused));
     }
 
@@ -341,7 +342,7 @@ fn encode(mut packet: Packet<'_>, query: &Query<'_>, tcp: bool) -> Option<Vec<u8
 fn header_only(bytes: &[u8], code: RCODE) -> Vec<u8> {
     let id = read_u16(bytes, 0).unwrap_or(0);
     let flags = read_u16(bytes, 2).unwrap_or(0);
-    let flags = 0x8000 | flags & (0x7900 | FLAG_CD) | code as u16;
+    let flags = 0x8000 | flags & (0x7900 | FLAG_CD) | u16::from(code);
     [id, flags, 0, 0, 0, 0].into_iter().flat_map(u16::to_be_bytes).collect()
 }
 

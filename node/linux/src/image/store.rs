@@ -503,6 +503,7 @@ struct RootFs {
 mod tests {
     use super::*;
     use serde_json::{Value, json};
+    use std::assert_matches;
 
     /// Registers an image with the `config` and with `count` layers, whose archives are empty.
     fn register(images: &ImageStore, config: &Value, count: usize) -> Result<Image, ImageError> {
@@ -543,9 +544,9 @@ mod tests {
             let distinct: std::collections::BTreeSet<_> = image.lowers.into_iter().collect();
             assert_eq!(distinct.len(), directories);
         }
-        assert!(matches!(register(&images, &nulls, 501), Err(ImageError::TooManyLayers { .. })));
+        assert_matches!(register(&images, &nulls, 501), Err(ImageError::TooManyLayers { .. }));
         let large = json!({"User": "a".repeat(MANIFEST_BYTES_MAX)});
-        assert!(matches!(register(&images, &large, 1), Err(ImageError::DocumentTooLarge { .. })));
+        assert_matches!(register(&images, &large, 1), Err(ImageError::DocumentTooLarge { .. }));
     }
 
     #[test]

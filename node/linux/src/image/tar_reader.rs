@@ -78,9 +78,9 @@ impl<R: Read> TarReader<R> {
 
     /// Writes the content of a sparse file to its places in `file`.
     pub(super) fn write_extents(&mut self, extents: &[u64], file: &mut File) -> io::Result<()> {
-        for extent in extents.chunks_exact(2) {
-            file.seek(SeekFrom::Start(extent[0]))?;
-            io::copy(&mut self.by_ref().take(extent[1]), file)?;
+        for &[offset, length] in extents.as_chunks().0 {
+            file.seek(SeekFrom::Start(offset))?;
+            io::copy(&mut self.by_ref().take(length), file)?;
         }
         Ok(())
     }

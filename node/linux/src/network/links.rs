@@ -5,8 +5,10 @@ use crate::context::Context as _;
 use crate::tree;
 use api::pod_range::{Cidr, Cidrs};
 use futures::TryStreamExt as _;
+use model::ip_family::IpFamily;
 use node::network::NetworkError;
 use node::system_error::SystemError;
+use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressFlags};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 use rtnetlink::{
@@ -23,9 +25,16 @@ pub(super) fn open() -> Result<Handle, SystemError> {
     Ok(handle)
 }
 
+pub(super) fn address_family(family: IpFamily) -> AddressFamily {
+    match family {
+        IpFamily::Ipv4 => AddressFamily::Inet,
+        IpFamily::Ipv6 => AddressFamily::Inet6,
+    }
+}
+
 /// `None` if no link has the name.
 pub(super) async fn find(handle: &Handle, name: &str) -> Result<Option<LinkMessage>, SystemError> {
-    let mut found = handle.link().get().match_name(name.to_owned()).execute();
+    let mut found = handle.link().dump().match_name(name).execute();
     match found.try_next().await {
         Err(rtnetlink::Error::NetlinkError(message))
             if message.to_io().raw_os_error() == Some(nix::libc::ENODEV) =>
@@ -50,7 +59,7 @@ pub(super) async fn bridge(name: &str, ranges: Cidrs) -> Result<(), NetworkError
     if index(&handle, name).await?.is_none() {
         handle
             .link()
-            .add(LinkBridge::new(name).build())
+            .add(LinkBridge::new(name).up().build())
             .execute()
             .await
             .cannot("create the bridge")?;
@@ -70,7 +79,7 @@ pub(super) async fn bridge(name: &str, ranges: Cidrs) -> Result<(), NetworkError
     let [a, b, c, d] = link_group(ranges.primary().gateway()).to_be_bytes();
     handle
         .link()
-        .set(LinkUnspec::new_with_index(index).address(vec![0x02, 0x52, a, b, c, d]).up().build())
+        .set(LinkUnspec::new_with_ifindex(index).address(vec![0x02, 0x52, a, b, c, d]).up().build())
         .execute()
         .await
         .cannot("bring up the bridge")?;
@@ -98,7 +107,7 @@ pub(super) async fn join(
 ) -> Result<(), NetworkError> {
     let handle = open()?;
     if let Some(old) = index(&handle, host).await? {
-        handle.link().del(old).execute().await.cannot("remove a stale veth pair")?;
+        handle.link().del_ifindex(old).execute().await.cannot("remove a stale veth pair")?;
     }
     handle
         .link()
@@ -113,11 +122,11 @@ pub(super) async fn join(
     let file = std::fs::File::open(netns).cannot("open the pod's network namespace")?;
     handle
         .link()
-        .set(LinkUnspec::new_with_index(inner).setns_by_fd(file.as_raw_fd()).build())
+        .set(LinkUnspec::new_with_ifindex(inner).setns_by_fd(file.as_raw_fd()).build())
         .execute()
         .await
         .cannot("move the veth into the pod's network namespace")?;
-    let port = with_mtu(LinkUnspec::new_with_index(outer), pod.mtu);
+    let port = with_mtu(LinkUnspec::new_with_ifindex(outer), pod.mtu);
     handle
         .link()
         .set(port.link_group(link_group(pod.ip)).controller(bridge).up().build())
@@ -152,7 +161,7 @@ async fn configure(
     if ranges.families().has_ipv6() {
         enable_ipv6(name)?;
     }
-    let link = with_mtu(LinkUnspec::new_with_index(index), mtu).address(mac_address(ip));
+    let link = with_mtu(LinkUnspec::new_with_ifindex(index), mtu).address(mac_address(ip));
     handle
         .link()
         .set(link.name("eth0").up().build())
@@ -162,8 +171,12 @@ async fn configure(
     for (ip, range) in ranges.pod_addresses(ip).into_iter().zip(ranges.iter()) {
         add_address(&handle, index, ip, range).await.cannot("assign the pod's address")?;
         let route = match range.gateway() {
-            IpAddr::V4(gateway) => RouteMessageBuilder::<Ipv4Addr>::new().gateway(gateway).build(),
-            IpAddr::V6(gateway) => RouteMessageBuilder::<Ipv6Addr>::new().gateway(gateway).build(),
+            IpAddr::V4(gateway) => {
+                RouteMessageBuilder::<Ipv4Addr>::new_static().gateway(gateway).build()
+            }
+            IpAddr::V6(gateway) => {
+                RouteMessageBuilder::<Ipv6Addr>::new_static().gateway(gateway).build()
+            }
         };
         handle.route().add(route).execute().await.cannot("add the pod's default route")?;
     }
@@ -176,9 +189,9 @@ async fn add_address(
     ip: IpAddr,
     range: Cidr,
 ) -> Result<(), rtnetlink::Error> {
-    let mut request = handle.address().add(link, ip, range.length()).replace();
+    let mut request = handle.address().replace_ip(link, ip, range.length());
     if ip.is_ipv6() {
-        request.message_mut().attributes.push(AddressAttribute::Flags(AddressFlags::Nodad));
+        request.message_mut().attributes.push(AddressAttribute::Flags(AddressFlags::NoDad));
     }
     request.execute().await
 }
@@ -213,7 +226,7 @@ pub(super) fn forward_ipv6() -> Result<(), SystemError> {
 }
 
 pub(super) async fn bring_up_loopback(handle: &Handle) -> Result<(), NetworkError> {
-    let lo = LinkUnspec::new_with_index(require_index(handle, "lo").await?).up().build();
+    let lo = LinkUnspec::new_with_ifindex(require_index(handle, "lo").await?).up().build();
     Ok(handle.link().set(lo).execute().await.cannot("bring up the pod's loopback interface")?)
 }
 
@@ -227,7 +240,7 @@ pub(super) async fn adopt(
     let handle = open()?;
     let Some(outer) = index(&handle, host).await? else { return Ok(None) };
     close_port(host)?;
-    let port = LinkUnspec::new_with_index(outer).link_group(link_group(ip)).build();
+    let port = LinkUnspec::new_with_ifindex(outer).link_group(link_group(ip)).build();
     handle.link().set(port).execute().await.cannot("set the link group of a pod")?;
 
     netns::inside(Some(netns), || async {
@@ -276,7 +289,7 @@ pub(super) async fn remove(name: &str) -> Result<(), SystemError> {
     let handle = open()?;
     match index(&handle, name).await? {
         Some(index) => {
-            handle.link().del(index).execute().await.cannot("remove a network interface")
+            handle.link().del_ifindex(index).execute().await.cannot("remove a network interface")
         }
         None => Ok(()),
     }

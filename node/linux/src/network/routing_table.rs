@@ -1,5 +1,5 @@
 //! Reads and changes the host's routing table and the node's pod gateway address with rtnetlink.
-use super::links::open;
+use super::links::{address_family, open};
 use crate::context::Context as _;
 use api::pod_range::Cidr;
 use futures::TryStreamExt as _;
@@ -13,7 +13,7 @@ use rtnetlink::packet_route::route::{
 };
 use rtnetlink::{Handle, RouteMessageBuilder};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 
 /// The routing protocol number that marks Rutter's routes.
 const PROTOCOL: RouteProtocol = RouteProtocol::Other(114);
@@ -92,11 +92,7 @@ impl RoutingTable {
     pub(super) async fn read(family: IpFamily) -> Result<Self, RoutesError> {
         let handle = open()?;
         const OPERATION: &str = "read the routing table";
-        let request = match family {
-            IpFamily::Ipv4 => RouteMessageBuilder::<Ipv4Addr>::new().build(),
-            IpFamily::Ipv6 => RouteMessageBuilder::<Ipv6Addr>::new().build(),
-        };
-        let all = handle.route().get(request).execute();
+        let all = handle.route().dump().match_family(address_family(family)).execute();
         let entries = all
             .try_collect::<Vec<_>>()
             .await
@@ -105,7 +101,9 @@ impl RoutingTable {
             .filter_map(|message| RouteEntry::read(message, family))
             .collect();
         let mut links = BTreeMap::new();
-        for link in handle.link().get().execute().try_collect::<Vec<_>>().await.cannot(OPERATION)? {
+        for link in
+            handle.link().dump().execute().try_collect::<Vec<_>>().await.cannot(OPERATION)?
+        {
             let mut read = Link::default();
             for attribute in link.attributes {
                 match attribute {
@@ -117,7 +115,7 @@ impl RoutingTable {
             links.insert(link.header.index, read);
         }
         let mut addresses: Vec<AddressMessage> =
-            handle.address().get().execute().try_collect().await.cannot(OPERATION)?;
+            handle.address().dump().execute().try_collect().await.cannot(OPERATION)?;
         addresses.retain(|address| local(address).is_some_and(|ip| family.has(ip)));
         Ok(Self { handle, family, entries, links, addresses })
     }
@@ -230,10 +228,10 @@ impl RoutingTable {
             }
         }
         let Some(ip) = ip.filter(|_| !exists) else { return Ok(()) };
-        let mut request = self.handle.address().add(lo, ip, self.family.bits()).replace();
+        let mut request = self.handle.address().replace_ip(lo, ip, self.family.bits());
         request.message_mut().attributes.push(self.mark(agent));
         if ip.is_ipv6() {
-            let flags = AddressFlags::Nodad | AddressFlags::Noprefixroute;
+            let flags = AddressFlags::NoDad | AddressFlags::NoPrefixRoute;
             request.message_mut().attributes.push(AddressAttribute::Flags(flags));
         }
         request.execute().await.cannot("assign the pod gateway address")?;
@@ -248,12 +246,11 @@ pub(super) async fn add_route(
     route: PodRoute,
 ) -> Result<(), RoutesError> {
     let PodRoute { range, via, device, source } = route;
-    let route = route_to(range, agent).gateway(via).and_then(|route| route.pref_source(source));
-    let mut route = route.expect("the addresses of a route are of one family");
+    let mut route = route_to(range, agent).gateway(via).pref_source(source);
     if let Some(device) = device {
         route = route.output_interface(device).onlink();
     }
-    let written = handle.route().add(route.build()).replace().execute().await;
+    let written = handle.route().replace(route.build()).execute().await;
     Ok(written.cannot(format_args!("write the route to {range} via {via}"))?)
 }
 
@@ -267,9 +264,8 @@ pub(super) async fn delete_route(
 }
 
 fn route_to(range: Cidr, agent: u32) -> RouteMessageBuilder<IpAddr> {
-    RouteMessageBuilder::<IpAddr>::new()
+    RouteMessageBuilder::<IpAddr>::new_static()
         .destination_prefix(range.network(), range.length())
-        .expect("a range has a valid prefix length")
         .protocol(PROTOCOL)
         .priority(agent)
 }

@@ -2,7 +2,7 @@
 //! nor ARP: each peer has permanent FDB and neighbor entries, with a MAC address derived from its
 //! IP address. Each IP family has its own device, between the machines' addresses of that family.
 use super::bridge::short_hash;
-use super::links::{enable_ipv6, find, ignore_router_advertisements, index, open};
+use super::links::{address_family, enable_ipv6, find, ignore_router_advertisements, index, open};
 use crate::address::ip_from_bytes;
 use crate::context::Context as _;
 use crate::context::IntoIoError as _;
@@ -15,7 +15,7 @@ use rtnetlink::packet_route::link::{InfoData, InfoVxlan, LinkAttribute, LinkInfo
 use rtnetlink::packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState,
 };
-use rtnetlink::{Handle, LinkVxlan};
+use rtnetlink::{Handle, LinkVxlan, NeighbourMessageBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -64,7 +64,7 @@ impl Device {
             if self.matches(&link) {
                 return Ok(link.header.index);
             }
-            let deleted = handle.link().del(link.header.index).execute().await;
+            let deleted = handle.link().del_ifindex(link.header.index).execute().await;
             deleted.cannot("remove an outdated VXLAN device")?;
         }
         let device = LinkVxlan::new(&self.name, self.vni).port(PORT).learning(false);
@@ -126,9 +126,7 @@ pub(super) async fn set_peers(
     let handle = open()?;
     let wanted: BTreeMap<IpAddr, IpAddr> =
         machines.iter().map(|machine| (next_hop(*machine), *machine)).collect();
-    let neighbours =
-        if family == IpFamily::Ipv4 { AddressFamily::Inet } else { AddressFamily::Inet6 };
-    for family in [AddressFamily::Bridge, neighbours] {
+    for family in [AddressFamily::Bridge, address_family(family)] {
         let mut known = BTreeSet::new();
         for entry in entries(&handle, device, family).await? {
             match peer_of(&entry) {
@@ -137,7 +135,7 @@ pub(super) async fn set_peers(
                 }
                 _ if entry.header.state != NeighbourState::Permanent => {}
                 _ => {
-                    let deleted = handle.neighbours().del(entry).execute().await;
+                    let deleted = handle.neighbour().del(entry).execute().await;
                     deleted.cannot("remove a VXLAN peer")?;
                 }
             }
@@ -153,11 +151,10 @@ pub(super) async fn set_peers(
 pub(super) async fn add_peer(handle: &Handle, device: u32, ip: IpAddr) -> Result<(), RoutesError> {
     let hop = next_hop(ip);
     let mac = mac_address(hop);
-    let bridge =
-        handle.neighbours().add_bridge(device, &mac).destination(ip).flags(NeighbourFlags::Own);
-    let neighbour = handle.neighbours().add(device, hop).link_layer_address(&mac);
-    for request in [bridge, neighbour] {
-        request.replace().execute().await.cannot("add a VXLAN peer")?;
+    let entry = || NeighbourMessageBuilder::new().ifindex(device).link_layer_address(&mac);
+    let bridge = entry().family(AddressFamily::Bridge).destination(ip).flags(NeighbourFlags::Own);
+    for entry in [bridge, entry().destination(hop)] {
+        handle.neighbour().replace(entry.build()).execute().await.cannot("add a VXLAN peer")?;
     }
     Ok(())
 }
@@ -167,7 +164,7 @@ async fn entries(
     device: u32,
     family: AddressFamily,
 ) -> Result<Vec<NeighbourMessage>, SystemError> {
-    let all = handle.neighbours().get().set_address_family(family).execute();
+    let all = handle.neighbour().dump().match_family(family).execute();
     let all: Vec<NeighbourMessage> = all.try_collect().await.cannot("list the VXLAN peers")?;
     Ok(all.into_iter().filter(|entry| entry.header.ifindex == device).collect())
 }

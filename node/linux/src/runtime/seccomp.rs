@@ -92,6 +92,7 @@ fn architectures() -> &'static [&'static str] {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn the_default_profile_allows_system_calls_by_capability() {
@@ -127,10 +128,10 @@ mod tests {
         assert_eq!(filtered(Some(Confinement::Unconfined), false).ok(), Some(false));
         assert_eq!(filtered(Some(Confinement::RuntimeDefault), true).ok(), Some(false));
         for name in ["../x.json", "/etc/x.json", "none.json"] {
-            assert!(matches!(
+            assert_matches!(
                 filtered(Some(Confinement::Localhost(name.into())), false),
                 Err(RuntimeError::Config(_))
-            ));
+            );
         }
     }
 }

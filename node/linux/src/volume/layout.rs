@@ -225,6 +225,7 @@ pub(super) fn create(dir: &Path) -> Result<(), VolumeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn only_the_paths_of_a_kubelet_are_redirected() {
@@ -251,10 +252,10 @@ mod tests {
         create(&foreign.join("pods")).expect("a kubelet's directory");
         let claim = |agent: &Path, wanted: Option<&Path>| Layout::claim(agent, wanted, false);
 
-        assert!(matches!(claim(&first, Some(&foreign)), Err(VolumeError::KubeletDirTaken(_))));
+        assert_matches!(claim(&first, Some(&foreign)), Err(VolumeError::KubeletDirTaken(_)));
         claim(&first, Some(&shared)).expect("it is free");
-        assert!(matches!(claim(&second, Some(&shared)), Err(VolumeError::KubeletDirTaken(_))));
-        assert!(matches!(claim(&first, Some(&second)), Err(VolumeError::KubeletDirChanged(_))));
+        assert_matches!(claim(&second, Some(&shared)), Err(VolumeError::KubeletDirTaken(_)));
+        assert_matches!(claim(&first, Some(&second)), Err(VolumeError::KubeletDirChanged(_)));
         let layout = claim(&first, None).expect("the choice is kept");
         assert_eq!(layout.kubelet, shared);
 

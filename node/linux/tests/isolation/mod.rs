@@ -16,6 +16,7 @@ use node::runtime::{
 use node::volume::Volumes as _;
 use node_linux::volume::Directory;
 use serde_json::json;
+use std::assert_matches;
 use std::time::Duration;
 
 /// Runs `script` in a new container and returns its output lines.
@@ -98,7 +99,7 @@ pub(super) async fn pod_limits(fixture: &RuntimeFixture, runtime: &dyn Runtime) 
     let pod = format!("pod{uid}");
     assert_eq!(cgroup_value(&pod, ["memory.limit_in_bytes", "memory.max"]), Some(64 << 20));
     // 1024 shares of version 1 are a weight of 39 on version 2.
-    assert!(matches!(cgroup_value(&pod, ["cpu.shares", "cpu.weight"]), Some(1_024 | 39)));
+    assert_matches!(cgroup_value(&pod, ["cpu.shares", "cpu.weight"]), Some(1_024 | 39));
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 
@@ -323,7 +324,7 @@ pub(super) async fn target(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let script = "until pidof tail > /dev/null; do sleep 0.05; done; ls /proc/1/root/etc > \
         /dev/null && echo seen";
     let debugger = || ContainerSpec { target: "runs".into(), ..shell(fixture, "looks", script) };
-    assert!(matches!(runtime.create(&id, debugger()).await, Err(RuntimeError::Config(_))));
+    assert_matches!(runtime.create(&id, debugger()).await, Err(RuntimeError::Config(_)));
     for spec in [shell(fixture, "runs", "exec tail -f /dev/null"), debugger()] {
         let made = runtime.create(&id, spec).await.expect("creates");
         runtime.start(&made).await.expect("starts");

@@ -6,7 +6,7 @@ use crate::volume::{DriverError, VolumeError};
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SetUpError {
     #[error("MountVolume.SetUp failed for volume \"{volume}\" : {source}")]
-    Source { volume: String, source: SourceError },
+    Source { volume: String, source: Box<SourceError> },
     #[error(transparent)]
     Volume(#[from] VolumeError),
 }

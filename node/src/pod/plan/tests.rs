@@ -3,6 +3,7 @@ use super::*;
 use crate::pod::eviction::{Eviction, EvictionCause};
 use crate::pod::observed::{Exit, Failure, ObservedSandbox};
 use serde_json::{Value, json};
+use std::assert_matches;
 
 fn pod(spec: Value) -> Pod {
     Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec}))
@@ -182,19 +183,16 @@ fn deletion_stops_containers_gracefully_then_removes_the_pod() {
     let mut observed =
         with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: Millis(0) })]);
     let actions = plan(&pod, &observed, Millis(100)).actions;
-    assert!(
-        matches!(
-            &actions[..],
-            [Action::Stop { id, grace, .. }] if *grace == Duration::from_secs(5) && id == "a0"
-        ),
-        "{actions:?}"
-    );
+    assert_matches!(&actions[..],
+            [Action::Stop { id, grace, .. }] if *grace == Duration::from_secs(5) && id == "a0",
+        "{actions:?}");
     observed.stopping.insert("a0".into(), Millis(5_100));
     assert_eq!(plan(&pod, &observed, Millis(200)).actions, []);
     pod.metadata.deletion_grace_period_seconds = Some(0);
     let actions = plan(&pod, &observed, Millis(200)).actions;
-    assert!(
-        matches!(&actions[..], [Action::Stop { grace: STOP_GRACE_MIN, .. }]),
+    assert_matches!(
+        &actions[..],
+        [Action::Stop { grace: STOP_GRACE_MIN, .. }],
         "a shorter grace period takes effect: {actions:?}"
     );
     observed = with(up(), "a", vec![attempt("a", 0, 0, exited(143, 300))]);
@@ -344,10 +342,8 @@ fn an_unhealthy_container_is_stopped_and_an_old_run_removed() {
     assert_eq!(actions[1], Action::Discard { id: "a0".into() });
     let probe = pod.spec.containers[0].liveness_probe.clone().expect("there");
     probe::record(&probe, &mut observed.probes_mut("a", "a2").liveness, false, Millis(4));
-    assert!(matches!(
-        &plan(&pod, &observed, Millis(5)).actions[0],
-        Action::Stop { id, reason, .. } if id == "a2" && reason.contains("failed liveness")
-    ));
+    assert_matches!(&plan(&pod, &observed, Millis(5)).actions[0],
+        Action::Stop { id, reason, .. } if id == "a2" && reason.contains("failed liveness"));
 }
 
 #[test]
@@ -363,7 +359,7 @@ fn active_deadline_seconds_stops_a_pod() {
         plan(&pod, &observed, Millis(14_999)),
         Plan { actions: vec![], wake_at: Some(Millis(15_000)) }
     );
-    assert!(matches!(plan(&pod, &observed, Millis(15_000)).actions[..], [Action::Stop { .. }]));
+    assert_matches!(plan(&pod, &observed, Millis(15_000)).actions[..], [Action::Stop { .. }]);
 }
 
 #[test]
@@ -401,13 +397,9 @@ fn a_hook_that_uses_up_the_grace_period_still_leaves_time_between_the_signals() 
         with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: Millis(0) })]);
     observed.terminating_since = Some(Millis(100));
     let first = plan(&pod, &observed, Millis(100));
-    assert!(
-        matches!(
-            &first.actions[..],
-            [Action::PreStop { grace, .. }] if *grace == Duration::from_secs(5)
-        ),
-        "{first:?}"
-    );
+    assert_matches!(&first.actions[..],
+            [Action::PreStop { grace, .. }] if *grace == Duration::from_secs(5),
+        "{first:?}");
     observed.pre_stops.insert("a0".into(), Millis(5_100));
     observed.busy.insert(ActionKey::PreStop("a0".into()));
     assert_eq!(
@@ -420,10 +412,8 @@ fn a_hook_that_uses_up_the_grace_period_still_leaves_time_between_the_signals() 
     assert_eq!(plan(&pod, &observed, Millis(5_100)).actions, [stop]);
     observed.busy.clear();
     let early = plan(&pod, &observed, Millis(1_100)).actions;
-    assert!(
-        matches!(&early[..], [Action::Stop { grace, .. }] if *grace == Duration::from_secs(4)),
-        "the rest of the grace period: {early:?}"
-    );
+    assert_matches!(&early[..], [Action::Stop { grace, .. }] if *grace == Duration::from_secs(4),
+        "the rest of the grace period: {early:?}");
 }
 
 #[test]
@@ -482,28 +472,20 @@ fn a_probe_has_its_own_grace_period_and_readiness_is_probed_while_stopping() {
     let readiness =
         Action::Probe { container: "a".into(), id: "a0".into(), kind: ProbeKind::Readiness };
     let failed_probe = plan(&pod, &observed, Millis(20_000)).actions;
-    assert!(
-        matches!(
-            &failed_probe[..],
+    assert_matches!(&failed_probe[..],
             [
                 ask,
                 Action::Stop { grace, .. },
-            ] if *grace == Duration::from_secs(3) && *ask == readiness
-        ),
-        "{failed_probe:?}"
-    );
+            ] if *grace == Duration::from_secs(3) && *ask == readiness,
+        "{failed_probe:?}");
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
     let ending = plan(&pod, &observed, Millis(20_000)).actions;
-    assert!(
-        matches!(
-            &ending[..],
+    assert_matches!(&ending[..],
             [
                 ask,
                 Action::Stop { grace, .. },
-            ] if *grace == Duration::from_secs(30) && *ask == readiness
-        ),
-        "{ending:?}"
-    );
+            ] if *grace == Duration::from_secs(30) && *ask == readiness,
+        "{ending:?}");
 }
 
 #[test]
@@ -553,10 +535,8 @@ fn an_ephemeral_container_runs_once_and_does_not_affect_the_phase() {
     );
     observed = with(observed, "a", vec![attempt("a", 0, 0, exited(0, 4))]);
     assert_eq!(stage(&pod, &observed, Millis(5)), Stage::Done { failed: false });
-    assert!(matches!(
-        &plan(&pod, &observed, Millis(5)).actions[..],
-        [Action::Stop { id, .. }] if id == "debug0"
-    ));
+    assert_matches!(&plan(&pod, &observed, Millis(5)).actions[..],
+        [Action::Stop { id, .. }] if id == "debug0");
 }
 
 #[test]
@@ -584,10 +564,10 @@ fn a_running_container_is_resized_or_restarted_by_its_resize_policy() {
         plan(&spec("NotRequired"), &small, Millis(0)).actions,
         std::slice::from_ref(&resize)
     );
-    assert!(matches!(
+    assert_matches!(
         &plan(&spec("RestartContainer"), &small, Millis(0)).actions[..],
         [Action::Stop { .. }]
-    ));
+    );
     let slow = current(Some(Limits { cpu_quota: None, ..desired }));
     assert_eq!(
         plan(&spec("RestartContainer"), &slow, Millis(0)).actions,
@@ -626,7 +606,7 @@ fn an_evicted_pod_stops_at_once_and_never_restarts() {
     observed.evicted =
         Some(Eviction::immediate(EvictionCause::StorageLimit, "too much".into(), Millis(0)));
     let stop = &plan(&pod, &observed, Millis(0)).actions[0];
-    assert!(matches!(stop, Action::Stop { grace: STOP_GRACE_MIN, .. }), "{stop:?}");
+    assert_matches!(stop, Action::Stop { grace: STOP_GRACE_MIN, .. });
     observed = Observed {
         evicted: observed.evicted,
         ..with(up(), "a", vec![attempt("a", 0, 0, exited(0, 5))])
@@ -674,7 +654,7 @@ fn a_rule_restarts_all_containers_once_and_in_order() {
     let mut observed = with(up(), "x", vec![attempt("x", 0, 0, exited(0, 1))]);
     observed = with(observed, "side", vec![attempt("side", 0, 1, exited(42, 5))]);
     observed = with(observed, "a", vec![attempt("a", 0, 0, running.clone())]);
-    assert!(matches!(&actions(&observed)[..], [Action::Stop { id, .. }] if id == "a0"));
+    assert_matches!(&actions(&observed)[..], [Action::Stop { id, .. }] if id == "a0");
     observed = with(observed, "a", vec![attempt("a", 0, 0, exited(137, 6))]);
     let back_off = Plan { actions: vec![], wake_at: Some(Millis(10_005)) };
     assert_eq!(plan(&pod, &observed, Millis(6)), back_off);
@@ -721,7 +701,7 @@ fn a_new_image_replaces_a_running_container_and_ends_its_back_off() {
     let old = |state| ContainerRun { image: "old".into(), ..attempt("a", 4, 4, state) };
     let running = with(up(), "a", vec![old(ContainerState::Running { since: Millis(0) })]);
     let actions = plan(&one(), &running, Millis(9)).actions;
-    assert!(matches!(actions[..], [Action::Stop { .. }]), "{actions:?}");
+    assert_matches!(actions[..], [Action::Stop { .. }], "{actions:?}");
     let once = pod(json!({"restartPolicy": "Never", "containers": [{"name": "a", "image": "i"}]}));
     assert_eq!(plan(&once, &running, Millis(9)).actions, actions);
 
@@ -752,7 +732,7 @@ fn readiness_is_probed_while_the_volumes_cannot_be_set_up_again() {
     let run = attempt("a", 0, 0, ContainerState::Running { since: Millis(0) });
     let observed = Observed { volumes_ready: false, ..with(up(), "a", vec![run]) };
     let actions = plan(&pod, &observed, Millis(1)).actions;
-    assert!(matches!(actions[..], [Action::Probe { .. }, Action::Volumes]), "{actions:?}");
+    assert_matches!(actions[..], [Action::Probe { .. }, Action::Volumes], "{actions:?}");
 }
 
 #[test]

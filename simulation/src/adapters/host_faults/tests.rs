@@ -24,6 +24,7 @@ use crate::world::trace::Node;
 use crate::world::watchdog::run_watched;
 use node::agent::pressure::Availability;
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::time::Duration;
 
 /// No client runs. Naming one keeps the seed from drawing a cloud.
@@ -82,7 +83,7 @@ impl TestCluster {
     async fn send(&mut self, method: &str, path: &str, object: Value) {
         let response =
             self.client.ask(method, &format!("/api/v1/namespaces/default/{path}"), object).await;
-        assert!(matches!(response, ApiResponse::Answer(200 | 201, _)), "{response:?}");
+        assert_matches!(response, ApiResponse::Answer(200 | 201, _));
     }
 
     /// Creates a pod on `n1` with two containers. Its image and its optional ConfigMap have the

@@ -10,6 +10,7 @@ use std::sync::Arc;
 const KEY_BYTES: usize = 32;
 
 pub(super) fn provider() -> Arc<CryptoProvider> {
+    #[expect(deprecated, reason = "`https::ring_provider` says why ring stays")]
     let ring = ring::default_provider();
     Arc::new(CryptoProvider {
         kx_groups: vec![&InsecureKeyExchange],

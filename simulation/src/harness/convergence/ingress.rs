@@ -146,6 +146,7 @@ mod tests {
     use node_ingress::IngressProxy as _;
     use node_ingress::store::ConfigStore as _;
     use serde_json::json;
+    use std::assert_matches;
 
     #[test]
     fn violations_are_found() {
@@ -171,9 +172,9 @@ mod tests {
             "backends": {}, "tls": {}, "certificates": {},
         });
         let config = serde_json::from_value(config).expect("a configuration");
-        assert!(matches!(proxies[0].apply(&config).now_or_never(), Some(Ok(()))));
+        assert_matches!(proxies[0].apply(&config).now_or_never(), Some(Ok(())));
         assert!(check("other", json!({})).contains("has not saved"));
-        assert!(matches!(proxies[0].save(&config).now_or_never(), Some(Ok(()))));
+        assert_matches!(proxies[0].save(&config).now_or_never(), Some(Ok(())));
         assert_eq!(check("other", json!({})), "");
         assert!(check("secrets", json!({})).contains("lacks the certificate"));
         assert!(check("secrets", json!({"tls.key": BROKEN_KEY})).contains("no Event"));

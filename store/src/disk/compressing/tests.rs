@@ -3,6 +3,7 @@ use super::*;
 use crate::disk::compressed_file::read_content;
 use crate::disk::memory::MemoryDisk;
 use proptest::prelude::*;
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 /// Lines that resemble each other, as the objects in a log do.
@@ -142,7 +143,7 @@ fn a_compressed_file_that_was_cut_is_damaged() {
     let intact = compressed(&text(20_000));
     for length in 16..intact.len() {
         let read = read_content(&disk_with(&intact[..length]), "file", 0, 1);
-        assert!(matches!(read, Err(DiskError::Damaged(_))), "{length} bytes: {read:?}");
+        assert_matches!(read, Err(DiskError::Damaged(_)), "{length} bytes: {read:?}");
     }
 }
 

@@ -14,9 +14,9 @@ use store::state::State;
 /// Each three bytes of the input are a position in valid data, and its new value.
 pub fn run(bytes: &[u8]) {
     let edited = |mut data: Vec<u8>| {
-        for edit in bytes.chunks_exact(3) {
-            let at = usize::from(u16::from_le_bytes([edit[0], edit[1]])) % data.len();
-            data[at] = edit[2];
+        for &[low, high, value] in bytes.as_chunks().0 {
+            let at = usize::from(u16::from_le_bytes([low, high])) % data.len();
+            data[at] = value;
         }
         data
     };

@@ -106,6 +106,7 @@ fn certificate_fact(Validity { start, end }: Validity, now: Millis) -> Option<Fa
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn a_certificate_is_expiring_in_the_last_tenth_of_its_life_and_for_two_weeks_at_most() {
@@ -133,7 +134,7 @@ mod tests {
         assert_eq!(read(0, 1, 0), FactReading::Unknown);
         assert_eq!(read(30, 1_000, 20), FactReading::Low);
         assert_eq!(read(60, 0, 4), FactReading::Elevated);
-        assert!(matches!(read(89, 20, 1), FactReading::High { .. }));
+        assert_matches!(read(89, 20, 1), FactReading::High { .. });
         assert_eq!(read(120, 0, 0), FactReading::Low);
     }
 }

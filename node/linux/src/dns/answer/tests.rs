@@ -45,7 +45,7 @@ fn question(name: &str, kind: u16, size: Option<u16>) -> Vec<u8> {
         false,
     ));
     *packet.opt_mut() =
-        size.map(|size| OPT { opt_codes: Vec::new(), udp_packet_size: size, version: 0 });
+        size.map(|size| OPT { opt_codes: Vec::new(), udp_packet_size: size, version: 0, flags: 0 });
     packet.build_bytes_vec().expect("bytes")
 }
 

@@ -33,7 +33,7 @@ pub(super) async fn prepare_namespace(path: &Path) -> Result<(), NetworkError> {
 pub(super) async fn find_link(path: &Path, ip: IpAddr) -> Result<Option<PodLink>, NetworkError> {
     let inner = netns::inside(Some(path), || async {
         let handle = links::open()?;
-        let mut found = handle.link().get().match_name(INTERFACE.to_owned()).execute();
+        let mut found = handle.link().dump().match_name(INTERFACE.to_owned()).execute();
         let link = found.try_next().await.cannot("find the pod's eth0")?;
         link.ok_or_else(|| NetworkError::LinkNotFound { name: INTERFACE.into() })
     });
@@ -72,8 +72,10 @@ pub(super) async fn route_loopback(link: &PodLink) -> Result<(), NetworkError> {
 
 async fn host_link(index: u32) -> Result<Option<LinkMessage>, NetworkError> {
     let handle = links::open()?;
-    match handle.link().get().match_index(index).execute().try_next().await {
-        Err(rtnetlink::Error::NetlinkError(error)) if error.raw_code() == -nix::libc::ENODEV => {
+    match handle.link().dump().match_ifindex(index).execute().try_next().await {
+        Err(rtnetlink::Error::NetlinkError(error))
+            if error.to_io().raw_os_error() == Some(nix::libc::ENODEV) =>
+        {
             Ok(None)
         }
         result => Ok(result.cannot("read the host's end of the pod's link")?),

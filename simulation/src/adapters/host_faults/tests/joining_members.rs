@@ -4,6 +4,7 @@ use crate::faults::{FaultTarget as _, REPLACEMENT_OFFSET};
 use crate::harness::api_client::ApiResponse;
 use crate::world::trace::Node;
 use serde_json::Value;
+use std::assert_matches;
 use std::time::Duration;
 
 const FAST_CLUSTER: &str = "members 3\nnodes 2\nsessions simulated\nnetwork 200us\ndisk 100us\n\
@@ -45,11 +46,11 @@ fn a_rotation_is_refused_while_a_member_joins_and_includes_it_afterwards() {
     simulate_in(FAST_CLUSTER, &["rotation-refused-during-join"], |mut cluster| async move {
         let new_id = cluster.begin_join().await;
         let early = cluster.rotate().await;
-        assert!(matches!(early, ApiResponse::Answer(409, _)), "{early:?}");
+        assert_matches!(early, ApiResponse::Answer(409, _));
 
         sleep(10).await;
         let late = cluster.rotate().await;
-        assert!(matches!(late, ApiResponse::Answer(200, _)), "{late:?}");
+        assert_matches!(late, ApiResponse::Answer(200, _));
         sleep(5).await;
         assert_eq!(cluster.authority_record()["members"][&new_id]["step"], 1);
     });
@@ -61,7 +62,7 @@ fn a_member_that_fails_to_join_again_and_again_does_not_put_off_a_rotation_for_e
         cluster.begin_join().await;
         cluster.harness.down(NEW_MEMBER, false);
         let early = cluster.rotate().await;
-        assert!(matches!(early, ApiResponse::Answer(409, _)), "{early:?}");
+        assert_matches!(early, ApiResponse::Answer(409, _));
 
         let joins = cluster.authority_record()["joining"].clone();
         sleep(30).await;
@@ -69,6 +70,6 @@ fn a_member_that_fails_to_join_again_and_again_does_not_put_off_a_rotation_for_e
         sleep(61).await;
         assert_eq!(cluster.authority_record()["joining"], joins);
         let late = cluster.rotate().await;
-        assert!(matches!(late, ApiResponse::Answer(200, _)), "{late:?}");
+        assert_matches!(late, ApiResponse::Answer(200, _));
     });
 }

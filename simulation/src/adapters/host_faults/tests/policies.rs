@@ -4,6 +4,7 @@ use super::{TestCluster, simulate, sleep};
 use crate::harness::api_client::ApiResponse;
 use api::network_policy::ENTRIES_MAX;
 use serde_json::{Value, json};
+use std::assert_matches;
 
 const POLICIES: &str = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies";
 const PARTS: &str = "/api/v1/namespaces/kube-system/configmaps/parts";
@@ -11,7 +12,7 @@ const CONDITION: &str = "NetworkPolicyUnavailable";
 
 async fn ask(cluster: &mut TestCluster, method: &str, path: &str, body: Value) {
     let response = cluster.client.ask(method, path, body).await;
-    assert!(matches!(response, ApiResponse::Answer(200 | 201, _)), "{response:?}");
+    assert_matches!(response, ApiResponse::Answer(200 | 201, _));
     sleep(2).await;
 }
 
