@@ -161,6 +161,11 @@ fn take<'a>(value: cel_interpreter::Value) -> Evaluated<'a> {
         Foreign::Float(value) => Value::Double(value),
         Foreign::String(text) => Value::string(&text),
         Foreign::Bytes(bytes) => Value::Bytes(bytes.as_slice().into()),
+        // The crate allows the 10,000 years of protobuf. Kubernetes counts nanoseconds in 64 bits,
+        // which last for 292 years.
+        Foreign::Duration(duration) if duration.num_nanoseconds().is_none() => {
+            return Err(Error::failed("integer overflow"));
+        }
         Foreign::Duration(duration) => Value::Duration(CelDuration::from(duration)),
         Foreign::Timestamp(time) => Value::Timestamp(CelTimestamp::from(time)),
         _ => return Err(Error::NoSuchOverload),

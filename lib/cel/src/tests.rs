@@ -140,6 +140,23 @@ fn a_variable_is_evaluated_once_and_only_if_it_is_read() {
 }
 
 #[test]
+fn a_duration_is_a_count_of_nanoseconds_in_64_bits() {
+    let longest = "duration('9223372036854775807ns')";
+    let shortest = "duration('-9223372036854775808ns')";
+    assert_eq!(run(&format!("{shortest} + {longest} == duration('-1ns')")).0, Ok(json!(true)));
+    for source in [
+        format!("{longest} + duration('1ns')"),
+        format!("{shortest} - duration('1ns')"),
+        format!("[{longest}, {longest}].sum()"),
+        "timestamp('2300-01-01T00:00:00Z') - timestamp('2000-01-01T00:00:00Z')".to_owned(),
+    ] {
+        assert_eq!(run(&source).0, Err(Error::failed("integer overflow")), "{source}");
+    }
+    let message = "type conversion error from 'string' to 'google.protobuf.Duration'";
+    assert_eq!(run("duration('9223372036854775808' + 'ns')").0, Err(Error::failed(message)));
+}
+
+#[test]
 fn variables_share_one_limit_of_memory() {
     let variables = vec!["lists.range(600000)".to_owned(); 2];
     let (results, _) =
