@@ -52,12 +52,11 @@ export function Header() {
         <span className="truncate font-medium text-text">{title}</span>
       </nav>
       <Button
-        aria-label="Search or jump to"
         className="border-line bg-inset pr-1.5 font-normal text-muted sm:w-60"
         onPress={() => openOverlay.set("palette")}
       >
         <Search />
-        <span className="flex-1 text-left max-sm:hidden">Search or jump to</span>
+        <span className="flex-1 text-left max-sm:sr-only">Search or jump to</span>
         <Key>Ctrl K</Key>
       </Button>
     </header>

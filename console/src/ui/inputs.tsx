@@ -1,6 +1,6 @@
 // Switches, selects and search fields: React Aria's, with the console's look.
 import { Check, ChevronDown, Search } from "lucide-react";
-import { useRef, useState } from "react";
+import { useId, useRef, useState } from "react";
 import * as aria from "react-aria-components";
 import { useShortcuts } from "../model/shortcuts";
 import { Key, buttonClass } from "./controls";
@@ -31,6 +31,8 @@ interface SelectProps {
 }
 
 export function Select({ label, value, options, describe = String, onChange }: SelectProps) {
+  // React Aria would put the value before the label. Voice control needs the visible order.
+  const textId = useId();
   return (
     <aria.Select
       aria-label={label}
@@ -38,9 +40,11 @@ export function Select({ label, value, options, describe = String, onChange }: S
       onChange={(key) => onChange(String(key))}
       className="min-w-0"
     >
-      <aria.Button className={`${buttonClass()} max-w-full px-2.5`}>
-        <span className="font-normal text-muted">{label}</span>
-        <aria.SelectValue className="truncate">{value && describe(value)}</aria.SelectValue>
+      <aria.Button aria-labelledby={textId} className={`${buttonClass()} max-w-full px-2.5`}>
+        <span id={textId} className="flex min-w-0 gap-[inherit]">
+          <span className="font-normal text-muted">{label}</span>
+          <aria.SelectValue className="truncate">{value && describe(value)}</aria.SelectValue>
+        </span>
         <ChevronDown className="text-muted" />
       </aria.Button>
       <aria.Popover
