@@ -22,6 +22,7 @@ use crate::state::sizes::StateSizes;
 use crate::state::watermark::Watermark;
 use crate::submit::pending::PendingCommands;
 use futures::FutureExt as _;
+use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
 use openraft_rt::{WatchReceiver as _, WatchSender as _};
 use parking_lot::{Mutex, MutexGuard};
@@ -305,6 +306,18 @@ impl MemberState {
             Health::Removed => Some("this member was removed from the cluster".into()),
             Health::Stopped(error) => Some(format!("this member has stopped: {error}")),
         }
+    }
+
+    /// Whether the log has had unapplied entries for seconds, and none was applied. A majority with
+    /// a stalled disk still confirms reads, so writes need this test of their own.
+    ///
+    /// The answer is computed anew for each caller. A result of the regular check could be five
+    /// seconds old, because that check waits for a read.
+    pub(crate) fn are_writes_stuck(&self) -> bool {
+        let applied = self.published.view().index();
+        let has_more = self.history().is_some_and(|history| history.reader().next() > applied + 1);
+        self.service.is_stuck_at(has_more.then_some(applied), rt::now())
+            && !injected(Bug::StuckWritesNotReported)
     }
 
     fn ids(&self) -> MutexGuard<'_, MemberIds> {

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// Checks regularly whether this member can serve clients, as long as it is healthy.
 ///
-/// Each round tests reads and writes, and stores the results for the metrics. A leader whose own
+/// Each round tests reads and writes, and stores its findings for the metrics. A leader whose own
 /// disk is stalled then transfers its leadership. A follower reports to the leader, which decides
 /// to which members clients are sent.
 pub(super) async fn run(
@@ -24,24 +24,14 @@ pub(super) async fn run(
     raft: Raft,
 ) {
     let service = &shared.service;
-    // The applied index, and since when later entries have waited for it to grow.
-    let mut waiting: Option<(u64, rt::Instant)> = None;
     while shared.unhealthy_reason().is_none() {
         let next = rt::now().after(SERVICE_CHECK_INTERVAL);
         let can_read = reader.linearizable().await.is_ok();
         service.cannot_read.store(!can_read, Relaxed);
 
-        // A majority with a stalled disk still confirms reads, so writes need their own test. They
-        // are stuck if the log has had unapplied entries for seconds, and none was applied.
-        let applied = shared.published.view().index();
-        let has_more =
-            shared.history().is_some_and(|history| history.reader().next() > applied + 1);
-        let known = waiting.filter(|(index, _)| *index == applied);
-        waiting = has_more.then(|| known.unwrap_or((applied, rt::now())));
-        let is_stuck =
-            waiting.is_some_and(|(_, since)| rt::now().since(since) > SUBMIT_TIMEOUT / 2);
+        // This look also starts the wait of entries, in case nobody reads the metrics meanwhile.
+        let is_stuck = shared.are_writes_stuck();
         model::mark!("writes-are-stuck", if is_stuck);
-        service.cannot_write.store(is_stuck && !injected(Bug::StuckWritesNotReported), Relaxed);
 
         let is_disk_stalled = shared.metrics.sync_running() > SUBMIT_TIMEOUT / 2;
         let lead = shared.leadership();

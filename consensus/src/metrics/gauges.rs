@@ -41,7 +41,7 @@ pub(crate) fn register(me: u64, shared: &Arc<MemberState>, raft: &Raft, log: &Lo
         let has_leader = report_peers(me, &shared, &raft, report);
         report.count(&HAS_LEADER, &[], has_leader.into());
         let cannot_read = shared.service.cannot_read.load(Relaxed);
-        let cannot_write = shared.service.cannot_write.load(Relaxed);
+        let cannot_write = shared.are_writes_stuck();
         let has_failed = shared.unhealthy_reason().is_some();
         report.count(&HEALTHY, &[], (!has_failed && !cannot_read && !cannot_write).into());
         if cannot_read && !has_failed {

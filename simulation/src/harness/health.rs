@@ -6,8 +6,8 @@ use crate::world::trace::Node;
 use consensus::Member;
 use std::time::Duration;
 
-/// A member reports stuck writes after five seconds. It looks every two seconds, and a read that
-/// times out can delay each look by five more.
+/// A member reports stuck writes five seconds after it has first seen them. It looks every two
+/// seconds, and a slow read can delay that first look by five more.
 const STALL_SECONDS_MAX: u32 = 15;
 
 impl Harness {
