@@ -74,6 +74,9 @@ def fill_corpus(options):
             return seconds
         print(f"making the corpus: {seconds} of {options.corpus_seconds} CPU s", file=sys.stderr)
         flags = ["--search", f"{rest}s", "--corpus", options.corpus, "--threads", options.jobs]
+        # After an interruption, or on a busy machine, this takes several searches. All have the
+        # same program, so a replay would learn nothing.
+        flags += ["--techniques", "small,vary,branch,ordinary"]
         if subprocess.run(simulate(options, *flags), stdout=sys.stderr).returncode != 0:
             raise ScoreError("the search has failed without an injected bug; fix that first")
 
