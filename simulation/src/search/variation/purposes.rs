@@ -15,10 +15,10 @@ use crate::workloads;
 type Purpose = fn(&mut Generator) -> Scenario;
 
 /// The purposes with their weights. Those whose runs are cheap can afford a higher one.
-const PURPOSES: [(usize, Purpose); 18] = [
+const PURPOSES: [(usize, Purpose); 19] = [
     (5, Generator::for_the_log),
     (4, Generator::for_crowded_reads),
-    (3, Generator::for_a_return_to_an_idle_log),
+    (5, Generator::for_a_return_to_an_idle_log),
     (4, Generator::for_long_work),
     (3, Generator::for_races),
     (5, Generator::for_one_kind_of_fault),
@@ -34,6 +34,7 @@ const PURPOSES: [(usize, Purpose); 18] = [
     (2, Generator::for_a_restarted_node),
     (2, Generator::for_a_missed_replacement),
     (2, Generator::for_permanent_faults),
+    (3, Generator::for_a_half_broken_member),
 ];
 
 /// The most clients of one workload that compete with each other.
@@ -54,6 +55,9 @@ const CLOUD_IDLE_MILLIS: u64 = 150_000;
 
 /// The kinds of faults that keep a member away, and leave its data alone.
 const ABSENCES: [&str; 3] = ["stop", "crash", "isolate"];
+
+/// The kinds of faults under which a member still runs, and may believe that it is healthy.
+const PARTIAL_FAILURES: [&str; 3] = ["disk-stall", "no-send", "no-receive"];
 
 impl Generator {
     /// Returns a small scenario that owes nothing to earlier runs.
@@ -101,13 +105,18 @@ impl Generator {
     }
 
     /// A member that returns after the last write, and needs a snapshot. No later entry makes it
-    /// finish what it has left undone.
+    /// finish what it has left undone. Sometimes it crashes while it takes that snapshot in.
     fn for_a_return_to_an_idle_log(&mut self) -> Scenario {
         let mut scenario = self.with_frequent_snapshots(3, 4);
         scenario.pause = 50;
         let absence = self.random.pick(&ABSENCES);
-        let line = format!("at 1s for {}s {absence} m1", self.random.between(4, 10));
-        scenario.plan = vec![PlannedFault::read(&line).expect("it is valid")];
+        let seconds = self.random.between(4, 10);
+        let mut lines = vec![format!("at 1s for {seconds}s {absence} m1")];
+        if self.random.chance(400) {
+            let moment = 1_000 * (1 + seconds) + self.random.below(1_000);
+            lines.push(format!("at {moment}ms for 1s crash m1"));
+        }
+        scenario.plan = plan_of(lines);
         scenario
     }
 
@@ -225,7 +234,7 @@ impl Generator {
         let latency = self.random.between(10, DISTANT_LATENCY_MAX);
         let lines =
             ["at 0s for 3s crash m2".into(), format!("at 0s for ever latency m2 {latency}")];
-        scenario.plan = lines.map(|line| PlannedFault::read(&line).expect("it is valid")).into();
+        scenario.plan = plan_of(lines);
         scenario
     }
 
@@ -241,7 +250,7 @@ impl Generator {
             "at 5s for 500ms replace m2".into(),
             "at 31s for 100ms stop m4".into(),
         ];
-        scenario.plan = lines.map(|line| PlannedFault::read(&line).expect("it is valid")).into();
+        scenario.plan = plan_of(lines);
         scenario
     }
 
@@ -363,6 +372,21 @@ impl Generator {
         scenario
     }
 
+    /// A member that half works for ever, in a cluster with so little work that nothing else makes
+    /// it fail.
+    fn for_a_half_broken_member(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[3], &[1], &[2]);
+        scenario.sessions = SessionKind::Simulated;
+        scenario.rare_branches.clear();
+        scenario.disk_micros = 1_000;
+        scenario.pause = 1_000;
+        scenario.client_groups.push(ClientGroup { workload: "counters".into(), count: 1 });
+        let kind = *self.random.pick(&PARTIAL_FAILURES);
+        let member = self.random.between(1, 3);
+        scenario.plan = plan_of([format!("at 1s for ever {kind} m{member}")]);
+        scenario
+    }
+
     /// Draws a bare log in which a member needs a snapshot after a short absence, once the first
     /// leader is lost.
     fn with_frequent_snapshots(&mut self, members: u16, seconds: u64) -> Scenario {
@@ -388,6 +412,11 @@ impl Generator {
         scenario.client_groups.retain(|group| group.workload == LOG_WORKLOAD);
         scenario
     }
+}
+
+/// Reads faults from lines of a scenario file.
+fn plan_of(lines: impl IntoIterator<Item = String>) -> Vec<PlannedFault> {
+    lines.into_iter().map(|line| PlannedFault::read(&line).expect("it is valid")).collect()
 }
 
 /// Lets the last member win the elections. Only it deletes old entries, so the others need its
