@@ -15,6 +15,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import textwrap
 from pathlib import Path
 
 import chart
@@ -221,7 +222,7 @@ def save(options, score):
         "`make simulate-score` writes this page. It has the CPU time until each injected bug",
         "violated an invariant. [The search](search.md#the-score) explains how to read it.",
         "",
-        *(f"- {line}" for line in summarize(score)),
+        *(textwrap.fill(f"- {line}", 100, subsequent_indent="  ") for line in summarize(score)),
         "",
         f"![The share of the bugs that was found within a time]({plot.name})",
         "",
