@@ -80,7 +80,7 @@ test("axe finds no violation on any page or dialog, in either theme", async ({ p
   for (const [name, text] of Object.entries({
     Edit: "apiVersion",
     Scale: "forecast",
-    "Search or jump to": "Undo my last operation",
+    "Search or jump to Ctrl K": "Undo my last operation",
     "Keyboard shortcuts": "Licences",
   })) {
     await button(page, name).click();
