@@ -239,6 +239,8 @@ pub struct Evidence {
     pub missed_work: Option<Timed<String>>,
     /// The first member that called itself healthy during a long stall.
     pub hidden_stall: Option<Timed<String>>,
+    /// The first leader that left a change of the voters half done, although it could commit.
+    pub kept_joint_membership: Option<Timed<String>>,
     /// When the only member worked on write requests. `None` if that is not known on the log's
     /// clock.
     pub write_periods: Option<Vec<RangeInclusive<Millis>>>,

@@ -166,6 +166,7 @@ struct HarnessState {
     history_incomplete_since: Option<Nanos>,
     stale_services: Arc<Mutex<Vec<crate::evidence::StaleService>>>,
     hidden_stall: Option<Timed<String>>,
+    kept_joint_membership: Option<Timed<String>>,
     /// The lag of each member, as of its last start.
     lags: BTreeMap<Node, std::sync::Weak<staleness::Staleness>>,
     process_events: Vec<ProcessEvent>,
@@ -522,6 +523,7 @@ impl Harness {
         }
 
         rt::spawn("health", self.clone().watch_health(node, wired.member.clone()));
+        rt::spawn("membership", self.clone().watch_membership(node, wired.member.clone()));
 
         // Let clients in. Without nodes there is only the log, and no API or controller runs.
         if self.scenario.uses_log_endpoints() {

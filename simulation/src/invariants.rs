@@ -55,6 +55,7 @@ mod log_linearizable;
 mod log_matching;
 mod log_watch;
 mod lost_pods_unready;
+mod membership_settles;
 mod no_late_write;
 mod no_lost_update;
 mod no_missed_work;
@@ -358,6 +359,10 @@ pub const ALL: &[Invariant] = &[
         stall_reported,
         "a member that has applied none of its entries for 15 seconds does not call itself \
          healthy"
+    ),
+    invariant!(
+        membership_settles,
+        "a leader that can commit completes an interrupted replacement within 8 seconds"
     ),
     invariant!(
         api_endpoints,

@@ -307,6 +307,7 @@ fn run_world(
         service,
         missed_work,
         hidden_stall: harness.hidden_stall(),
+        kept_joint_membership: harness.kept_joint_membership(),
         write_periods: harness.write_periods(),
         versions: harness.versions(),
         sessions: harness.session_evidence(),

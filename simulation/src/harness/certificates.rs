@@ -38,16 +38,18 @@ impl Harness {
         newest.unwrap_or(&self.authority).clone()
     }
 
-    /// Returns the CA with which a member starts, and its sessions. After a rotation has begun, a
-    /// new member gets the CA only by joining.
+    /// Returns the CA with which a member starts, and its sessions. A new member gets the CA only
+    /// by joining, as a real one does, because a restart takes the CA as proof of a completed join.
     pub(super) fn open_member(&self, member: Node, peer: &Peer) -> Result<OpenedMember, LinkError> {
         let sessions = self.sessions(member, peer, &self.info(member).link)?;
         let files = self.certificates.lock();
-        if files.rotations.0 == 0 {
-            return Ok((Some(self.authority.clone()), sessions));
-        }
         let saved = files.authorities.get(&member).cloned();
+        let has_rotated = files.rotations.0 > 0;
         drop(files);
+        if !has_rotated {
+            let first = (self.is_founder(member) == Some(true)).then(|| self.authority.clone());
+            return Ok((saved.or(first), sessions));
+        }
 
         let signing = saved.clone().unwrap_or_else(|| self.newest_authority());
         let subject = CertificateSubject::Member { name: name(member) };

@@ -1,4 +1,5 @@
-//! Compares a member's metrics with its progress, for the invariant `stall_reported`.
+//! Watches each member from inside its process, for the invariants `stall_reported` and
+//! `membership_settles`.
 use super::Harness;
 use super::addresses::name;
 use crate::world::clock::Timed;
@@ -9,6 +10,8 @@ use std::time::Duration;
 /// A member reports stuck writes five seconds after it has first seen them. It looks every two
 /// seconds, and a slow read can delay that first look by five more.
 const STALL_SECONDS_MAX: u32 = 15;
+/// A leader completes an interrupted change of the voters after three seconds.
+const JOINT_SECONDS_MAX: u32 = 8;
 
 impl Harness {
     /// Records it if the member calls itself healthy although its entries have long waited to be
@@ -32,5 +35,29 @@ impl Harness {
     /// Returns the first member that `watch_health` has recorded.
     pub(crate) fn hidden_stall(&self) -> Option<Timed<String>> {
         self.lock().hidden_stall.clone()
+    }
+
+    /// Records it if the member keeps leading with a joint membership, although it can commit. This
+    /// must run in the member's process too.
+    pub(super) async fn watch_membership(self, node: Node, member: Member) {
+        let mut joint_seconds = 0;
+        loop {
+            let before = member.status();
+            rt::sleep(Duration::from_secs(1)).await;
+            let can_commit =
+                member.leading() == Some(before.term) && member.view().index() >= before.last;
+            // Only a replacement has more voters than the cluster has members: the old and the new.
+            let voters = member.members().iter().filter(|entry| entry.voter).count();
+            let is_joint = voters > self.scenario.size.members.into();
+            joint_seconds = if can_commit && is_joint { joint_seconds + 1 } else { 0 };
+            if joint_seconds == JOINT_SECONDS_MAX {
+                self.lock().kept_joint_membership.get_or_insert(Timed::now(name(node)));
+            }
+        }
+    }
+
+    /// Returns the first leader that `watch_membership` has recorded.
+    pub(crate) fn kept_joint_membership(&self) -> Option<Timed<String>> {
+        self.lock().kept_joint_membership.clone()
     }
 }

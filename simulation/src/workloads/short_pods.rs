@@ -19,12 +19,16 @@ const FINALIZER: &str = "rutter.dev/short-pod";
 const GROUPS: [&str; 3] = ["a", "b", "c"];
 /// The number of names for pods that end. It keeps them from filling a node.
 const ENDING_PODS: u64 = 24;
+/// The same for pods that need a label of their node.
+const SELECTIVE_PODS: u64 = 16;
+const TURN_LABEL: &str = "rutter.dev/short-pod-turn";
 
 async fn act(worker: &mut WorkloadClient) {
     let group = *worker.random.pick(&GROUPS);
     match worker.random.below(10) {
         0..=1 => replace_pods(worker).await,
-        2..=7 => run_ending_pod(worker).await,
+        2..=6 => run_ending_pod(worker).await,
+        7 => run_selective_pod(worker).await,
         _ => change_sources(worker, group).await,
     }
 }
@@ -69,6 +73,22 @@ async fn run_ending_pod(worker: &mut WorkloadClient) {
     if worker.random.chance(200) {
         pod["spec"]["activeDeadlineSeconds"] = 1.into();
     }
+    worker.create(NAMESPACE, "pods", pod).await;
+}
+
+/// Gives the first node a new label, and a pod that needs it. An agent that starts anew must then
+/// reject the earlier pods of this sort, unless their admission was reported.
+async fn run_selective_pod(worker: &mut WorkloadClient) {
+    let turn = worker.random.below(SELECTIVE_PODS).to_string();
+    let labels = json!({TURN_LABEL: turn});
+    worker.ask("PATCH", "/api/v1/nodes/n1", json!({"metadata": {"labels": labels}})).await;
+
+    let mut pod = pod(&format!("selective-{turn}"), GROUPS[0], &["exit", "0", "1000"]);
+    pod["spec"]["nodeName"] = "n1".into();
+    pod["spec"]["nodeSelector"] = labels;
+    pod["spec"]["restartPolicy"] = "Never".into();
+    // Without a token, the node mounts the volumes although no member hears from it.
+    pod["spec"]["automountServiceAccountToken"] = false.into();
     worker.create(NAMESPACE, "pods", pod).await;
 }
 
