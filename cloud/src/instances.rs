@@ -112,12 +112,14 @@ impl KnownNode {
 
     /// Something may have arrived since the drain, if the machine could not be deleted at once.
     fn is_still_drained(&self, view: &View) -> bool {
+        if !self.is_drained || !self.is_draining {
+            return false;
+        }
         let mut pods = drain::occupants(view, &self.object.key.name);
-        self.is_drained
-            && self.is_draining
-            && ((pods.all(|pod| pod.facet.deleting.is_some())
-                && drain::check_removal(view, &self.object.value()).is_ok())
-                || injected(Bug::DrainNotRechecked))
+        let is_empty = pods.all(|pod| pod.facet.deleting.is_some())
+            && drain::check_removal(view, &self.object.value()).is_ok();
+        model::mark!("drained-node-occupied-again", if !is_empty);
+        is_empty || injected(Bug::DrainNotRechecked)
     }
 
     /// Whether an agent has registered the Node, and nothing is known about its machine yet.

@@ -138,6 +138,7 @@ async fn rounds(
             rt::spawn("read round", answering);
             continue;
         };
+        model::mark!("read-waits-for-next-round", if !queue.is_empty());
         if !queue.is_empty() && injected(Bug::ReadJoinsRunningRound) {
             // An error only means that no more reads wait.
             while let Ok(late) = queue.try_recv() {

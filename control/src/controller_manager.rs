@@ -244,6 +244,7 @@ async fn run_term(
             return "the time was set back";
         }
         if range_of(&leader.view()) != time_range && !injected(Bug::ForwardJumpIgnored) {
+            model::mark!("controllers-restarted-by-forward-jump");
             return "the time has jumped";
         }
         if log_time > began + RARE_END_AGE_MIN && model::rare_branch!("controllers-restart-early") {
@@ -572,6 +573,7 @@ impl Manager<'_> {
                 return std::future::pending().await;
             }
             completions.closed().await;
+            model::mark!("decision-dropped-with-its-loop");
         };
         rt::spawn("decision", rt::race(loop_ended, submitting).instrument(span));
     }

@@ -106,6 +106,7 @@ fn a_disrupted_zone_has_unready_pods_and_gets_taints_ten_seconds_after_the_disru
 
 #[test]
 fn tolerations_begin_anew_after_all_nodes_were_lost() {
+    let _marks = model::marks::ExpectedMarks::new(&["outage-removes-eviction-taint"]);
     let mut cluster = cluster_with_lost_pod();
     assert_eq!(tainted_after(&mut cluster, 200), 1);
     set_ready(&mut cluster, 2..=2, "Unknown");

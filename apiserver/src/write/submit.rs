@@ -264,6 +264,7 @@ async fn reread(
     if let Some(objects) = own_versions(&present) {
         return Ok(objects);
     }
+    model::mark!("retried-write-read-from-the-past");
     // The client must learn that its write has happened, which an error of this read would hide.
     let Ok(Some(past)) = state.member().view_at(last).await else { return Err(result_lost()) };
     own_versions(&past).ok_or_else(result_lost)

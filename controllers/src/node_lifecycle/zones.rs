@@ -213,6 +213,7 @@ fn remove_taints(view: &View, now: Millis) -> Decision {
         view.list(Node::RESOURCE, None).filter(|node| eviction_taint_added(node).is_some());
     let mut decision = Decision::default();
     for object in tainted.take(UNTAINTED_NODES_AT_ONCE) {
+        model::mark!("outage-removes-eviction-taint");
         let mut node = object.value();
         let mut taints = Node::new(&node).spec().taints().as_slice().to_vec();
         taints.retain(|taint| !is_eviction_taint(Taint::new(taint)));

@@ -3,6 +3,7 @@
 //! - A request with an audit id takes effect once if it succeeds, and never if it is refused. It
 //!   changes only an object that meets its preconditions and its selector, and its answer has the
 //!   version that it wrote.
+//! - The answer to any creation has the object's first version.
 //! - A client neither cancels nor postpones a deletion, and creates nothing in a namespace that its
 //!   member knows to be terminating.
 //! - A client's write reserves and releases addresses and node ports in the same command.
@@ -43,6 +44,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     }
 
     for call in &evidence.api_calls {
+        results.push(check_creation(evidence, call).at_time(call.end));
         let Some(id) = call.parameter(AUDIT_PARAMETER) else { continue };
         let events = changes.remove(id).unwrap_or_default();
         if let Err(reason) = check_call(evidence, call, id, &events) {
@@ -51,6 +53,30 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
         }
     }
     earliest(&evidence.members, results)
+}
+
+/// Checks that the answer to a creation does not show a change that came after it.
+fn check_creation(evidence: &Evidence, call: &ApiCall) -> Result<(), String> {
+    if call.method != "POST" || call.code != 201 {
+        return Ok(());
+    }
+    // The answers of reviews, evictions and dry runs have no version.
+    let Ok(shown) = text(&call.answer, "/metadata/resourceVersion").parse::<u64>() else {
+        return Ok(());
+    };
+    let events = &evidence.members.reference.events;
+    let Ok(position) = events.binary_search_by_key(&shown, |event| event.revision.0) else {
+        return Ok(());
+    };
+    let event = &events[position];
+    let is_created_object = event.object.uid.to_string() == text(&call.answer, "/metadata/uid");
+    if is_created_object && event.event_type == EventType::Modified {
+        let key = &event.object.key;
+        return Err(format!(
+            "the answer to the creation of {key} shows its later revision {shown}"
+        ));
+    }
+    Ok(())
 }
 
 /// Compares a call of the workload `audited-writes` with the changes that have its audit id.
@@ -199,6 +225,23 @@ mod tests {
             let path = format!("/?{AUDIT_PARAMETER}={id}");
             evidence.api_calls = vec![ApiCall { path, code, ..ApiCall::default() }];
             assert_eq!(check(&evidence).is_ok(), is_right, "{id} {code}");
+        }
+    }
+
+    #[test]
+    fn the_answer_to_a_creation_must_show_the_first_version() {
+        let map = |stamp: &str| named("d", "m", json!({"data": {"stamp": stamp}}));
+        let created = LogBuilder::default().put(DEFAULT_USER, "configmaps", map("a"));
+        let mut evidence = created.put("somebody", "configmaps", map("b")).build();
+        for (position, is_right) in [(0, true), (1, false)] {
+            let event = &evidence.members.reference.events[position];
+            let answer = json!({"metadata": {
+                "uid": event.object.uid.to_string(),
+                "resourceVersion": event.revision.0.to_string(),
+            }});
+            let method = "POST".into();
+            evidence.api_calls = vec![ApiCall { method, code: 201, answer, ..ApiCall::default() }];
+            assert_eq!(check(&evidence).is_ok(), is_right, "version {position}");
         }
     }
 }

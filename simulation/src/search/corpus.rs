@@ -17,6 +17,9 @@ const PAIRS_MAX: f64 = 50.0;
 const VISITS_MAX: u64 = 16;
 /// This is added to the cost of each run, so that the noise of tiny costs decides nothing.
 const OVERHEAD_MILLIS: u64 = 400;
+/// A run is kept while fewer kept runs than this have reached one of its features. A mistake at a
+/// mark does harm only in some of the runs that reach it, so one of them is not enough to replay.
+const KEPT_PER_FEATURE: u32 = 8;
 /// The replays end when they have tried each single feature so often, or as often as they can.
 const REPLAYS_MAX: f64 = 24.0;
 
@@ -31,6 +34,8 @@ struct FeatureRecord {
     best_rate: f64,
     /// The most visits of a kept scenario.
     most_visits: f64,
+    /// The number of kept scenarios that reach it.
+    kept: u32,
 }
 
 /// A feature of a kept scenario that is not a pair.
@@ -105,20 +110,22 @@ impl Corpus {
         self.keep(candidate);
     }
 
-    /// Counts a run. Keeps its scenario if it has reached a new feature, or reaches one twice as
-    /// often as any other, in all or for its cost. That makes rare states cheap, step by step.
+    /// Counts a run. Keeps its scenario if it has reached a new feature or a seldom one, or reaches
+    /// one twice as often as any other, in all or for its cost. That makes rare states cheap, step
+    /// by step.
     pub(super) fn offer(&mut self, scenario: Scenario, coverage: Coverage) -> Gain {
         let known = self.features.len();
         let candidate = self.number_features(scenario, coverage);
         candidate.count_try(&mut self.features);
 
         let new_features = (self.features.len() - known) as u64;
-        let is_much_better = |single: &SingleFeature| {
+        let adds_to = |single: &SingleFeature| {
             let record = &self.features[single.number];
-            single.visits >= 2.0 * record.most_visits
+            record.kept < KEPT_PER_FEATURE
+                || single.visits >= 2.0 * record.most_visits
                 || single.visits / candidate.cost() > 2.0 * record.best_rate
         };
-        let is_kept = new_features > 0 || candidate.singles.iter().any(is_much_better);
+        let is_kept = new_features > 0 || candidate.singles.iter().any(adds_to);
         if is_kept {
             self.keep(candidate);
         }
@@ -181,6 +188,7 @@ impl Corpus {
             let record = &mut self.features[single.number];
             record.best_rate = record.best_rate.max(single.visits / candidate.cost());
             record.most_visits = record.most_visits.max(single.visits);
+            record.kept += 1;
         }
         self.kept.push(candidate);
     }
@@ -294,9 +302,11 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_kept_for_a_new_mark_a_new_pair_or_a_much_lower_cost() {
+    fn a_run_is_kept_for_a_seldom_mark_a_new_pair_or_a_much_lower_cost() {
         let corpus = &mut Corpus::default();
-        assert!(offer(corpus, 1, &["a", "b"], 5_000));
+        for _ in 0..KEPT_PER_FEATURE {
+            assert!(offer(corpus, 1, &["a", "b"], 5_000));
+        }
         assert!(!offer(corpus, 2, &["a", "b"], 4_000));
         assert!(offer(corpus, 3, &["b", "a"], 5_000));
         assert!(offer(corpus, 4, &["c"], 5_000));

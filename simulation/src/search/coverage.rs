@@ -14,7 +14,9 @@ use crate::evidence::Evidence;
 use crate::evidence::api_calls::{PathTarget, parse_path};
 use crate::faults::{PlannedFault, Process};
 use crate::scenario::Scenario;
+use crate::workloads::AUDIT_PARAMETER;
 use crate::world::marks::Visit;
+use api::unstructured::text;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use store::time_jumps::{self, TimeJumps};
@@ -117,6 +119,9 @@ impl Coverage {
             };
             count(format!("{} {target} {}", call.method, call.code));
         }
+        for outcome in uncertain_writes(evidence) {
+            count(outcome);
+        }
         let mut jumps = "the time has jumped".to_owned();
         for event in &evidence.members.reference.events {
             let key = &event.object.key;
@@ -139,6 +144,24 @@ impl Coverage {
         let mut followers = self.reached.iter().flat_map(|one| &one.followers);
         followers.all(|position| *position < self.reached.len())
     }
+}
+
+/// Names each write that took effect although its client got an error. A mark cannot show this,
+/// because the member that answers does not know it.
+fn uncertain_writes(evidence: &Evidence) -> Vec<String> {
+    let has_taken_effect = |id: &str| {
+        let note = format!(r#""audit":"{id}""#);
+        evidence.commands.iter().any(|command| command.note.contains(&note))
+    };
+    let failed = evidence.api_calls.iter().filter(|call| call.code >= 500);
+    failed
+        .filter(|call| call.parameter(AUDIT_PARAMETER).is_some_and(has_taken_effect))
+        .map(|call| {
+            // Indexes and addresses would make each message a feature of its own.
+            let message = text(&call.answer, "/message").replace(char::is_numeric, "");
+            format!("a write took effect despite: {message}")
+        })
+        .collect()
 }
 
 /// Names the kind of a fault. One that interrupts a process has other effects the longer it lasts.

@@ -15,12 +15,13 @@ use crate::workloads;
 type Purpose = fn(&mut Generator) -> Scenario;
 
 /// The purposes with their weights. Those whose runs are cheap can afford a higher one.
-const PURPOSES: [(usize, Purpose); 19] = [
-    (5, Generator::for_the_log),
+const PURPOSES: [(usize, Purpose); 21] = [
+    (8, Generator::for_the_log),
     (4, Generator::for_crowded_reads),
-    (5, Generator::for_a_return_to_an_idle_log),
+    (12, Generator::for_a_return_to_an_idle_log),
     (4, Generator::for_long_work),
     (3, Generator::for_races),
+    (1, Generator::for_restarting_controllers),
     (5, Generator::for_one_kind_of_fault),
     (2, Generator::for_a_lost_leader),
     (1, Generator::for_a_long_outage),
@@ -29,10 +30,11 @@ const PURPOSES: [(usize, Purpose); 19] = [
     (1, Generator::for_a_loss_in_an_idle_cloud),
     (3, Generator::for_uncertain_answers),
     (1, Generator::for_a_distant_member),
-    (1, Generator::for_a_quiet_cluster),
-    (2, Generator::for_wrong_clocks),
+    (2, Generator::for_a_quiet_cluster),
+    (3, Generator::for_wrong_clocks),
     (2, Generator::for_a_restarted_node),
     (2, Generator::for_a_missed_replacement),
+    (4, Generator::for_an_interrupted_replacement),
     (2, Generator::for_permanent_faults),
     (3, Generator::for_a_half_broken_member),
 ];
@@ -52,6 +54,13 @@ const ANSWER_WORKLOADS: [&str; 3] = ["audited-writes", "second-opinions", "trans
 const CLOUD_LOSSES: [&str; 3] = ["lost-machine", "replaced-machine", "lost-load-balancers"];
 /// By this time, the cloud has mostly removed the nodes that its workload no longer needs.
 const CLOUD_IDLE_MILLIS: u64 = 150_000;
+
+/// Two amounts of `wrong-clocks`. One after the other, they correct the time in two steps.
+const ALL_CLOCKS_DAYS_AHEAD: u64 = 8;
+const ALL_CLOCKS_HOURS_AHEAD: u64 = 6;
+
+/// The workloads whose controllers create and delete the most pods.
+const BUSY_WORKLOADS: [&str; 2] = ["rollouts", "disruption-budgets"];
 
 /// The kinds of faults that keep a member away, and leave its data alone.
 const ABSENCES: [&str; 3] = ["stop", "crash", "isolate"];
@@ -193,7 +202,16 @@ impl Generator {
             groups.map(|(name, count)| ClientGroup { workload: name.into(), count }).into();
         let end = scenario.size.fault_phase_millis;
         let moment = self.random.between(end * 3 / 4, end);
-        self.interrupt_with(&NODE_RESTARTS, &mut scenario, Process::Agent(1), moment);
+        if self.random.chance(500) {
+            self.interrupt_with(&NODE_RESTARTS, &mut scenario, Process::Agent(1), moment);
+        } else {
+            // The members do not learn what the agent has done in its last moments.
+            let silence = end / 2;
+            scenario.plan = plan_of([
+                format!("at {}ms for {silence}ms no-send n1", moment - silence),
+                format!("at {moment}ms for 1s stop n1"),
+            ]);
+        }
         scenario
     }
 
@@ -254,6 +272,26 @@ impl Generator {
         scenario
     }
 
+    /// A loss of power in one of the steps of a replacement, which a slow network and slow disks
+    /// stretch to half a second. Mostly the new member then stays away, and cannot ask again.
+    fn for_an_interrupted_replacement(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[3], &[0], &[2]);
+        scenario.sessions = SessionKind::Simulated;
+        scenario.keep_bytes = None;
+        scenario.network_micros = 10_000;
+        scenario.disk_micros = 20_000;
+        let moment = self.random.between(1_200, 1_700);
+        let mut lines = vec![
+            "at 1s for 100ms replace m2".into(),
+            format!("at {moment}ms for 100ms power-loss"),
+        ];
+        if self.random.chance(700) {
+            lines.push(format!("at {moment}ms for 15s partition m2 1"));
+        }
+        scenario.plan = plan_of(lines);
+        scenario
+    }
+
     /// One of the workloads that need a quiet cluster.
     fn for_a_quiet_cluster(&mut self) -> Scenario {
         let (workload, companion, fault) = *self.random.pick(&QUIET_WORKLOADS);
@@ -278,12 +316,20 @@ impl Generator {
         let workload = workloads::cron_jobs::WORKLOAD.name.into();
         scenario.client_groups.push(ClientGroup { workload, count: 1 });
         let kind = faults::find("wrong-clocks").expect("the kind exists");
-        let mut at = self.random.below(scenario.size.fault_phase_millis);
+        // After the clients' last change, only the jump itself makes the controllers decide again.
+        let end = scenario.size.fault_phase_millis;
+        let mut at = if self.random.chance(500) { end } else { self.random.below(end) };
         for _ in 0..self.random.between(1, 3) {
             let Some(step) = self.draw_fault(scenario.size, kind) else { continue };
             let next = at + self.random.between(step.lasts - 5_000, step.lasts + 10_000);
             scenario.plan.push(PlannedFault { at, ..step });
             at = next;
+        }
+        if let [first, second, ..] = &mut scenario.plan[..]
+            && self.random.chance(400)
+        {
+            first.amount = ALL_CLOCKS_DAYS_AHEAD;
+            second.amount = ALL_CLOCKS_HOURS_AHEAD;
         }
         scenario
     }
@@ -309,6 +355,18 @@ impl Generator {
             let most = if usual_max >= 3 { CROWD_MAX } else { usual_max.into() };
             group.count = self.random.between(usual_max.into(), most) as u16;
         }
+        scenario
+    }
+
+    /// Controllers that start again while their earlier decisions are still on the way to the log.
+    fn for_restarting_controllers(&mut self) -> Scenario {
+        let mut scenario = self.without_faults(&[1], &[1], &[8]);
+        scenario.pause = 100;
+        scenario.disk_micros = 5_000;
+        scenario.client_groups =
+            BUSY_WORKLOADS.map(|name| ClientGroup { workload: name.into(), count: 2 }).into();
+        scenario.rare_branches.insert("decision-delayed".into(), 900);
+        scenario.rare_branches.insert("controllers-restart-early".into(), 300);
         scenario
     }
 
