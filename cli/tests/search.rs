@@ -79,18 +79,32 @@ fn a_failure_repeats_from_its_command_and_stays_in_the_corpus() {
 }
 
 #[test]
-fn the_score_has_a_table_and_a_plot_and_measures_nothing_twice() {
+fn the_score_has_a_table_and_a_plot_and_measures_again_only_for_another_corpus() {
     let folder = tempfile::tempdir().expect("a directory");
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/bench/simulator_score.py");
-    let flags = "--corpus corpus --corpus-seconds 0 --page score.md --bugs watch-event-repeated \
-        --searches guided --techniques small";
+    let flags = "--bugs watch-event-repeated --searches guided --techniques small";
     for left in ["1 of 1 bugs are left", "0 of 1 bugs are left"] {
-        let mut score = Command::new("python3");
-        score.args(["-B", script]).arg(rutter()).args(flags.split(' ')).current_dir(&folder);
-        let output = score.output().expect("Python runs");
-        assert!(output.status.success() && text(&output.stderr).contains(left), "{output:?}");
+        let progress = score(folder.path(), flags);
+        assert!(progress.contains(left), "{progress}");
     }
     let page = std::fs::read_to_string(folder.path().join("score.md")).expect("it is written");
     assert!(page.contains("Guided search: 1 of 1 measured bugs were found."), "{page}");
     assert!(folder.path().join("score.svg").exists());
+
+    // The corpus gets other scenarios, and has still had no CPU time.
+    let scenarios = folder.path().join("corpus/scenarios");
+    std::fs::create_dir_all(&scenarios).expect("it can be created");
+    std::fs::write(scenarios.join("other.txt"), "# seed 1\nnodes 0\n").expect("it is written");
+    let progress = score(folder.path(), flags);
+    assert!(progress.contains("1 of 1 bugs are left"), "{progress}");
+}
+
+/// Runs the score's script with a corpus that it does not fill, and returns its progress.
+fn score(folder: &Path, flags: &str) -> String {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/bench/simulator_score.py");
+    let mut command = Command::new("python3");
+    command.args(["-B", script]).arg(rutter()).current_dir(folder);
+    command.args(["--corpus", "corpus", "--corpus-seconds", "0", "--page", "score.md"]);
+    let output = command.args(flags.split(' ')).output().expect("Python runs");
+    assert!(output.status.success(), "{output:?}");
+    text(&output.stderr)
 }

@@ -60,10 +60,12 @@ pub(crate) mod volumes;
 pub(crate) mod webhooks;
 mod worker;
 
+use crate::world::polling::POLL_INTERVAL;
 pub(crate) use audited_writes::AUDIT_PARAMETER;
 pub(crate) use hostile::HOSTILE;
 pub(crate) use hostile_templates::FORGED_NAMESPACE;
 pub(crate) use second_opinions::ACCOUNT_PARAMETER;
+use std::time::Duration;
 pub(crate) use verbs::{DRY, MANAGERS, VERBS_NAMESPACE};
 pub use worker::COUNTER;
 pub(crate) use worker::LEASE;
@@ -176,6 +178,9 @@ pub fn find(name: &str) -> Result<&'static Workload, String> {
         .ok_or_else(|| format!("there is no workload `{name}`: use one of {}", names()))
 }
 
+/// How long the preparation of the convergence check is repeated before a probe.
+const PREPARATION_MAX: Duration = Duration::from_secs(120);
+
 impl WorkloadClient {
     /// Prepares the convergence check: uncordons all nodes, ensures that a Deployment exists, and
     /// removes the workloads' obstacles. Returns whether all writes succeeded.
@@ -207,5 +212,15 @@ impl WorkloadClient {
             && stuck_rollouts::clean_up(self).await
             && placements::clean_up(self).await
             && cron_jobs::clean_up(self).await
+    }
+
+    /// Repeats `prepare_convergence` until it succeeds, because a member may need a moment to serve
+    /// again after the last fault. If no attempt succeeds, the invariants report the consequences.
+    pub(crate) async fn prepare_convergence_with_retries(&mut self) {
+        let began = rt::now();
+        while !self.prepare_convergence().await && rt::now().since(began) < PREPARATION_MAX {
+            rt::sleep(POLL_INTERVAL).await;
+            self.harness.restart_failed();
+        }
     }
 }

@@ -82,6 +82,12 @@ def fill_corpus(options):
             raise ScoreError("the search has failed without an injected bug; fix that first")
 
 
+def identify_corpus(corpus):
+    """A short hash of the scenarios' names, which are hashes of their settings."""
+    names = sorted(path.name for path in corpus.glob("scenarios/*.txt"))
+    return hashlib.sha256(" ".join(names).encode()).hexdigest()[:8]
+
+
 def run_until(command, pattern, limit):
     """Runs a command until a line of its output matches, or it has used `limit` CPU seconds.
     Returns the match or None, the CPU seconds, and the output."""
@@ -131,8 +137,7 @@ def measure(options, search, bug):
 
         result = {"seconds": seconds, "runs": runs}
         if not match:
-            reason = f"reached {reached} times, but no invariant saw harm"
-            return result | {"missed": reason if reached else "its code was never reached"}
+            return result | {"missed": reason_for_miss(runs, reached)}
 
         # A violation counts only if the bug has caused it.
         found = options.corpus.with_name(f"{options.corpus.name}-found")
@@ -145,6 +150,15 @@ def measure(options, search, bug):
             return result | {"missed": "a run failed that also fails without the bug"}
         result |= {"technique": effort["name"] for effort in efforts(folder) if effort["failures"]}
         return result | {"invariant": re.search(r"\w+", match[1])[0]}
+
+
+def reason_for_miss(runs, reached):
+    """The run that the limit has cut off is in neither count."""
+    if runs == 0:
+        return "no run ended in time"
+    if reached == 0:
+        return "its code was never reached"
+    return f"reached {reached} times, but no invariant saw harm"
 
 
 def found_times(results):
@@ -175,7 +189,7 @@ def summarize(score):
     if both := seeds.keys() & guided.keys():
         before, after = (sum(times[bug] for bug in both) for times in (seeds, guided))
         lines.append(
-            f"The {len(both)} bugs that both have found took {before:.0f} s and {after:.0f} s, "
+            f"Bugs that both have found: {len(both)}. They took {before:.1f} s and {after:.1f} s, "
             f"which is {after / before:.0%}."
         )
         programs = {program_of(score[search][bug]) for search in SEARCHES for bug in both}
@@ -262,7 +276,8 @@ def measure_search(options, search, score):
     program = hashlib.sha256(options.rutter.read_bytes()).hexdigest()[:8]
     setup = f"program {program}, seed {options.seed}, {options.limit} s"
     if search == "guided":
-        setup += f", a corpus of {fill_corpus(options)} s"
+        seconds = fill_corpus(options)
+        setup += f", corpus {identify_corpus(options.corpus)} of {seconds} s"
         setup += f", only {options.techniques}" if options.techniques else ""
     results = score[search]
     wanted = options.bugs or all_bugs()

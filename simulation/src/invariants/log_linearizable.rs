@@ -77,24 +77,23 @@ fn check_order(
     let mut begins: Vec<&IndexedCall<'_>> = positioned.iter().collect();
     begins.sort_by_key(|position| position.call.begin);
     let mut ends = ends.into_iter().peekable();
-    let mut highest: Option<&IndexedCall<'_>> = None;
+    let mut highest: Option<(Nanos, &IndexedCall<'_>)> = None;
     let mut results = Vec::new();
     for position in begins {
-        while let Some((_, ended)) = ends.next_if(|(end, _)| *end < position.call.begin) {
-            if highest.is_none_or(|highest| ended.index > highest.index) {
-                highest = Some(ended);
+        while let Some((end, ended)) = ends.next_if(|(end, _)| *end < position.call.begin) {
+            if highest.is_none_or(|(_, highest)| ended.index > highest.index) {
+                highest = Some((end, ended));
             }
         }
-        let Some(before) = highest else { continue };
+        let Some((end, before)) = highest else { continue };
         if position.index < before.index || (position.write && position.index == before.index) {
             let text = format!(
                 "client {} began at {} ns and took effect at index {}, but client {} had ended at \
-                 {:?} ns with index {}",
+                 {end} ns with index {}",
                 position.call.client.0,
                 position.call.begin,
                 position.index,
                 before.call.client.0,
-                before.call.end,
                 before.index
             );
             results.push(Err(text).at_time(answered(position.call)));

@@ -28,8 +28,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
         for (from, to, uid) in spans {
             running.retain(|_, end| end.is_none_or(|end| end > from));
             if let Some((other, end)) = running.iter().find(|(other, _)| **other != uid) {
-                let text =
-                    format!("{key} began at {from} as {uid}, while {other} ran until {end:?}");
+                let end = end.map_or_else(|| "the run ended".to_owned(), |end| end.to_string());
+                let text = format!("{key} began at {from} as {uid}, while {other} ran until {end}");
                 results.push(Err(text).at_time(from));
             }
             let end = running.entry(uid).or_insert(to);

@@ -61,7 +61,7 @@ fn pod(name: &str) -> Value {
 /// shortens the grace periods, so that the cluster can converge.
 pub(crate) async fn observe(harness: &Harness, worker: &mut WorkloadClient) -> Vec<PodCare> {
     // The faults may have ended all earlier pods, so one more is deleted after the first look.
-    worker.prepare_convergence().await;
+    worker.prepare_convergence_with_retries().await;
     answer(worker, "POST", "/api/v1/namespaces", json!({"metadata": {"name": NAMESPACE}})).await;
     answer(worker, "POST", CONFIG_MAPS, json!({"metadata": {"name": "settings"}})).await;
     answer(worker, "POST", PODS, pod("last")).await;

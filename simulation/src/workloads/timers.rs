@@ -49,7 +49,7 @@ pub(crate) async fn observe(
     worker: &mut WorkloadClient,
     agreed: rt::Instant,
 ) -> Vec<(&'static str, Timed<bool>)> {
-    worker.prepare_convergence().await;
+    worker.prepare_convergence_with_retries().await;
     let _ = until(agreed.after(MINUTE).since(rt::now()), || {
         harness.restart_failed();
         Err(String::new())
