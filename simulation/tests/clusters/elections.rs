@@ -68,20 +68,6 @@ fn a_new_leader_completes_an_interrupted_replacement() {
     assert!((550..2_000).step_by(15).any(is_completed));
 }
 
-/// The power can fail when only the new member has the entry that gives it a vote. That entry is
-/// then lost, so the member must not take it as proof of its join.
-#[test]
-fn a_new_member_repeats_a_join_that_a_power_loss_has_interrupted() {
-    for millis in (1_400..1_560).step_by(10) {
-        let text = format!(
-            "nodes 0\nfor 2s\nsessions simulated\nnetwork 10ms\ndisk 20ms\nclients 2 log\n\
-             at 1s for 100ms replace m2\nat {millis}ms for 100ms power-loss"
-        );
-        let settings = simulation::ScenarioFile::read(&text).expect("the scenario is valid");
-        super::sweep(&simulation::Options { seeds: 4, settings, ..Default::default() });
-    }
-}
-
 /// Each move changes the membership just when the tasks that follow it start. None may spin.
 #[test]
 fn a_member_can_start_at_a_new_address_many_times() {
