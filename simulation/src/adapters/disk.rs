@@ -120,10 +120,11 @@ impl Device {
         })))
     }
 
-    /// Adds files that are already durable.
+    /// Adds files that are already durable, in the place of any with the same names.
     pub fn preload(&self, files: &Files) {
         let mut state = self.lock();
         for (name, bytes) in files {
+            state.commit_changes_of(name);
             let id = state.files_made;
             state.files_made += 1;
             state
@@ -299,6 +300,16 @@ impl DiskState {
         }
     }
 
+    /// Makes the pending changes of a name durable now, with all earlier ones. Otherwise they would
+    /// later remove or replace a newer file of that name.
+    fn commit_changes_of(&mut self, name: &str) {
+        let last = self.changes.iter().rposition(|(_, change)| change.concerns(name));
+        let committed: Vec<_> = self.changes.drain(..last.map_or(0, |last| last + 1)).collect();
+        for (_, change) in committed {
+            self.make_durable(&change);
+        }
+    }
+
     fn make_durable(&mut self, change: &DirectoryChange) {
         // A sync returns here before it is done. On a real disk it has ended when the rename
         // begins, so it survives if the rename does.
@@ -410,6 +421,13 @@ impl DiskState {
 }
 
 impl DirectoryChange {
+    fn concerns(&self, name: &str) -> bool {
+        match self {
+            Self::Create(changed, _) | Self::Remove(changed) => changed == name,
+            Self::Rename { from, to, .. } => from == name || to == name,
+        }
+    }
+
     /// Returns the file that this change unlinks, if any.
     fn apply(&self, names: &mut BTreeMap<String, u64>) -> Option<u64> {
         match self {

@@ -85,6 +85,50 @@ fn directory_changes_become_durable_in_order() {
     assert!(both >= 100 && none > 0 && one > 0, "{none} {one} {both}");
 }
 
+/// The key file is preloaded while the removal of its predecessor may still be pending.
+#[test]
+fn a_change_that_becomes_durable_late_never_alters_what_a_reader_sees() {
+    const NAMES: [&str; 3] = ["a", "b", "c"];
+    for seed in 0..200 {
+        let (world, device) = device(seed);
+        let mut random = world.stream("calls");
+        let mut disk = device.open();
+        let mut expected = BTreeMap::new();
+        for step in 0..40_u8 {
+            let name = random.pick(&NAMES).to_string();
+            match (random.below(8), expected.remove(&name)) {
+                (0, _) => {
+                    device.preload(&vec![(name.clone(), vec![step])]);
+                    expected.insert(name, vec![step]);
+                }
+                (1, _) => {
+                    disk.overwrite(&name, &[step]).expect("healthy");
+                    expected.insert(name, vec![step]);
+                }
+                (_, None) => {
+                    disk.create(&name).expect("healthy");
+                    expected.insert(name, Vec::new());
+                }
+                (2..5, Some(_)) => disk.remove(&name).expect("healthy"),
+                (_, Some(bytes)) => {
+                    let to = *random.pick(&NAMES);
+                    disk.rename(&name, to).expect("healthy");
+                    expected.insert(to.to_owned(), bytes);
+                }
+            }
+            assert_eq!(device.files(), Files::from_iter(expected.clone()), "seed {seed}");
+
+            if random.chance(200) {
+                wait_for_latency(&world, &disk);
+            } else if random.chance(50) {
+                device.lose_power();
+                disk = device.open();
+                expected = device.files().into_iter().collect();
+            }
+        }
+    }
+}
+
 /// The log's thread begins a segment while another task still waits for a long compression.
 #[test]
 fn finished_calls_are_durable_while_another_task_waits_for_earlier_ones() {
