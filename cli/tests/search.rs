@@ -5,6 +5,7 @@
 use crate::cluster::{rutter, text};
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
@@ -98,13 +99,43 @@ fn the_score_has_a_table_and_a_plot_and_measures_again_only_for_another_corpus()
     assert!(progress.contains("1 of 1 bugs are left"), "{progress}");
 }
 
-/// Runs the score's script with a corpus that it does not fill, and returns its progress.
+/// A score takes hours, and nobody watches it.
+#[test]
+fn a_crash_of_the_simulator_fails_the_score_only_after_the_other_bugs() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let program = folder.path().join("crashing");
+    let script = r#"#!/bin/sh
+case "$*" in
+  *drain-skipped*) printf 'thread 1 panicked at disk.rs:1:\nno such file\nnote\n'; exit 101 ;;
+  *cordon-ignored*) echo 'seed 1 violated `node_capacity`' ;;
+esac
+"#;
+    std::fs::write(&program, script).expect("it is written");
+    std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("it is ours");
+
+    let flags = "--searches seeds --jobs 1 --bugs drain-skipped cordon-ignored";
+    let output = run_score(&program, folder.path(), flags);
+    let progress = text(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{progress}");
+    assert!(progress.contains("panicked at disk.rs:1: no such file"), "{progress}");
+    assert!(progress.contains("itself has failed with drain-skipped;"), "{progress}");
+    let page = std::fs::read_to_string(folder.path().join("score.md")).expect("it is written");
+    assert!(page.contains("Independent seeds: 1 of 1 measured bugs were found."), "{page}");
+    assert!(page.contains("| drain-skipped | not measured |"), "{page}");
+}
+
+/// Runs a score that must succeed, and returns its progress.
 fn score(folder: &Path, flags: &str) -> String {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/bench/simulator_score.py");
-    let mut command = Command::new("python3");
-    command.args(["-B", script]).arg(rutter()).current_dir(folder);
-    command.args(["--corpus", "corpus", "--corpus-seconds", "0", "--page", "score.md"]);
-    let output = command.args(flags.split(' ')).output().expect("Python runs");
+    let output = run_score(&rutter(), folder, flags);
     assert!(output.status.success(), "{output:?}");
     text(&output.stderr)
+}
+
+/// Runs the score's script with a corpus that it does not fill.
+fn run_score(program: &Path, folder: &Path, flags: &str) -> Output {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/bench/simulator_score.py");
+    let mut command = Command::new("python3");
+    command.args(["-B", script]).arg(program).current_dir(folder);
+    command.args(["--corpus", "corpus", "--corpus-seconds", "0", "--page", "score.md"]);
+    command.args(flags.split(' ')).output().expect("Python runs")
 }

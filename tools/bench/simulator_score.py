@@ -103,9 +103,15 @@ def run_until(command, pattern, limit):
                 break
         _, status, usage = os.wait4(process.pid, 0)
     if not match and os.waitstatus_to_exitcode(status) != -signal.SIGXCPU:
-        last_line = output.strip().rpartition("\n")[2]
-        raise ScoreError(f"`{' '.join(command[3:])}` has ended early: {last_line}")
+        raise ScoreError(f"the simulator has ended early: {describe_end(output)}")
     return match, round(usage.ru_utime + usage.ru_stime, 1), output
+
+
+def describe_end(output):
+    """Returns the place and the message of a panic, or else the last line."""
+    if panic := re.search(r"panicked at .*\n.*", output):
+        return panic[0].replace("\n", " ")
+    return output.strip().rpartition("\n")[2]
 
 
 def measure(options, search, bug):
@@ -272,7 +278,8 @@ def load(options):
 
 
 def measure_search(options, search, score):
-    """Measures each bug that has no result from this program with these settings."""
+    """Measures each bug that has no result from this program with these settings. Returns the bugs
+    for which the simulator itself has failed. They get no result, and do not stop the others."""
     program = hashlib.sha256(options.rutter.read_bytes()).hexdigest()[:8]
     setup = f"program {program}, seed {options.seed}, {options.limit} s"
     if search == "guided":
@@ -286,14 +293,22 @@ def measure_search(options, search, score):
 
     pool = concurrent.futures.ThreadPoolExecutor(options.jobs)
     bugs = {pool.submit(measure, options, search, bug): bug for bug in missing}
+    failed = []
     try:
         for number, future in enumerate(concurrent.futures.as_completed(bugs), 1):
             bug = bugs[future]
-            results[bug] = future.result() | {"setup": setup}
+            try:
+                results[bug] = future.result() | {"setup": setup}
+                outcome = describe(results[bug])
+            except ScoreError as error:
+                failed.append(bug)
+                results.pop(bug, None)
+                outcome = error
             save(options, score)
-            print(f"{number} of {len(missing)}: {bug}: {describe(results[bug])}", file=sys.stderr)
+            print(f"{number} of {len(missing)}: {bug}: {outcome}", file=sys.stderr)
     finally:
         pool.shutdown(wait=False, cancel_futures=True)
+    return failed
 
 
 def main():
@@ -306,10 +321,16 @@ def main():
 
     score = load(options)
     save(options, score)
+    failed = set()
     for search in options.searches or SEARCHES:
-        measure_search(options, search, score)
+        failed.update(measure_search(options, search, score))
     summary = "\n".join([*summarize(score), f"The table is in {options.page}."])
     print(json.dumps(score) if options.output == "json" else summary)
+    if failed:
+        raise ScoreError(
+            f"the simulator itself has failed with {', '.join(sorted(failed))}; "
+            "fix the cause that is named above, and measure these bugs again"
+        )
 
 
 if __name__ == "__main__":
