@@ -79,6 +79,28 @@ fn a_failure_repeats_from_its_command_and_stays_in_the_corpus() {
     assert!(text(&again.stdout).contains(counterexample), "{again:?}");
 }
 
+/// A run that has crashed a search must not be forgotten when somebody starts the search again.
+#[test]
+fn a_run_that_has_not_ended_is_named_and_the_next_search_begins_with_it() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let folder = folder.path();
+    // A failure stands in for the crash: it shows that the run was repeated, and with its bug.
+    simulate(folder, &format!("--search 10m --corpus a --inject watch-event-repeated {FIXED}"));
+    let mut failures = std::fs::read_dir(folder.join("a/failures")).expect("it exists");
+    let failure = failures.next().expect("the bug is found").expect("it is listed").path();
+    let [unended, damaged] = ["a/running/1.txt", "a/running/2.txt"].map(|name| folder.join(name));
+    std::fs::rename(&failure, &unended).expect("it is moved");
+    std::fs::write(&damaged, "nonsense").expect("it is written");
+
+    let warnings = text(&simulate(folder, "--corpus a").stderr);
+    assert!(warnings.contains("a/running/1.txt has not ended, so a search repeats"), "{warnings}");
+    assert!(warnings.contains("a/running/2.txt has not ended, and cannot be"), "{warnings}");
+
+    let search = simulate(folder, &format!("--search 5s --corpus a {FIXED}"));
+    assert_eq!(search.status.code(), Some(1), "{search:?}");
+    assert!(failure.exists() && !unended.exists() && damaged.exists(), "{search:?}");
+}
+
 #[test]
 fn the_score_has_a_table_and_a_plot_and_measures_again_only_for_another_corpus() {
     let folder = tempfile::tempdir().expect("a directory");
@@ -101,27 +123,49 @@ fn the_score_has_a_table_and_a_plot_and_measures_again_only_for_another_corpus()
 
 /// A score takes hours, and nobody watches it.
 #[test]
-fn a_crash_of_the_simulator_fails_the_score_only_after_the_other_bugs() {
+fn a_crash_or_a_failure_without_a_bug_fails_the_score_only_after_the_other_bugs() {
     let folder = tempfile::tempdir().expect("a directory");
     let program = folder.path().join("crashing");
+    // The last pattern is the run without the bug, whose scenario file has the bug in its name.
     let script = r#"#!/bin/sh
 case "$*" in
   *drain-skipped*) printf 'thread 1 panicked at disk.rs:1:\nno such file\nnote\n'; exit 101 ;;
-  *cordon-ignored*) echo 'seed 1 violated `node_capacity`' ;;
+  *--inject*) echo 'seed 1 violated `node_capacity`' ;;
+  *vote-not-saved*) exit 1 ;;
 esac
 "#;
     std::fs::write(&program, script).expect("it is written");
     std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("it is ours");
 
-    let flags = "--searches seeds --jobs 1 --bugs drain-skipped cordon-ignored";
+    let flags = "--searches seeds --jobs 1 --bugs drain-skipped vote-not-saved cordon-ignored";
     let output = run_score(&program, folder.path(), flags);
     let progress = text(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{progress}");
     assert!(progress.contains("panicked at disk.rs:1: no such file"), "{progress}");
-    assert!(progress.contains("itself has failed with drain-skipped;"), "{progress}");
+    assert!(progress.contains("vote-not-saved: this fails without a bug too"), "{progress}");
+    assert!(progress.contains("no result for drain-skipped, vote-not-saved;"), "{progress}");
     let page = std::fs::read_to_string(folder.path().join("score.md")).expect("it is written");
     assert!(page.contains("Independent seeds: 1 of 1 measured bugs were found."), "{page}");
     assert!(page.contains("| drain-skipped | not measured |"), "{page}");
+}
+
+#[test]
+fn the_score_refuses_damaged_results_a_missing_program_and_a_trial_on_the_recorded_page() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let folder = folder.path();
+    let assert_refused = |output: Output, reason: &str| {
+        assert!(!output.status.success() && text(&output.stderr).contains(reason), "{output:?}");
+    };
+    let flags = "--searches seeds --limit 1 --bugs drain-skipped";
+    assert_refused(run_score(Path::new("missing"), folder, flags), "there is no program missing");
+    for results in ["{", "[]", r#"{"seeds": 1}"#, r#"{"seeds": {"drain-skipped": {"runs": 1}}}"#] {
+        std::fs::write(folder.join("score.json"), results).expect("it is written");
+        assert_refused(run_score(&rutter(), folder, flags), "score.json is damaged");
+    }
+    for rule in ["--limit=5", "--techniques=small", "--corpus-seconds=0"] {
+        let output = score_command(Path::new("missing"), folder).arg(rule).output();
+        assert_refused(output.expect("Python runs"), "add --page");
+    }
 }
 
 /// Runs a score that must succeed, and returns its progress.
@@ -133,9 +177,14 @@ fn score(folder: &Path, flags: &str) -> String {
 
 /// Runs the score's script with a corpus that it does not fill.
 fn run_score(program: &Path, folder: &Path, flags: &str) -> Output {
+    let mut command = score_command(program, folder);
+    command.args(["--corpus-seconds", "0", "--page", "score.md"]);
+    command.args(flags.split(' ')).output().expect("Python runs")
+}
+
+fn score_command(program: &Path, folder: &Path) -> Command {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/bench/simulator_score.py");
     let mut command = Command::new("python3");
-    command.args(["-B", script]).arg(program).current_dir(folder);
-    command.args(["--corpus", "corpus", "--corpus-seconds", "0", "--page", "score.md"]);
-    command.args(flags.split(' ')).output().expect("Python runs")
+    command.args(["-B", script]).arg(program).args(["--corpus", "corpus"]).current_dir(folder);
+    command
 }

@@ -28,6 +28,7 @@ use directory::TimeUsed;
 pub use directory::{CorpusDirectory, CorpusError, SavedFailure};
 use model::injected_bugs::Bug;
 use parking_lot::Mutex;
+use std::path::PathBuf;
 use std::time::Duration;
 pub use totals::{Effort, Technique, Totals};
 use variation::Generator;
@@ -76,7 +77,8 @@ pub struct SearchReport {
 }
 
 /// Searches until the time has passed, or a run has failed. If the last search in this directory
-/// was given the same time and has not used it up, this one uses only the rest.
+/// was given the same time and has not used it up, this one uses only the rest. It begins with the
+/// runs that earlier searches have not ended, so that a restart cannot hide a crash.
 ///
 /// # Errors
 /// If the corpus cannot be read or written.
@@ -85,7 +87,9 @@ pub fn search(
     options: &SearchOptions,
     progress: &(dyn Fn(SearchProgress<'_>) + Sync),
 ) -> Result<SearchReport, CorpusError> {
-    let corpus = directory.read_corpus(&|warning| progress(SearchProgress::Status(warning)))?;
+    let warn = |warning: &str| progress(SearchProgress::Status(warning));
+    let corpus = directory.read_corpus(&warn)?;
+    let unended = directory.read_unended(&warn)?;
     let earlier = directory.read_totals()?;
     let unfinished = directory.read_unfinished()?;
     let unfinished = unfinished.filter(|time| time.total_millis == options.millis);
@@ -101,6 +105,7 @@ pub fn search(
         earlier,
         state: Mutex::new(SearchState {
             corpus,
+            unended,
             generator: Generator::new(random),
             totals: Totals::default(),
             charged_millis: [0; Technique::ALL.len()],
@@ -144,6 +149,8 @@ struct GuidedSearch<'a> {
 /// The part of a search that changes.
 struct SearchState {
     corpus: Corpus,
+    /// The runs that earlier searches have not ended, with their files.
+    unended: Vec<(PathBuf, Scenario)>,
     generator: Generator,
     totals: Totals,
     /// The CPU time of each technique, with an estimate for its runs that have not ended.
@@ -153,23 +160,38 @@ struct SearchState {
     error: Option<CorpusError>,
 }
 
+/// What a thread runs next.
+struct NextRun {
+    technique: Technique,
+    descendant: Descendant,
+    /// The file that an earlier search has saved for this run.
+    file: Option<PathBuf>,
+}
+
 impl GuidedSearch<'_> {
     /// The loop of one thread. An error stops all threads.
     fn work(&self, thread: usize) {
-        while let Some((technique, next)) = self.next_run() {
-            let result = self.directory.begin_run(thread, &next.scenario).and_then(|()| {
-                let run = in_fresh_thread(&next.scenario, Capture::default());
-                self.record(technique, &next, &run)?;
-                self.directory.end_run(thread)
-            });
-            if let Err(error) = result {
+        while let Some(next) = self.next_run() {
+            if let Err(error) = self.run(thread, next) {
                 self.state.lock().error.get_or_insert(error);
             }
         }
     }
 
+    /// Runs a scenario and records it. Meanwhile it has a file, in case that it kills the process.
+    fn run(&self, thread: usize, next: NextRun) -> Result<(), CorpusError> {
+        let scenario = &next.descendant.scenario;
+        let file = match next.file {
+            Some(file) => file,
+            None => self.directory.begin_run(self.id, thread, scenario)?,
+        };
+        let run = in_fresh_thread(scenario, Capture::default());
+        self.record(next.technique, &next.descendant, &run)?;
+        CorpusDirectory::end_run(&file)
+    }
+
     /// Returns what to run next, or `None` if the search is over.
-    fn next_run(&self) -> Option<(Technique, Descendant)> {
+    fn next_run(&self) -> Option<NextRun> {
         let mut state = self.state.lock();
         if state.is_stopped || state.error.is_some() || self.options.millis == 0 {
             return None;
@@ -178,17 +200,9 @@ impl GuidedSearch<'_> {
             state.next_status = rt::now().after(STATUS_INTERVAL);
             (self.progress)(SearchProgress::Status(&self.format_status(&state)));
         }
-        let mut techniques = self.options.techniques.clone();
-        techniques.sort_by_key(|technique| {
-            let after_run = state.charged_millis[*technique as usize] + technique.usual_millis();
-            after_run / technique.share()
-        });
-        let (technique, mut next) = techniques
-            .into_iter()
-            .find_map(|technique| Some((technique, state.make_scenario(technique)?)))?;
-        state.charged_millis[technique as usize] += technique.usual_millis();
-        next.scenario.bug = self.options.bug;
-        Some((technique, next))
+        let next = state.take_unended().or_else(|| state.make_run(self.options))?;
+        state.charged_millis[next.technique as usize] += next.technique.usual_millis();
+        Some(next)
     }
 
     /// Counts a run, and saves its scenario if it has failed or has reached something new.
@@ -256,6 +270,27 @@ impl GuidedSearch<'_> {
 }
 
 impl SearchState {
+    /// Takes a run that an earlier search has not ended. It counts as a replay.
+    fn take_unended(&mut self) -> Option<NextRun> {
+        let (file, scenario) = self.unended.pop()?;
+        let descendant = Descendant { family: scenario.seed, scenario };
+        Some(NextRun { technique: Technique::Replay, descendant, file: Some(file) })
+    }
+
+    /// Makes a run with the technique that is furthest behind its share, and still has one.
+    fn make_run(&mut self, options: &SearchOptions) -> Option<NextRun> {
+        let mut techniques = options.techniques.clone();
+        techniques.sort_by_key(|technique| {
+            let after_run = self.charged_millis[*technique as usize] + technique.usual_millis();
+            after_run / technique.share()
+        });
+        techniques.into_iter().find_map(|technique| {
+            let mut descendant = self.make_scenario(technique)?;
+            descendant.scenario.bug = options.bug;
+            Some(NextRun { technique, descendant, file: None })
+        })
+    }
+
     /// Makes a scenario that a file can express. While the corpus is empty, the techniques that
     /// vary it draw small scenarios. Returns `None` if nothing is left to replay.
     fn make_scenario(&mut self, technique: Technique) -> Option<Descendant> {

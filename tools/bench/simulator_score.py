@@ -21,6 +21,7 @@ from pathlib import Path
 import chart
 
 ROOT = Path(__file__).resolve().parents[2]
+RECORDED_PAGE = ROOT / "docs/internals/score.md"
 SEARCHES = {"seeds": "independent seeds", "guided": "guided search"}
 COLOURS = {"seeds": "#cc6d1a", "guided": "#2f81f7"}
 # The kernel ends a search when this script dies, also by kill -9.
@@ -43,11 +44,16 @@ def parse_arguments():
     add("--techniques", help="only these techniques of the guided search")
     add("--seed", type=int, default=1, help="the first seed of each search (1)")
     add("--jobs", type=int, default=len(os.sched_getaffinity(0)), help="bugs at the same time")
-    add("--page", type=Path, default=ROOT / "docs/internals/score.md", help="the page to write")
+    add("--page", type=Path, default=RECORDED_PAGE, help="the page to write")
     add("--output", choices=["text", "json"], default="text")
     options = parser.parse_args()
     if min(options.limit, options.jobs) < 1:
         parser.error("--limit and --jobs must be at least 1")
+    # With other rules, a result says nothing about the search that the documents describe.
+    rules = ("corpus_seconds", "limit", "techniques")
+    is_trial = any(getattr(options, rule) != parser.get_default(rule) for rule in rules)
+    if is_trial and options.page is RECORDED_PAGE:
+        parser.error("a trial with other rules would replace the recorded score; add --page FILE")
     return options
 
 
@@ -152,8 +158,7 @@ def measure(options, search, bug):
         shutil.copy(scenario, saved)
         again = simulate(options, "--scenario", saved, "--runs", 1, "--seed", seed)
         if subprocess.run(again, capture_output=True).returncode != 0:
-            print(f"this fails without a bug: {' '.join(again[3:])}", file=sys.stderr)
-            return result | {"missed": "a run failed that also fails without the bug"}
+            raise ScoreError(f"this fails without a bug too: {' '.join(again[3:])}")
         result |= {"technique": effort["name"] for effort in efforts(folder) if effort["failures"]}
         return result | {"invariant": re.search(r"\w+", match[1])[0]}
 
@@ -210,6 +215,8 @@ def summarize(score):
 def draw(score, limit):
     """Plots the share of the bugs that each search has found within a time."""
     left, right, top, bottom = 60, chart.WIDTH - 30, 40, 300
+    # Earlier results may have had a longer limit.
+    limit = max([limit, *(time for one in score.values() for time in found_times(one).values())])
 
     def x(seconds):
         return left + (right - left) * min(1, math.log(max(seconds, 1)) / math.log(limit + 1))
@@ -263,11 +270,27 @@ def save(options, score):
     plot.write_text(draw(score, options.limit))
 
 
+def check_results(saved):
+    """Raises ValueError unless `saved` has the shape that `save` writes."""
+    if not isinstance(saved, dict) or not all(isinstance(one, dict) for one in saved.values()):
+        raise ValueError("it is not a map of searches")
+    for results in saved.values():
+        for bug, result in results.items():
+            match result:
+                case {"setup": str(), "seconds": int() | float(), "invariant": str()}:
+                    pass
+                case {"setup": str(), "seconds": int() | float(), "missed": str()}:
+                    pass
+                case _:
+                    raise ValueError(f"the result for {bug} is incomplete")
+
+
 def load(options):
     """Returns the earlier results as {search: {bug: result}}, without bugs that were removed."""
     path = options.page.with_suffix(".json")
     try:
         saved = json.loads(path.read_text()) if path.exists() else {}
+        check_results(saved)
     except ValueError as error:
         raise ScoreError(f"{path} is damaged: {error}; restore or remove it") from error
     bugs = all_bugs()
@@ -279,7 +302,8 @@ def load(options):
 
 def measure_search(options, search, score):
     """Measures each bug that has no result from this program with these settings. Returns the bugs
-    for which the simulator itself has failed. They get no result, and do not stop the others."""
+    for which the simulator has crashed, or has found a failure that does not need the bug. They get
+    no result, and do not stop the others."""
     program = hashlib.sha256(options.rutter.read_bytes()).hexdigest()[:8]
     setup = f"program {program}, seed {options.seed}, {options.limit} s"
     if search == "guided":
@@ -315,6 +339,8 @@ def main():
     options = parse_arguments()
     if unknown := sorted(set(options.bugs) - set(all_bugs())):
         raise ScoreError(f"there is no bug {unknown[0]}; docs/internals/simulation.md lists them")
+    if not options.rutter.is_file():
+        raise ScoreError(f"there is no program {options.rutter}; let `make` build it")
     trial = simulate(options, "--inject", all_bugs()[-1], "--print")
     if subprocess.run(trial, capture_output=True).returncode != 0:
         raise ScoreError(f"{options.rutter} lacks the injected bugs; let `make` build the program")
@@ -328,7 +354,7 @@ def main():
     print(json.dumps(score) if options.output == "json" else summary)
     if failed:
         raise ScoreError(
-            f"the simulator itself has failed with {', '.join(sorted(failed))}; "
+            f"there is no result for {', '.join(sorted(failed))}; "
             "fix the cause that is named above, and measure these bugs again"
         )
 

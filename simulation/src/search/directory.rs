@@ -5,7 +5,7 @@
 //! | `scenarios/ID.txt` | a kept scenario file, with what it has reached in a comment |
 //! | `failures/ID.txt` | a scenario file that has violated an invariant |
 //! | `searches/ID.json` | the totals of one search |
-//! | `running/N.txt` | the current scenario of each thread, in case that it kills the process |
+//! | `running/ID-N.txt` | a scenario whose run has not ended, in case that it kills the process |
 //! | `unfinished.json` | the time that an interrupted search has used |
 //!
 //! Each file appears whole or not at all, so kill -9 damages nothing. No two machines give one name
@@ -15,6 +15,7 @@ use super::coverage::Coverage;
 use super::totals::Totals;
 use crate::scenario::file::ScenarioFile;
 use crate::scenario::{BUG_PREFIX, Scenario};
+use model::injected_bugs::{self, Bug};
 use rt::durable::{self, Readers};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -128,6 +129,29 @@ impl CorpusDirectory {
         Ok(corpus)
     }
 
+    /// Reads the scenarios whose runs have not ended. Nothing tells whether such a run has crashed
+    /// the process or was only interrupted, so `warn` names each, and its file stays.
+    pub(super) fn read_unended(
+        &self,
+        warn: &dyn Fn(&str),
+    ) -> Result<Vec<(PathBuf, Scenario)>, CorpusError> {
+        let mut unended = Vec::new();
+        for path in list(&self.root.join(RUNNING))? {
+            let bytes = std::fs::read(&path).map_err(|error| io_error(&path, error))?;
+            let start = format!("the run of {} has not ended", path.display());
+            match parse_unended(&String::from_utf8_lossy(&bytes)) {
+                Ok(scenario) => {
+                    warn(&format!(
+                        "{start}, so a search repeats it first; if it crashes, move the file away"
+                    ));
+                    unended.push((path, scenario));
+                }
+                Err(error) => warn(&format!("{start}, and cannot be repeated: {error}")),
+            }
+        }
+        Ok(unended)
+    }
+
     /// Sums the totals of all searches so far.
     pub(super) fn read_totals(&self) -> Result<Totals, CorpusError> {
         let mut sum = Totals::default();
@@ -143,12 +167,11 @@ impl CorpusDirectory {
         for path in list(&self.root.join(FAILURES))? {
             let text = read(&path)?;
             let (seed, violation) = parse_heading(&text).map_err(|error| damaged(&path, error))?;
-            let bug = text.lines().find_map(|line| line.strip_prefix(BUG_PREFIX));
             failures.push(SavedFailure {
                 path,
                 seed,
                 violation: violation.to_owned(),
-                bug: bug.map(str::to_owned),
+                bug: bug_name(&text).map(str::to_owned),
             });
         }
         Ok(failures)
@@ -183,19 +206,22 @@ impl CorpusDirectory {
         })
     }
 
-    /// Saves the scenario that a thread is about to run.
-    pub(super) fn begin_run(&self, thread: usize, scenario: &Scenario) -> Result<(), CorpusError> {
-        write(&self.running_path(thread), &scenario.to_file("this run has not ended"))
+    /// Saves the scenario that a thread of the search with this id is about to run, and returns its
+    /// path. The id keeps it from replacing a scenario that has crashed an earlier search.
+    pub(super) fn begin_run(
+        &self,
+        id: u64,
+        thread: usize,
+        scenario: &Scenario,
+    ) -> Result<PathBuf, CorpusError> {
+        let path = self.root.join(RUNNING).join(format!("{id:016x}-{thread}.txt"));
+        write(&path, &scenario.to_file("this run has not ended"))?;
+        Ok(path)
     }
 
     /// Removes what [`Self::begin_run`] has saved.
-    pub(super) fn end_run(&self, thread: usize) -> Result<(), CorpusError> {
-        let path = self.running_path(thread);
-        durable::remove(&path).map_err(|error| io_error(&path, error))
-    }
-
-    fn running_path(&self, thread: usize) -> PathBuf {
-        self.root.join(RUNNING).join(format!("{thread}.txt"))
+    pub(super) fn end_run(path: &Path) -> Result<(), CorpusError> {
+        durable::remove(path).map_err(|error| io_error(path, error))
     }
 
     /// Saves how far the search with this id has come.
@@ -238,6 +264,21 @@ fn parse_heading(text: &str) -> Result<(u64, &str), &'static str> {
     let parts = heading.and_then(|heading| heading.split_once(": "));
     let parsed = parts.and_then(|(seed, remark)| Some((seed.parse().ok()?, remark)));
     parsed.ok_or("the first line is not `# seed N: …`")
+}
+
+/// Returns the name of the bug that was injected into a saved scenario.
+fn bug_name(text: &str) -> Option<&str> {
+    text.lines().find_map(|line| line.strip_prefix(BUG_PREFIX))
+}
+
+fn parse_unended(text: &str) -> Result<Scenario, String> {
+    let (seed, _) = parse_heading(text)?;
+    let mut scenario = Scenario::drawn(seed, &ScenarioFile::read(text)?);
+    if let Some(name) = bug_name(text) {
+        let bug = Bug::ALL.iter().find(|bug| injected_bugs::ENABLED && bug.name() == name);
+        scenario.bug = Some(*bug.ok_or_else(|| format!("this build has no bug {name}"))?);
+    }
+    Ok(scenario)
 }
 
 fn parse_kept(text: &str) -> Result<(Scenario, Coverage), String> {
