@@ -54,21 +54,35 @@ fn a_killed_search_continues_and_corpora_merge() {
     assert!(status.contains(&format!(" runs={runs} ")), "{status}");
     assert!(status.contains(&format!(" kept={kept} ")), "{status}");
 
+    // This program has made the whole corpus, so a replay would only repeat its runs.
+    std::fs::remove_dir_all(folder.join("a/running")).expect("the folder exists");
+    let replays = simulate(folder, "--search 1h --corpus a --techniques replay");
+    assert_eq!(replays.status.code(), Some(1), "{replays:?}");
+    assert!(text(&replays.stderr).contains("nothing is left to replay"), "{replays:?}");
+
     let first = counts(folder, "--corpus a");
     let second = counts(folder, "--search 1s --corpus b --techniques small --threads 1 --seed 2");
     for _ in 0..2 {
         let merged = counts(folder, "--corpus b --merge a");
         assert_eq!(merged, [first[0] + second[0], first[1] + second[1]]);
     }
+
+    // A search with another time is a new one, which replays.
+    let other = simulate(folder, "--search 1s --corpus a --techniques replay --threads 1");
+    assert!(other.status.success(), "{other:?}");
+    assert!(text(&other.stderr).contains(" of 3600 s; this one has another time"), "{other:?}");
+    assert!(text(&other.stdout).contains(&format!("kept scenarios: {};", first[1])), "{other:?}");
 }
 
 #[test]
 fn a_failure_repeats_from_its_command_and_stays_in_the_corpus() {
     let folder = tempfile::tempdir().expect("a directory");
     let folder = folder.path();
-    simulate(folder, &format!("--search 10m --corpus a --inject watch-event-repeated {FIXED}"));
+    let flags = format!("--search 10m --corpus a --inject watch-event-repeated {FIXED}");
+    let search = simulate(folder, &flags);
     let report = simulate(folder, "--corpus a");
     assert_eq!(report.status.code(), Some(1));
+    assert!(text(&search.stdout).contains("kept scenarios: 0;"), "{search:?}");
 
     let report = text(&report.stdout);
     let (found, arguments) =

@@ -24,7 +24,7 @@ use crate::sweep::in_fresh_thread;
 use crate::world::random::RandomStream;
 use corpus::{Corpus, Descendant};
 use coverage::Coverage;
-use directory::TimeUsed;
+use directory::SearchStage;
 pub use directory::{CorpusDirectory, CorpusError, SavedFailure};
 use model::injected_bugs::Bug;
 use parking_lot::Mutex;
@@ -81,18 +81,22 @@ pub struct SearchReport {
 /// runs that earlier searches have not ended, so that a restart cannot hide a crash.
 ///
 /// # Errors
-/// If the corpus cannot be read or written.
+/// If the corpus cannot be read or written, or the chosen techniques have nothing to run.
 pub fn search(
     directory: &CorpusDirectory,
     options: &SearchOptions,
     progress: &(dyn Fn(SearchProgress<'_>) + Sync),
 ) -> Result<SearchReport, CorpusError> {
     let warn = |warning: &str| progress(SearchProgress::Status(warning));
-    let corpus = directory.read_corpus(&warn)?;
+    let mut corpus = directory.read_corpus(&warn)?;
     let unended = directory.read_unended(&warn)?;
     let earlier = directory.read_totals()?;
-    let unfinished = directory.read_unfinished()?;
-    let unfinished = unfinished.filter(|time| time.total_millis == options.millis);
+    let continued = stage_to_continue(directory, options, &warn)?;
+    let program = identify_program(options.bug);
+    // The same program would only repeat its own runs.
+    if program.is_some() && continued.as_ref().is_some_and(|stage| stage.replayed_by == program) {
+        corpus.end_replays();
+    }
     // With the same seed, a search that continues must not draw the same scenarios again.
     let random = RandomStream::new(options.seed, &format!("search {}", earlier.sum().runs));
     let search = GuidedSearch {
@@ -101,7 +105,8 @@ pub fn search(
         progress,
         id: rt::random(),
         began: rt::now(),
-        earlier_millis: unfinished.map_or(0, |time| time.used_millis),
+        program,
+        earlier_millis: continued.map_or(0, |stage| stage.used_millis),
         earlier,
         state: Mutex::new(SearchState {
             corpus,
@@ -121,14 +126,49 @@ pub fn search(
         }
     });
 
-    let SearchState { corpus, error, .. } = search.state.into_inner();
+    let SearchState { mut corpus, totals, error, .. } = search.state.into_inner();
     error.map_or(Ok(()), Err)?;
+    if options.millis > 0 && totals.sum().runs == 0 {
+        let what = "the search has run nothing, because nothing is left to replay".into();
+        return Err(CorpusError { what, remedy: "give --techniques another technique too" });
+    }
+    // A search with a bug has kept its scenarios only in memory.
+    if options.bug.is_some() {
+        corpus = directory.read_corpus(&|_already_printed| ())?;
+    }
     Ok(SearchReport {
         totals: directory.read_totals()?,
         scenarios: corpus.len(),
         pairs: corpus.pairs(),
         failures: directory.read_failures()?,
     })
+}
+
+/// Returns how far the interrupted search has come that this one continues, if there is one.
+fn stage_to_continue(
+    directory: &CorpusDirectory,
+    options: &SearchOptions,
+    warn: &dyn Fn(&str),
+) -> Result<Option<SearchStage>, CorpusError> {
+    let Some(stage) = directory.read_unfinished()? else { return Ok(None) };
+    if options.millis == stage.total_millis {
+        return Ok(Some(stage));
+    }
+    if options.millis > 0 {
+        warn(&format!(
+            "the last search has used {} of {} s; this one has another time, so it replaces that",
+            stage.used_millis / 1_000,
+            stage.total_millis / 1_000
+        ));
+    }
+    Ok(None)
+}
+
+/// Returns a text that changes with each build of this program, and with the injected bug. Without
+/// one, a continued search replays again, which only costs time.
+fn identify_program(bug: Option<Bug>) -> Option<String> {
+    let file = std::env::current_exe().and_then(std::fs::metadata).ok()?;
+    Some(format!("{} bytes, written {:?}, bug {bug:?}", file.len(), file.modified().ok()?))
 }
 
 /// What the threads of a search share.
@@ -139,6 +179,8 @@ struct GuidedSearch<'a> {
     /// The name of this search's totals in the directory.
     id: u64,
     began: rt::Instant,
+    /// See [`identify_program`].
+    program: Option<String>,
     /// The time that was used before an interruption.
     earlier_millis: u64,
     /// The totals of the earlier searches in the directory.
@@ -239,19 +281,22 @@ impl GuidedSearch<'_> {
         *charged = *charged + cpu_millis - technique.usual_millis();
         state.totals.techniques.entry(technique.name().to_owned()).or_default().add(&effort);
         state.totals.marks.add(&run.marks.counts);
-        let time = self.time_used();
-        state.is_stopped |= time.used_millis >= time.total_millis;
-        self.directory.save_progress(self.id, &state.totals, time)?;
+        let stage = SearchStage {
+            total_millis: self.options.millis,
+            used_millis: self.used_millis(),
+            replayed_by: self.program.clone().filter(|_| state.corpus.have_replays_ended()),
+        };
+        state.is_stopped |= stage.used_millis >= stage.total_millis;
+        self.directory.save_progress(self.id, &state.totals, &stage)?;
         if let Some(failure) = &failure {
             (self.progress)(SearchProgress::Failed(failure));
         }
         Ok(())
     }
 
-    fn time_used(&self) -> TimeUsed {
+    fn used_millis(&self) -> u64 {
         let millis = rt::now().since(self.began).as_millis() as u64;
-        let used_millis = self.earlier_millis.saturating_add(millis);
-        TimeUsed { total_millis: self.options.millis, used_millis }
+        self.earlier_millis.saturating_add(millis)
     }
 
     fn format_status(&self, state: &SearchState) -> String {
@@ -260,7 +305,7 @@ impl GuidedSearch<'_> {
         let Effort { runs, failures, .. } = totals.sum();
         format!(
             "{} of {} s: runs={runs} failed={failures} kept={} pairs={}; {}",
-            self.time_used().used_millis / 1_000,
+            self.used_millis() / 1_000,
             self.options.millis / 1_000,
             state.corpus.len(),
             state.corpus.pairs(),

@@ -5,7 +5,7 @@
 //! goes through all features as cheaply as it can, and later dwells on the rare ones.
 use super::coverage::{Coverage, Reached};
 use crate::scenario::Scenario;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The weight of an outcome against that of a mark. Many outcomes come from the same code.
 const OUTCOME_WEIGHT: f64 = 0.25;
@@ -81,7 +81,10 @@ pub(super) struct Gain {
 /// The kept scenarios, and the features that they reach.
 #[derive(Default)]
 pub(super) struct Corpus {
+    /// A replay can add a scenario a second time, with what it reaches in the new code.
     kept: Vec<KeptScenario>,
+    /// The seed and the text of each different scenario in `kept`.
+    different: BTreeSet<(u64, String)>,
     /// The positions of the scenarios from earlier searches that may still be replayed.
     unreplayed: Vec<usize>,
     /// How often a scenario of each family was chosen.
@@ -93,9 +96,9 @@ pub(super) struct Corpus {
 }
 
 impl Corpus {
-    /// The number of kept scenarios.
+    /// The number of different kept scenarios.
     pub(super) fn len(&self) -> usize {
-        self.kept.len()
+        self.different.len()
     }
 
     /// The number of different pairs that they reach.
@@ -167,6 +170,16 @@ impl Corpus {
         Some(chosen.descendant())
     }
 
+    /// Returns whether no scenario of an earlier search waits for its replay.
+    pub(super) fn have_replays_ended(&self) -> bool {
+        self.unreplayed.is_empty()
+    }
+
+    /// Leaves out all further replays.
+    pub(super) fn end_replays(&mut self) {
+        self.unreplayed.clear();
+    }
+
     /// Returns the position of the most promising of the `candidates`. Relatives share their blind
     /// spots, such as a late reboot that wipes out what a mistake has left. So each turn of a
     /// family lowers the promise of all its scenarios.
@@ -190,6 +203,7 @@ impl Corpus {
             record.most_visits = record.most_visits.max(single.visits);
             record.kept += 1;
         }
+        self.different.insert((candidate.scenario.seed, candidate.scenario.to_string()));
         self.kept.push(candidate);
     }
 
@@ -288,6 +302,15 @@ mod tests {
         let seeds: Vec<u64> = std::iter::from_fn(|| Some(corpus.choose_replay()?.family)).collect();
         assert!(seeds[..2].contains(&7) && !seeds.contains(&99), "{seeds:?}");
         assert_eq!(seeds.len(), 25, "{seeds:?}");
+    }
+
+    #[test]
+    fn a_replayed_scenario_is_counted_once() {
+        let corpus = &mut Corpus::default();
+        let (scenario, coverage) = run(1, &["a"], 500);
+        corpus.restore(scenario, coverage);
+        assert!(offer(corpus, 1, &["a"], 500));
+        assert_eq!(corpus.len(), 1);
     }
 
     #[test]

@@ -6,7 +6,7 @@
 //! | `failures/ID.txt` | a scenario file that has violated an invariant |
 //! | `searches/ID.json` | the totals of one search |
 //! | `running/ID-N.txt` | a scenario whose run has not ended, in case that it kills the process |
-//! | `unfinished.json` | the time that an interrupted search has used |
+//! | `unfinished.json` | how far an interrupted search has come |
 //!
 //! Each file appears whole or not at all, so kill -9 damages nothing. No two machines give one name
 //! to different files in the first three folders, so a merge only copies files.
@@ -51,12 +51,14 @@ pub struct SavedFailure {
     pub bug: Option<String>,
 }
 
-/// How much of its time a search has used.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+/// How far a search has come.
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct TimeUsed {
+pub(super) struct SearchStage {
     pub(super) total_millis: u64,
     pub(super) used_millis: u64,
+    /// The program and injected bug with which the replays have ended, if they have.
+    pub(super) replayed_by: Option<String>,
 }
 
 /// A corpus directory that this process has locked.
@@ -177,8 +179,8 @@ impl CorpusDirectory {
         Ok(failures)
     }
 
-    /// Returns the time that the last search has used, unless it has ended.
-    pub(super) fn read_unfinished(&self) -> Result<Option<TimeUsed>, CorpusError> {
+    /// Returns how far the last search has come, unless it has ended.
+    pub(super) fn read_unfinished(&self) -> Result<Option<SearchStage>, CorpusError> {
         let path = self.root.join(UNFINISHED);
         path.exists().then(|| read_json(&path)).transpose()
     }
@@ -229,14 +231,14 @@ impl CorpusDirectory {
         &self,
         id: u64,
         totals: &Totals,
-        time: TimeUsed,
+        stage: &SearchStage,
     ) -> Result<(), CorpusError> {
         let path = self.root.join(SEARCHES).join(format!("{id:016x}.json"));
         write(&path, &serde_json::json!(totals).to_string())?;
 
         let path = self.root.join(UNFINISHED);
-        if time.used_millis < time.total_millis {
-            return write(&path, &serde_json::json!(time).to_string());
+        if stage.used_millis < stage.total_millis {
+            return write(&path, &serde_json::json!(stage).to_string());
         }
         durable::remove(&path).map_err(|error| io_error(&path, error))
     }
