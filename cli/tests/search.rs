@@ -67,6 +67,11 @@ fn a_killed_search_continues_and_corpora_merge() {
         assert_eq!(merged, [first[0] + second[0], first[1] + second[1]]);
     }
 
+    // After a merge, the interrupted search has something to replay again.
+    counts(folder, "--corpus a --merge a");
+    let stage = std::fs::read_to_string(folder.join("a/unfinished.json")).expect("it stays");
+    assert!(stage.contains(r#""replayedBy":null"#), "{stage}");
+
     // A search with another time is a new one, which replays.
     let other = simulate(folder, "--search 1s --corpus a --techniques replay --threads 1");
     assert!(other.status.success(), "{other:?}");
@@ -109,6 +114,9 @@ fn a_run_that_has_not_ended_is_named_and_the_next_search_begins_with_it() {
     let warnings = text(&simulate(folder, "--corpus a").stderr);
     assert!(warnings.contains("a/running/1.txt has not ended, so a search repeats"), "{warnings}");
     assert!(warnings.contains("a/running/2.txt has not ended, and cannot be"), "{warnings}");
+
+    let merged = text(&simulate(folder, "--corpus b --merge a").stderr);
+    assert!(merged.contains("b/running/1.txt has not ended"), "{merged}");
 
     let search = simulate(folder, &format!("--search 5s --corpus a {FIXED}"));
     assert_eq!(search.status.code(), Some(1), "{search:?}");

@@ -9,7 +9,7 @@
 //! | `unfinished.json` | how far an interrupted search has come |
 //!
 //! Each file appears whole or not at all, so kill -9 damages nothing. No two machines give one name
-//! to different files in the first three folders, so a merge only copies files.
+//! to different files in these folders, so a merge only copies files.
 use super::corpus::Corpus;
 use super::coverage::Coverage;
 use super::totals::Totals;
@@ -99,8 +99,13 @@ impl CorpusDirectory {
     /// If `other` is no corpus, or a file cannot be copied.
     pub fn merge(&self, other: &Path) -> Result<usize, CorpusError> {
         require_corpus(other)?;
+        // An interrupted search has not replayed the scenarios that come now.
+        if let Some(stage) = self.read_unfinished()? {
+            let stage = SearchStage { replayed_by: None, ..stage };
+            write(&self.root.join(UNFINISHED), &serde_json::json!(stage).to_string())?;
+        }
         let mut copied = 0;
-        for folder in [SCENARIOS, FAILURES, SEARCHES] {
+        for folder in [SCENARIOS, FAILURES, SEARCHES, RUNNING] {
             for source in list(&other.join(folder))? {
                 let target = self.root.join(folder).join(source.file_name().unwrap_or_default());
                 // An earlier merge may have copied the totals of a search that was still running.
