@@ -108,7 +108,7 @@ impl ApiConnector {
             ProxyChoice::Url(proxy) => Some(proxy.clone()),
         };
         let mut stream = match proxy {
-            Some(proxy) => proxy.tunnel(origin).await?,
+            Some(proxy) => proxy.tunnel(&origin).await?,
             None => https::dial(&self.url.host, self.url.port, None).await?,
         };
 

@@ -1,17 +1,17 @@
 //! One HTTP connection, for a client that chooses the stream itself or keeps its own pool.
+use crate::dialer::dial_name;
 use crate::tls::Tls;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::{Body, Incoming};
 use hyper::client::conn::{TrySendError, http1, http2};
-use hyper::{Request, Response};
+use hyper::{Request, Response, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rt::IgnoreError as _;
 use std::error::Error;
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 
 /// A socket or a tunnel, with TLS or without.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -43,13 +43,13 @@ pub enum Sender<B = Full<Bytes>> {
     Http2(http2::SendRequest<B>),
 }
 
-/// Opens a TCP connection. `host` is a DNS name, or an IP address without brackets.
+/// Opens a TCP connection to one of the addresses of `host`, which is a DNS name or an IP address
+/// without brackets.
 ///
 /// # Errors
-/// If the server accepts no connection, or the TLS handshake fails.
+/// If the server accepts no connection within 30 seconds, or the TLS handshake fails.
 pub async fn dial(host: &str, port: u16, tls: Option<&Tls>) -> io::Result<Box<dyn Stream>> {
-    let stream = TcpStream::connect((host, port)).await?;
-    stream.set_nodelay(true)?;
+    let stream = dial_name(host, port).await?;
     Ok(match tls {
         Some(tls) => Box::new(tls.connect(host, stream).await?),
         None => Box::new(stream),
@@ -91,9 +91,13 @@ where
     Ok(Sender::Http2(sender))
 }
 
-/// The innermost source of an error. The outer ones of hyper and tonic name no reason.
-pub fn root_cause(error: &dyn Error) -> &dyn Error {
-    error.source().map_or(error, |source| root_cause(source))
+/// The host of a URL. An IPv6 address has no brackets.
+pub(crate) fn host_of(url: &Uri) -> &str {
+    url.host().unwrap_or_default().trim_matches(['[', ']'])
+}
+
+pub(crate) fn port_of(url: &Uri) -> u16 {
+    url.port_u16().unwrap_or(if url.scheme_str() == Some("http") { 80 } else { 443 })
 }
 
 impl<B: Body + 'static> Sender<B> {

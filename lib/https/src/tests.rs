@@ -1,9 +1,11 @@
 //! Tests against a real TLS server on the loopback interface.
 #![expect(clippy::disallowed_methods, reason = "the test reads its own bodies")]
-use crate::{Client, Tls, Trust, machine};
+use crate::proxy::ProxyRules;
+use crate::retry::is_broken_connection;
+use crate::{Client, Proxy, Tls, Trust, machine, root_cause};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
-use hyper_util::client::proxy::matcher::Matcher;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -64,9 +66,26 @@ fn trusting(pem: &str) -> Tls {
     Tls::new(Trust::Authorities(pem.as_bytes()), None).expect("an authority")
 }
 
+/// A client that reaches all servers through `proxy`.
+fn behind(proxy: &str, tls: Tls) -> Client {
+    let rules = ProxyRules::new(|name| name.starts_with("HTTP").then(|| proxy.into()));
+    Client::with_proxies(tls, rules.into())
+}
+
+async fn send(client: &Client, url: &str) -> io::Result<hyper::Response<hyper::body::Incoming>> {
+    client.request(hyper::Request::get(url).body(Full::default()).expect("a request")).await
+}
+
+async fn read_head(stream: &mut TcpStream) -> String {
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        head.push(stream.read_u8().await.expect("a request").into());
+    }
+    head
+}
+
 async fn get(client: &Client, url: &str) -> Option<Bytes> {
-    let request = hyper::Request::get(url).body(Full::default()).expect("a request");
-    let response = client.request(request).await.ok()?;
+    let response = send(client, url).await.ok()?;
     Some(response.into_body().collect().await.expect("a body").to_bytes())
 }
 
@@ -85,24 +104,73 @@ async fn requests_reuse_a_connection() {
 async fn a_server_behind_a_proxy_is_trusted_only_with_its_authority() {
     let (address, certificate) = server().await;
     let proxy = listen(move |_, mut stream| async move {
-        let mut head = [0; 4_096];
-        let length = stream.read(&mut head).await.expect("a request");
-        assert!(head[..length].starts_with(b"CONNECT registry.test:443 "));
+        assert!(read_head(&mut stream).await.starts_with("CONNECT registry.test:443 "));
         stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.expect("a write");
         let mut server = TcpStream::connect(address).await.expect("a connection");
         let _ = tokio::io::copy_bidirectional(&mut stream, &mut server).await;
     })
     .await;
-    let get_with = async |tls| {
-        let mut client = Client::new(tls);
-        client.proxies = Some(Matcher::builder().https(format!("http://{proxy}")).build_lossy());
-        get(&client, "https://registry.test/v2/").await
-    };
+    let proxy = proxy.to_string();
+    let get_with = async |tls| get(&behind(&proxy, tls), "https://registry.test/v2/").await;
 
     assert_eq!(get_with(trusting(&certificate)).await, Some("1".into()));
     assert_eq!(get_with(trusting(&server().await.1)).await, None);
     assert_eq!(get_with(Tls::machine()).await, None);
     assert_eq!(get_with(Tls::new(Trust::Nobody, None).expect("settings")).await, None);
+}
+
+#[tokio::test]
+async fn a_proxy_gets_credentials_and_plain_requests_and_its_refusal_names_no_password() {
+    // As Squid does by default, it opens no tunnel to other ports than 443.
+    let proxy = listen(|_, mut stream| async move {
+        let head = read_head(&mut stream).await;
+        let status = match head.lines().next() {
+            // The credentials are `user:se@cret`.
+            _ if !head.contains("proxy-authorization: Basic dXNlcjpzZUBjcmV0\r\n") => 407,
+            Some("GET http://registry.test:5000/v2/?a HTTP/1.1") => 200,
+            _ => 403,
+        };
+        let response = format!("HTTP/1.1 {status} X\r\nconnection: close\r\n\r\n");
+        stream.write_all(response.as_bytes()).await.expect("a write");
+    })
+    .await;
+
+    let client = behind(&format!("user:se%40cret@{proxy}"), Tls::unverified());
+    let response = send(&client, "http://registry.test:5000/v2/?a").await.expect("a response");
+    assert_eq!(response.status(), 200);
+    let named = response.extensions().get().map(Proxy::to_string);
+    assert_eq!(named, Some(format!("http://{proxy}")));
+
+    let closed = SocketAddr::from(([127, 0, 0, 1], 1));
+    for (password, proxy, scheme, expected) in [
+        ("se%40cret", proxy, "https", "answered 403 Forbidden for registry.test:5000"),
+        ("wrong-secret", proxy, "https", "answered 407"),
+        ("wrong-secret", proxy, "http", "answered 407"),
+        ("wrong-secret", closed, "http", "failed: Connection refused"),
+    ] {
+        let client = behind(&format!("user:{password}@{proxy}"), Tls::unverified());
+        let result = send(&client, &format!("{scheme}://registry.test:5000/")).await;
+        let error = result.expect_err("the proxy refuses");
+        let message = root_cause(&error).to_string();
+        assert!(message.contains(&format!("the proxy http://{proxy} {expected}")), "{message}");
+        assert!(!format!("{error:?}").contains("cret"), "{error:?}");
+        assert!(!is_broken_connection(&error), "{error:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_connection_that_a_server_or_a_proxy_closes_early_counts_as_broken() {
+    let address = listen(|_, stream| async { drop(stream) }).await;
+    let direct = Client::new(Tls::unverified());
+    let proxied = behind(&address.to_string(), Tls::unverified());
+    for (client, url) in [
+        (&direct, format!("http://{address}/")),
+        (&direct, format!("https://{address}/")),
+        (&proxied, "https://registry.test/".into()),
+    ] {
+        let error = send(client, &url).await.expect_err("there is no response");
+        assert!(is_broken_connection(&error), "{url}: {error:?}");
+    }
 }
 
 #[tokio::test]

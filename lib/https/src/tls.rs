@@ -1,10 +1,10 @@
 //! The TLS settings of a client: the servers that it trusts, and its own certificate.
+use crate::causes::causes;
 use crate::machine;
 use crate::verifier::Verifier;
-use hyper_rustls::ConfigBuilderExt as _;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{CertificateError, ClientConfig};
+use rustls::{CertificateError, ClientConfig, RootCertStore};
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
@@ -48,7 +48,7 @@ pub enum TlsError {
 
 /// The settings for any number of connections. Clones are cheap.
 #[derive(Clone)]
-pub struct Tls(pub(crate) Arc<ClientConfig>);
+pub struct Tls(Arc<ClientConfig>);
 
 impl Tls {
     /// Builds the settings of a client.
@@ -84,7 +84,9 @@ impl Tls {
                 builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
             }
             // Public CAs follow the rules of browsers, so they need none of Go's.
-            None => builder.with_webpki_roots(),
+            None => builder.with_root_certificates(RootCertStore {
+                roots: webpki_roots::TLS_SERVER_ROOTS.to_vec(),
+            }),
         };
         let config = match identity {
             Some(Identity { certificate, key }) => {
@@ -134,14 +136,8 @@ impl Tls {
 /// Returns whether a connection has failed because no trusted CA signed the server's certificate.
 /// Only the caller knows where its user adds one.
 pub fn is_unknown_authority(error: &(dyn std::error::Error + 'static)) -> bool {
-    if let Some(error) = error.downcast_ref::<rustls::Error>() {
-        return *error == CertificateError::UnknownIssuer.into();
-    }
-    // The `source` of an I/O error skips the error that it wraps.
-    match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
-        Some(wrapped) => is_unknown_authority(wrapped),
-        None => error.source().is_some_and(is_unknown_authority),
-    }
+    let unknown = rustls::Error::from(CertificateError::UnknownIssuer);
+    causes(error).any(|cause| cause.downcast_ref() == Some(&unknown))
 }
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {

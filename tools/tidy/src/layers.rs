@@ -13,7 +13,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("lib/pki", "model rt"),
     ("lib/messages", "model"),
     ("lib/link", "model rt pki messages"),
-    ("lib/https", "rt"),
+    ("lib/https", "model rt"),
     ("lib/grpc", "rt https"),
     ("lib/client", "model rt https"),
     ("lib/cel", ""),
