@@ -53,6 +53,7 @@ SUITES = {
     "otlp": [str(HERE.parent / "scripts/isolated"), PYTHON, str(HERE / "members/otlp.py")],
     "pods": [PYTHON, str(HERE / "kubelet/compare.py")],
     "application": [sys.executable, str(HERE / "application/run.py")],
+    "hosts": [sys.executable, str(HERE / "hosts/run.py")],
     "incidents": [
         str(HERE.parent / "scripts/isolated"),
         sys.executable,
@@ -73,6 +74,7 @@ LONG_SUITES = (
     "traces",
     "lost-nodes",
     "pods",
+    "hosts",
     "incidents",
     "recorded-incidents",
 )

@@ -11,15 +11,18 @@ sys.path.append(str(Path(__file__).resolve().parents[2] / "testing"))
 import clusters  # noqa: E402
 
 ADDRESS = "192.0.2.2"
-# The first process reaps orphans. It ends with its standard input, so the machine never outlives
-# the test.
-INIT = f"""
-ip link set lo up
+NETWORK = f"""
 ip link add eth0 type veth peer name eth1
 ip address add {ADDRESS}/24 dev eth0
 ip link set eth0 up
 ip link set eth1 up
 ip route add default dev eth0
+"""
+# The first process reaps orphans. It ends with its standard input, so the machine never outlives
+# the test.
+INIT = """
+ip link set lo up
+{setup}
 echo up
 cat
 exit
@@ -29,15 +32,16 @@ COMMAND_TIMEOUT = 90
 
 
 class Machine:
-    """Runs shell commands in the directory `home`."""
+    """Runs shell commands in the directory `home`. The script `setup` runs at each boot."""
 
-    def __init__(self, home, environment):
-        self.home, self.environment = home, environment
+    def __init__(self, home, environment, setup=NETWORK):
+        self.home, self.environment, self.setup = home, environment, setup
         self.boot()
 
     def boot(self):
-        """Starts the machine with one address and no other process."""
-        line = ["unshare", *NAMESPACES, "--mount-proc", "--fork", "bash", "-ec", INIT]
+        """Starts the machine with no other process."""
+        init = INIT.format(setup=self.setup)
+        line = ["unshare", *NAMESPACES, "--mount-proc", "--fork", "bash", "-ec", init]
         self.unshare = subprocess.Popen(
             line,
             cwd=self.home,
@@ -68,14 +72,14 @@ class Machine:
             "--wd",
         ]
 
-    def run(self, script, check=True):
+    def run(self, script, check=True, seconds=COMMAND_TIMEOUT):
         """Returns the script's output. If it fails, raises an error with `check`, and otherwise
         returns None."""
         process = subprocess.run(
             [
                 *self.enter(),
                 "timeout",
-                str(COMMAND_TIMEOUT),
+                str(seconds),
                 "bash",
                 "-eo",
                 "pipefail",
