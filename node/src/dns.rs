@@ -1,6 +1,7 @@
 //! Cluster DNS on this node: the interface through which pods resolve Services and other pods. It
 //! must keep working while no member is reachable and while the agent restarts.
 pub mod config;
+pub mod resolv_conf;
 pub mod zone;
 
 use crate::network::NetworkFuture;

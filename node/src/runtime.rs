@@ -205,6 +205,15 @@ pub struct Dns {
     pub options: Vec<String>,
 }
 
+impl Dns {
+    /// Adds an option such as `ndots:5`, in place of an earlier one with the same name.
+    pub(crate) fn set_option(&mut self, option: String) {
+        let name = option.split(':').next();
+        self.options.retain(|known| known.split(':').next() != name);
+        self.options.push(option);
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostPort {
     pub host: u16,

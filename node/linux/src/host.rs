@@ -2,7 +2,7 @@
 use crate::limits::SYSTEMD_WAIT;
 use crate::tree;
 use node::agent::machine::Machine;
-use node::runtime::Dns;
+pub(crate) use node::dns::resolv_conf::parse as parse_resolv_conf;
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -54,34 +54,16 @@ fn meminfo_bytes(text: &str, label: &str) -> Option<u64> {
     Some(kib? * 1_024)
 }
 
-pub(crate) fn parse_resolv_conf(text: &str) -> Dns {
-    let mut dns = Dns::default();
-    for line in text.lines() {
-        let mut fields = line.split_whitespace();
-        let into = match fields.next() {
-            Some("nameserver") => &mut dns.servers,
-            Some("search") => &mut dns.searches,
-            Some("options") => &mut dns.options,
-            _ => continue,
-        };
-        into.extend(fields.map(str::to_owned));
-    }
-    dns
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn meminfo_and_resolv_conf_are_parsed() {
+    fn meminfo_is_parsed() {
         assert_eq!(
             meminfo_bytes("MemTotal:       1024 kB\nMemFree: 1 kB", "MemTotal:"),
             Some(1 << 20)
         );
-        let dns =
-            parse_resolv_conf("# x\nnameserver 10.0.0.1\nsearch a.b c\noptions ndots:5 edns0\n");
-        assert_eq!((dns.servers.len(), dns.searches.len(), dns.options.len()), (1, 2, 2));
         assert_eq!(meminfo_bytes("nothing", "MemTotal:"), None);
     }
 }

@@ -19,7 +19,7 @@ impl KernelLimitMeter {
     }
 
     pub(crate) fn container(&self, pod_uid: &str, id: &str, limits: Limits) -> LimitCounters {
-        let path = cgroup::of_pod(&format!("pod{pod_uid}/{id}")).expect("the name is not empty");
+        let path = cgroup::find_container(&self.root, &cgroup::find_pod(&self.root, pod_uid), id);
         let file = |controller: &str, name: &str| {
             let hierarchy = if self.is_unified { "" } else { controller };
             self.root.join(hierarchy).join(path.trim_start_matches('/')).join(name)

@@ -127,7 +127,7 @@ impl ResourceMeter for HostMeter {
 }
 
 fn pod_cgroup(uid: &str) -> String {
-    cgroup::of_pod(&format!("pod{uid}")).expect("the name is not empty")
+    cgroup::find_pod(Path::new(CGROUPS), uid)
 }
 
 fn pod_cgroup_dirs(uid: &str) -> Vec<PathBuf> {

@@ -5,6 +5,7 @@
 use crate::isolation;
 use crate::runtime_fixture;
 use crate::runtime_fixture::RuntimeFixture;
+use crate::runtime_fixture::containerd::Containerd;
 use crate::runtime_streams;
 use contracts::runtime::{Host, until, view};
 use node::pod::resources::Limits;
@@ -12,6 +13,7 @@ use node::runtime::SandboxView;
 use node::runtime::exec_output::collect;
 use node::runtime::{ContainerSpec, Credentials, ExecSpec, Runtime, RuntimeError, SandboxSpec};
 use node::volume::Volumes as _;
+use node_linux::runtime::cri::Cri;
 use node_linux::shim::protocol::frame;
 use node_linux::volume::Directory;
 use std::assert_matches;
@@ -235,16 +237,21 @@ async fn replacement(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     assert_eq!(again.map(|end| end.finished), Some(end.finished));
     runtime.stop_sandbox(&lost).await.expect("stops what is lost");
     assert!(view(runtime, &uid).await.ips.is_empty(), "its address is free");
-    let next = SandboxSpec { attempt: 1, ..sandbox(fixture, &uid) };
+    replace_and_remove(fixture, runtime, &uid, &lost).await;
+}
+
+/// The sandboxes of a pod share its cgroup, so the removal of a stopped one must leave it alone.
+async fn replace_and_remove(fixture: &RuntimeFixture, runtime: &dyn Runtime, uid: &str, old: &str) {
+    let next = SandboxSpec { attempt: 1, ..sandbox(fixture, uid) };
     let next = runtime.run_sandbox(next).await.expect("the next sandbox");
     let one = runtime
         .create(&next, shell(fixture, "one", "while :; do sleep 0.05; done"))
         .await
         .expect("creates");
     runtime.start(&one).await.expect("starts");
-    runtime.remove_sandbox(&lost).await.expect("removes");
+    runtime.remove_sandbox(old).await.expect("removes");
     rt::sleep(Duration::from_millis(200)).await;
-    let left = runtime.list(Some(&uid)).await.expect("lists");
+    let left = runtime.list(Some(uid)).await.expect("lists");
     assert!(left.len() == 1 && left[0].ready && left[0].containers[0].end.is_none(), "{left:?}");
     runtime.remove_sandbox(&next).await.expect("removes");
 }
@@ -492,6 +499,34 @@ async fn oci_meets_the_expectations_of_programs_and_protects_the_host() {
 async fn containerd() {
     let Some(fixture) = RuntimeFixture::containerd().await else { return };
     check_runtime(fixture, 8080).await;
+}
+
+#[tokio::test]
+async fn containerd_keeps_a_sandbox_when_its_predecessor_is_removed() {
+    let Some(fixture) = RuntimeFixture::containerd().await else { return };
+    let runtime = fixture.open().await.expect("opens");
+    let uid = format!("replaced-{}", std::process::id());
+    let old = runtime.run_sandbox(sandbox(&fixture, &uid)).await.expect("a sandbox");
+    runtime.stop_sandbox(&old).await.expect("stops");
+    replace_and_remove(&fixture, &*runtime, &uid, &old).await;
+}
+
+/// `make systemd-test` runs pods with this driver.
+#[tokio::test]
+async fn containerd_with_the_systemd_driver_is_refused_without_systemd() {
+    if !Containerd::is_supported() {
+        return;
+    }
+    let dir = tempfile::tempdir().expect("a directory");
+    let containerd = Containerd::start_with_options(dir.path(), false, "SystemdCgroup = true");
+    let containerd = containerd.await.expect("containerd starts");
+
+    let refusal = Cri::open(&containerd.socket(), None).await.err();
+    if std::path::Path::new("/run/systemd/system").exists() {
+        assert_matches!(refusal, None);
+    } else {
+        assert_matches!(refusal, Some(RuntimeError::Config(text)) if text.contains("Systemd"));
+    }
 }
 
 #[tokio::test]

@@ -69,8 +69,7 @@ pub(crate) fn pod_dns(pod: &Pod, defaults: &PodDefaults) -> (Dns, Vec<String>) {
             .as_ref()
             .filter(|value| !value.is_empty())
             .map_or_else(|| option.name.clone(), |value| format!("{}:{value}", option.name));
-        dns.options.retain(|known| known.split(':').next() != Some(option.name.as_str()));
-        dns.options.push(text);
+        dns.set_option(text);
     }
     let warnings = apply_limits(&mut dns);
     (dns, warnings)

@@ -176,12 +176,7 @@ fn server(text: &str) -> Option<SocketAddr> {
 /// Returns the name servers in a machine's `resolv.conf`.
 #[must_use]
 pub fn parse_nameservers(text: &str) -> Vec<SocketAddr> {
-    let words = text.lines().map(str::split_whitespace);
-    let servers =
-        words.filter_map(
-            |mut words| if words.next() == Some("nameserver") { words.next() } else { None },
-        );
-    servers.filter_map(server).collect()
+    super::resolv_conf::parse(text).servers.iter().filter_map(|text| server(text)).collect()
 }
 
 #[cfg(test)]

@@ -2,6 +2,8 @@
 //! created, because its author may rely on the feature. Pure.
 use super::spec::{Container, Pod};
 use api::kinds::core::pod::annotations::BANDWIDTH;
+use api::typed::core_v1::SELinuxOptions;
+use serde_json::Value;
 
 /// Features that differ between nodes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,10 +38,12 @@ pub fn find_unsupported(
         return Some(NO_APP_ARMOR.into());
     }
 
-    // On a machine without SELinux the options have no effect, so they are refused only with it.
-    if features.se_linux && (own.se_linux_options.is_some() || all.se_linux_options.is_some()) {
+    // Unless the machine enforces labels, the options have no effect.
+    let mut se_linux_options = own.se_linux_options.iter().chain(&all.se_linux_options);
+    if features.se_linux && se_linux_options.any(asks_for_label) {
         return Some(
-            "seLinuxOptions: this node cannot label containers, and its machine enforces labels"
+            "seLinuxOptions: this node cannot label containers, and its machine enforces labels; \
+             remove the options, or make SELinux permissive"
                 .into(),
         );
     }
@@ -74,6 +78,14 @@ pub fn find_unsupported(
             mount.name
         )
     })
+}
+
+/// Charts send `seLinuxOptions: {}` as their default, which names no part of a label.
+fn asks_for_label(options: &Value) -> bool {
+    let options = SELinuxOptions::new(options);
+    [options.user(), options.role(), options.r#type(), options.level()]
+        .iter()
+        .any(|part| !part.is_empty())
 }
 
 /// Returns the name of an annotation with which the pod limits its bandwidth.
@@ -147,6 +159,9 @@ mod tests {
             ("securityContext", profile("Localhost"), true, (true, false)),
             ("securityContext", profile("Unconfined"), true, (false, false)),
             ("securityContext", json!({"seLinuxOptions": {"type": "spc_t"}}), true, (false, true)),
+            ("securityContext", json!({"seLinuxOptions": {"level": "s0"}}), false, (false, true)),
+            ("securityContext", json!({"seLinuxOptions": {}}), true, (false, false)),
+            ("securityContext", json!({"seLinuxOptions": {"user": ""}}), false, (false, false)),
             ("volumeDevices", json!([{"name": "d", "devicePath": "/dev/x"}]), true, (true, false)),
             ("volumeMounts", mount("Enabled"), true, (true, false)),
             ("volumeMounts", mount("IfPossible"), true, (false, false)),

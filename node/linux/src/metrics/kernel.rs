@@ -60,7 +60,7 @@ impl Cgroup<'_> {
     /// The interfaces of the cgroup's first process. `None` if it has no process, or that process
     /// is in the machine's network.
     pub(super) fn interfaces(&self) -> Option<Vec<Interface>> {
-        let processes = self.file("", "cgroup.procs") + &self.file("memory", "cgroup.procs");
+        let processes = self.file("", "cgroup.procs") + &self.file("cpuacct", "cgroup.procs");
         let process = Path::new("/proc").join(processes.lines().next()?);
         let namespace = |process: &Path| process.join("ns/net").read_link().ok();
         if namespace(&process)? == namespace(Path::new("/proc/self"))? {

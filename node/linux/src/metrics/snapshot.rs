@@ -194,9 +194,10 @@ fn measure_pod(
         let details = Cgroup { root, path: &id }.details();
         window.reading(id, counters, details)
     };
-    let id = cgroup::of_pod(&format!("pod{}", sandbox.uid)).unwrap_or_default();
+    let id = cgroup::find_pod(root, &sandbox.uid);
     let containers = std::mem::take(&mut sandbox.containers).into_iter().filter_map(|container| {
-        let reading = read(format!("{id}/{}", container.id), *running.get(&container.id)?);
+        let reading =
+            read(cgroup::find_container(root, &id, &container.id), *running.get(&container.id)?);
         Some((container, reading))
     });
     let containers: Vec<_> = containers.collect();

@@ -1,16 +1,24 @@
 //! The machine's cgroup hierarchies, and a container's view of its own cgroup at `/sys/fs/cgroup`,
 //! where programs read their limits (Java, .NET, Node and Go among them).
 mod controllers;
+mod layout;
 mod limit;
+mod missing;
+pub(super) mod slice;
 
 use crate::context::Context as _;
 use crate::tree;
+pub(super) use layout::Driver;
+pub(crate) use layout::{find_container, find_pod};
 pub(super) use limit::check_usage;
 pub use limit::limit;
+pub use missing::missing_controllers;
+pub(super) use missing::{limitations, require_controllers};
 use node::pod::resources::Limits;
-use node::runtime::{ContainerView, PidLimit, SandboxSpec};
+use node::runtime::{ContainerView, PidLimit, RuntimeError, SandboxSpec};
 use node::system_error::SystemError;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -60,18 +68,24 @@ pub(crate) fn dirs(path: &str) -> Result<Vec<PathBuf>, SystemError> {
     Ok(hierarchies.map(|hierarchy| hierarchy.join(relative)).filter(|dir| dir.is_dir()).collect())
 }
 
-/// The path of a pod's cgroup in each hierarchy; `None` if `cgroup` is empty.
-pub(crate) fn of_pod(cgroup: &str) -> Option<String> {
-    (!cgroup.is_empty()).then(|| format!("/{ROOT}/{cgroup}"))
+/// The files of cgroup v2 that each container gets (`unified` in OCI and CRI). As with a kubelet,
+/// the OOM killer ends all processes of a container, so that no server runs on without a worker.
+pub(super) fn unified_settings() -> BTreeMap<String, String> {
+    if !unified() || missing_controllers().contains(&"memory") {
+        return BTreeMap::new();
+    }
+    BTreeMap::from([("memory.oom.group".to_owned(), "1".to_owned())])
 }
 
 /// Sets the limits of the pod's cgroup. CPU shares default to the sum over its containers and its
 /// overhead; otherwise all pods would get equal CPU time on a busy host, whatever they request.
-pub(super) fn limit_pod(pod: &SandboxSpec, containers: &[ContainerView]) {
-    let limit_cgroup = |path: &str, limits| limit(&dirs(path)?, limits);
+pub(super) fn limit_pod(driver: Driver, pod: &SandboxSpec, containers: &[ContainerView]) {
     if let Some(all) = pod.node_limits
-        && let Err(error) =
-            limit_cgroup(ROOT, Limits { cpu_shares: all.cpu_shares.min(CPU_SHARES_MAX), ..all })
+        && let Err(error) = limit_cgroup(
+            driver,
+            &driver.all_pods(),
+            Limits { cpu_shares: all.cpu_shares.min(CPU_SHARES_MAX), ..all },
+        )
     {
         tracing::warn!(%error, "cannot limit the cgroup of all pods; will retry at the next start");
     }
@@ -84,8 +98,8 @@ pub(super) fn limit_pod(pod: &SandboxSpec, containers: &[ContainerView]) {
     let together = together + pod.overhead_cpu_shares;
     let shares = if pod.limits.cpu_shares == 0 { together } else { pod.limits.cpu_shares };
     let limits = Limits { cpu_shares: shares.min(CPU_SHARES_MAX), ..pod.limits };
-    if let Some(path) = of_pod(&pod.cgroup)
-        && let Err(error) = limit_cgroup(&path, limits)
+    if let Some(path) = driver.pod(&pod.cgroup)
+        && let Err(error) = limit_cgroup(driver, &path, limits)
     {
         tracing::warn!(
             pod = format!("{}/{}", pod.namespace, pod.name), %error,
@@ -94,10 +108,22 @@ pub(super) fn limit_pod(pod: &SandboxSpec, containers: &[ContainerView]) {
     }
 }
 
+fn limit_cgroup(driver: Driver, path: &str, limits: Limits) -> Result<(), RuntimeError> {
+    let dirs = dirs(path)?;
+    match driver {
+        Driver::Cgroupfs => limit(&dirs, limits),
+        Driver::Systemd => {
+            check_usage(&dirs, limits)?;
+            Ok(slice::limit(path, limits)?)
+        }
+    }
+}
+
 /// Limits the processes of all containers of the pod together. The pod's cgroup exists only after
 /// its first container has started, which alone has the same limit.
 pub(super) fn limit_pod_pids(pod: &SandboxSpec) -> Result<(), SystemError> {
-    let (Some(PidLimit::AtMost(count)), Some(path)) = (pod.pids, of_pod(&pod.cgroup)) else {
+    let (Some(PidLimit::AtMost(count)), Some(path)) = (pod.pids, Driver::Cgroupfs.pod(&pod.cgroup))
+    else {
         return Ok(());
     };
     for dir in dirs(&path)? {

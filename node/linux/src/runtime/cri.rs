@@ -11,14 +11,15 @@ macro_rules! method {
     };
 }
 
+mod cgroup_driver;
 mod client;
 mod log_rotation;
 mod messages;
 mod spec;
 mod stream;
 
-use super::forward;
-use super::{cgroup, oci};
+use super::cgroup::{self, CGROUPS, Driver};
+use super::{forward, oci, stats};
 use crate::context::Context as _;
 use crate::limits::{CRI_EXEC_MAX, CRI_NETWORK_TRIES, CRI_NETWORK_WAIT, CRI_PULL_WAIT, CRI_WAIT};
 use crate::network::cni::CniPaths;
@@ -46,6 +47,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 pub struct Cri {
     client: Arc<CriClient>,
     runtime_info: RuntimeInfo,
+    driver: Driver,
     /// The runtime's CNI directories.
     pub cni: CniPaths,
     /// Limits of resized containers, which the runtime does not report.
@@ -57,13 +59,14 @@ impl Cri {
     /// logs at `log_file_bytes`, or the default size, until the result is dropped.
     ///
     /// # Errors
-    /// If no CRI v1 runtime responds there.
+    /// If no CRI v1 runtime responds there, and `Config` if its cgroup driver cannot work.
     pub async fn open(socket: &Path, log_file_bytes: Option<u64>) -> Result<Self, RuntimeError> {
         let client = Arc::new(CriClient::open(socket));
         let version = cri::VersionRequest { version: "v1".into() };
         let version: cri::VersionResponse = client.call(method!("Version"), version).await?;
         let status: cri::StatusResponse =
             client.call(method!("Status"), cri::StatusRequest { verbose: true }).await?;
+        let driver = cgroup_driver::detect(&client, &status).await?;
         let plugins = status.info.get("cniconfig").and_then(|text| serde_json::from_str(text).ok());
         let mut limitations = vec![
             "With a CRI runtime, containers have no process limit. Image volumes, \
@@ -71,6 +74,7 @@ impl Cri {
              are refused."
                 .to_owned(),
         ];
+        limitations.extend(cgroup::limitations());
         let conditions = status.status.unwrap_or_default().conditions;
         // The agent configures the network later, when it knows the pod CIDR.
         let failed = conditions
@@ -100,7 +104,7 @@ impl Cri {
             recursive_read_only: false,
             groups_policy: false,
             handlers: Vec::new(),
-            se_linux: super::se_linux::is_enabled(),
+            se_linux: false,
             image_dir: disk.map(|disk| disk.mountpoint.into()),
             limitations,
         };
@@ -112,6 +116,7 @@ impl Cri {
         Ok(Self {
             client,
             runtime_info,
+            driver,
             cni: CniPaths::read(&plugins.unwrap_or_default()),
             resized: Mutex::default(),
         })
@@ -176,18 +181,50 @@ impl Cri {
     }
 
     async fn run_pod_sandbox(&self, mut spec: SandboxSpec) -> Result<String, RuntimeError> {
-        spec::limit_size(&mut spec)?;
+        spec::limit_size(&mut spec, self.driver)?;
         if !spec.host_network {
             self.wait_for_network().await?;
         }
         std::fs::create_dir_all(&spec.log_dir).cannot("create the pod's log directory")?;
+        if self.driver == Driver::Systemd {
+            // Otherwise systemd would make the slice on demand, and keep its limits after the pod.
+            self.limit_pod(spec.clone(), Vec::new()).await?;
+        }
         let request = cri::RunSandboxRequest {
-            config: Some(spec::sandbox(&spec)),
+            config: Some(spec::sandbox(&spec, self.driver)),
             runtime_handler: spec.runtime_handler.clone().unwrap_or_default(),
         };
-        let response: cri::RunSandboxResponse =
-            self.client.call(method!("RunPodSandbox"), request).await?;
-        Ok(response.pod_sandbox_id)
+        let response: Result<cri::RunSandboxResponse, _> =
+            self.client.call(method!("RunPodSandbox"), request).await;
+        if response.is_err() {
+            self.remove_unused_cgroup(spec).await;
+        }
+        Ok(response?.pod_sandbox_id)
+    }
+
+    async fn limit_pod(
+        &self,
+        pod: SandboxSpec,
+        containers: Vec<ContainerView>,
+    ) -> Result<(), RuntimeError> {
+        let driver = self.driver;
+        blocking(move || cgroup::limit_pod(driver, &pod, &containers)).await
+    }
+
+    /// Removes the pod's cgroup, unless another sandbox of the pod uses it. The runtime removes
+    /// only those of the containers.
+    async fn remove_unused_cgroup(&self, pod: SandboxSpec) {
+        let SandboxSpec { uid, cgroup, .. } = pod;
+        let driver = self.driver;
+        let removal = async {
+            if !self.views(Some(&uid)).await?.iter().any(|other| other.ready) {
+                blocking(move || oci::reclaim(driver, &cgroup)).await??;
+            }
+            Ok::<(), RuntimeError>(())
+        };
+        if let Err(error) = removal.await {
+            tracing::warn!(uid, %error, "cannot remove the cgroup of a pod; it stays");
+        }
     }
 
     async fn status(
@@ -226,10 +263,7 @@ impl Cri {
             self.client.call(method!("RemovePodSandbox"), request).await;
         ignore_not_found(done)?;
         if let Some(stored) = stored {
-            // The runtime removes the containers' cgroups; the agent must remove the pod's.
-            if let Err(error) = oci::reclaim(&stored.cgroup) {
-                tracing::warn!(id, %error, "cannot remove the cgroup of a pod; it stays");
-            }
+            self.remove_unused_cgroup(stored).await;
         }
         Ok(())
     }
@@ -245,6 +279,7 @@ impl Cri {
         let image = image
             .ok_or_else(|| RuntimeError::NotFound(format!("image {} not found", spec.image)))?;
         spec::check_non_root(&spec, &image)?;
+        cgroup::require_controllers(spec.limits(), None)?;
         if spec.groups_strict {
             // An older runtime would ignore the field and add the groups.
             return Err(RuntimeError::Config(
@@ -268,12 +303,12 @@ impl Cri {
         let request = cri::CreateContainerRequest {
             pod_sandbox_id: sandbox.to_owned(),
             config: Some(config),
-            sandbox_config: Some(spec::sandbox(&pod)),
+            sandbox_config: Some(spec::sandbox(&pod, self.driver)),
         };
         let response: cri::CreateContainerResponse =
             self.client.call(method!("CreateContainer"), request).await?;
         // The runtime has made the pod's cgroup with the sandbox.
-        cgroup::limit_pod(&pod, &self.view(sandbox).await?.containers);
+        self.limit_pod(pod, self.view(sandbox).await?.containers).await?;
         Ok(response.container_id)
     }
 
@@ -282,6 +317,7 @@ impl Cri {
     }
 
     async fn update_resources(&self, id: &str, limits: Limits) -> Result<(), RuntimeError> {
+        cgroup::require_controllers(limits, None)?;
         let linux = Some(spec::resources(limits));
         let request = cri::UpdateContainerResourcesRequest { container_id: id.to_owned(), linux };
         let _: cri::Empty = self.client.call(method!("UpdateContainerResources"), request).await?;
@@ -437,11 +473,28 @@ fn write_files(
 /// Returns `None` for a container without counters, such as one that has exited.
 fn container_stats(stats: cri::CriContainerStats) -> Option<ContainerStats> {
     let cri::ContainerAttributes { id, metadata, mut labels } = stats.attributes?;
-    let counters = Counters {
-        cpu_nanos: stats.cpu?.usage_core_nano_seconds?.value,
-        memory_bytes: stats.memory?.working_set_bytes?.value,
+    let pod_uid = labels.remove(spec::UID)?;
+    let cpu_nanos = stats.cpu?.usage_core_nano_seconds?.value;
+    // Without a memory cgroup, a runtime reports no memory, or 0.
+    let reported = stats.memory.and_then(|memory| memory.working_set_bytes);
+    let memory_bytes = match reported {
+        Some(bytes) if bytes.value > 0 => bytes.value,
+        _ => {
+            let root = Path::new(CGROUPS);
+            let path = cgroup::find_container(root, &cgroup::find_pod(root, &pod_uid), &id);
+            stats::of_cgroup(root, &path)?.memory_bytes
+        }
     };
-    Some(ContainerStats { id, pod_uid: labels.remove(spec::UID)?, name: metadata?.name, counters })
+    let counters = Counters { cpu_nanos, memory_bytes };
+    Some(ContainerStats { id, pod_uid, name: metadata?.name, counters })
+}
+
+/// Runs work that may wait for systemd.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, RuntimeError> {
+    let done = rt::blocking("cgroups", work).await;
+    done.map_err(|_| RuntimeError::Failed("the task that changes cgroups was aborted".into()))
 }
 
 fn missing(id: &str) -> RuntimeError {
@@ -457,7 +510,7 @@ fn ignore_not_found(done: Result<cri::Empty, RuntimeError>) -> Result<(), Runtim
 
 impl Runtime for Cri {
     fn info(&self) -> RuntimeInfo {
-        self.runtime_info.clone()
+        RuntimeInfo { se_linux: super::se_linux::is_enforcing(), ..self.runtime_info.clone() }
     }
 
     fn image<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>> {

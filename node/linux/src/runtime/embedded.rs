@@ -4,6 +4,7 @@ use crate::context::Context as _;
 use crate::image::registry;
 use crate::image::store::ImageStore;
 use crate::limits::SHIM_WAIT;
+use crate::runtime::cgroup::Driver;
 use crate::runtime::handler::{self, DEFAULT_HANDLER, Handler};
 use crate::runtime::shim_client::{self, read_line, wait_for_exit};
 use crate::runtime::{
@@ -81,12 +82,13 @@ impl Embedded {
         engine: Engine,
         images: Arc<ImageStore>,
         network: Arc<dyn PodNetwork>,
-        limitations: Vec<String>,
+        mut limitations: Vec<String>,
     ) -> Result<Self, RuntimeError> {
         let dir = dir.join(embedded_storage::SANDBOXES);
         std::fs::create_dir_all(&dir).cannot("create the runtime's directory")?;
         if engine == Engine::Oci {
             cgroup::prepare();
+            limitations.extend(cgroup::limitations());
         }
         let (changed, changes) = unbounded_channel();
         let runtime = Self {
@@ -363,7 +365,7 @@ impl Embedded {
         }
         match self.engine {
             Engine::Oci if replaced => oci::reclaim_sandbox(&record.spec.cgroup, id)?,
-            Engine::Oci => oci::reclaim(&record.spec.cgroup)?,
+            Engine::Oci => oci::reclaim(Driver::Cgroupfs, &record.spec.cgroup)?,
             Engine::Process => process::reclaim(&dir)?,
         }
         for file in mounts::POD_FILES {
@@ -406,6 +408,9 @@ impl Embedded {
         let record = self.sandbox(sandbox)?;
         if record.is_gvisor() {
             gvisor::check_container(&record.spec, &spec)?;
+        }
+        if self.engine == Engine::Oci {
+            cgroup::require_controllers(spec.limits(), record.spec.pids)?;
         }
         let _store_lock = self.images.hold()?;
         let processes = self.target_pid_namespace(sandbox, &spec)?;
@@ -584,6 +589,7 @@ impl Embedded {
         if record.is_gvisor() {
             return Err(gvisor::refusal("a resize"));
         } else if self.engine == Engine::Oci {
+            cgroup::require_controllers(limits, None)?;
             cgroup::check_usage(&cgroup::dirs(&oci::cgroup(&record, id))?, limits)?;
             match self.call_shim(&sandbox, &ShimRequest::Update { id: id.into(), limits }).await {
                 // A container that has exited has no limits to change.
@@ -603,7 +609,9 @@ impl Embedded {
             return;
         }
         match self.find_sandbox(sandbox).and_then(|record| Ok(record.zip(self.view(sandbox)?))) {
-            Ok(Some((record, view))) => cgroup::limit_pod(&record.spec, &view.containers),
+            Ok(Some((record, view))) => {
+                cgroup::limit_pod(Driver::Cgroupfs, &record.spec, &view.containers)
+            }
             Ok(None) => {}
             Err(error) => tracing::warn!(sandbox, %error, "cannot update the limits of a pod"),
         }
@@ -665,7 +673,7 @@ impl Runtime for Embedded {
             recursive_read_only: true,
             groups_policy: self.engine == Engine::Oci,
             handlers: self.handlers.keys().cloned().collect(),
-            se_linux: super::se_linux::is_enabled(),
+            se_linux: super::se_linux::is_enforcing(),
             app_armor: self.engine == Engine::Oci && super::app_armor::is_enabled(),
             user_namespaces: handler::with_user_namespaces(&self.handlers),
             image_dir: None,

@@ -4,7 +4,7 @@
 //! The spec is written as JSON, and not with the types of the crate `oci-spec`. That crate and its
 //! macros would add 22 s of CPU time to a first build of 780 s. Instead of the compiler, tests with
 //! real runtimes check that the restrictions take effect (`node/linux/tests/`).
-use super::cgroup::{self, ROOT};
+use super::cgroup::{self, Driver, ROOT};
 use super::mounts::{has_mount_at, with_pod_files};
 use super::{app_armor, cdi, container_id, devices, gvisor, seccomp, user};
 use crate::context::Context as _;
@@ -213,10 +213,16 @@ pub(crate) fn resources(limits: Limits, pod_pids: Option<PidLimit>) -> Value {
         Some(PidLimit::Unlimited) => -1,
         Some(PidLimit::AtMost(count)) => count.into(),
     };
-    let mut resources = json!({
-        "cpu": {"shares": limits.cpu_shares.max(2), "period": 100_000},
-        "pids": {"limit": pids},
-    });
+    // runc fails on any setting of a missing controller, so the defaults are left out. The limits
+    // that the pod asks for stay, because it must not run without them.
+    let missing = cgroup::missing_controllers();
+    let mut resources = json!({});
+    if !missing.contains(&"cpu") {
+        resources["cpu"] = json!({"shares": limits.cpu_shares.max(2), "period": 100_000});
+    }
+    if !missing.contains(&"pids") || matches!(pod_pids, Some(PidLimit::AtMost(_))) {
+        resources["pids"] = json!({"limit": pids});
+    }
     if let Some(quota) = limits.cpu_quota {
         resources["cpu"]["quota"] = quota.into();
     }
@@ -281,6 +287,10 @@ fn runtime_spec(
     {
         // This limit covers memory and swap together.
         resources["memory"]["swap"] = bytes.into();
+    }
+    let unified = cgroup::unified_settings();
+    if !unified.is_empty() && !sandbox.is_gvisor() {
+        resources["unified"] = json!(unified);
     }
     resources["devices"] = devices::rules(spec)?;
     let mut linux = json!({
@@ -520,8 +530,12 @@ fn bounding_set() -> Result<Vec<String>, SystemError> {
 }
 
 /// Kills the processes that remain in a pod's cgroup, and removes it.
-pub(super) fn reclaim(cgroup: &str) -> Result<(), SystemError> {
-    let Some(path) = cgroup::of_pod(cgroup) else { return Ok(()) };
+pub(super) fn reclaim(driver: Driver, cgroup: &str) -> Result<(), SystemError> {
+    let Some(path) = driver.pod(cgroup) else { return Ok(()) };
+    if driver == Driver::Systemd {
+        // On cgroup v1 the directories remain in the hierarchies that systemd does not manage.
+        cgroup::slice::stop(&path)?;
+    }
     for dir in cgroup::dirs(&path)? {
         for child in child_cgroups(&dir)?.iter().chain([&dir]) {
             kill_and_remove(child)?;
@@ -533,7 +547,7 @@ pub(super) fn reclaim(cgroup: &str) -> Result<(), SystemError> {
 /// Kills the containers of a sandbox whose shim has exited. They are found by their ids, so a
 /// newer sandbox of the pod is not affected.
 pub(crate) fn reclaim_sandbox(cgroup: &str, sandbox: &str) -> Result<(), SystemError> {
-    let Some(path) = cgroup::of_pod(cgroup) else { return Ok(()) };
+    let Some(path) = Driver::Cgroupfs.pod(cgroup) else { return Ok(()) };
     for dir in cgroup::dirs(&path)? {
         let of_it = |child: &&PathBuf| {
             child
@@ -554,6 +568,16 @@ pub(crate) fn remove_empty_cgroups() -> Result<(), SystemError> {
         for dir in cgroup::dirs(&format!("{ROOT}/{child}"))? {
             std::fs::remove_dir(dir).ignore_error("another node on this host may still use it");
         }
+    }
+
+    // A stop would also end the pods of another node on this host.
+    let slice = Driver::Systemd.all_pods();
+    let mut is_in_use = false;
+    for dir in cgroup::dirs(&slice)? {
+        is_in_use |= !child_cgroups(&dir)?.is_empty();
+    }
+    if !is_in_use {
+        cgroup::slice::stop(&slice)?;
     }
     Ok(())
 }

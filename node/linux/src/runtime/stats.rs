@@ -21,11 +21,10 @@ pub(crate) fn field(text: &str, label: &str) -> Option<u64> {
 }
 
 /// Reads the cgroup at `path` in the hierarchies that are mounted at `root`. Each controller may be
-/// of v2 or of v1.
+/// of v2 or of v1. Without a memory controller, the memory is that of the cgroup's processes.
 pub(crate) fn of_cgroup(root: &Path, path: &str) -> Option<Counters> {
-    let file = |hierarchy: &str, name: &str| {
-        read(root.join(hierarchy).join(path.trim_start_matches('/')).join(name))
-    };
+    let dir = |hierarchy: &str| root.join(hierarchy).join(path.trim_start_matches('/'));
+    let file = |hierarchy: &str, name: &str| read(dir(hierarchy).join(name));
     let number = |hierarchy: &str, name: &str| file(hierarchy, name).trim().parse::<u64>().ok();
     let working_set = |hierarchy: &str, used: &str, reclaimable: &str| {
         Some(
@@ -39,8 +38,34 @@ pub(crate) fn of_cgroup(root: &Path, path: &str) -> Option<Counters> {
             .map(|micros| micros.wrapping_mul(1_000))
             .or_else(|| number("cpuacct", "cpuacct.usage"))?,
         memory_bytes: working_set("", "memory.current", "inactive_file")
-            .or_else(|| working_set("memory", "memory.usage_in_bytes", "total_inactive_file"))?,
+            .or_else(|| working_set("memory", "memory.usage_in_bytes", "total_inactive_file"))
+            .or_else(|| resident_bytes_below(&dir("")))
+            .or_else(|| resident_bytes_below(&dir("cpuacct")))?,
     })
+}
+
+/// Sums the processes of a cgroup and of its descendants. `None` if the cgroup does not exist.
+fn resident_bytes_below(cgroup: &Path) -> Option<u64> {
+    if !cgroup.join("cgroup.procs").exists() {
+        return None;
+    }
+    let mut bytes = 0;
+    let mut pending = vec![cgroup.to_owned()];
+    while let Some(dir) = pending.pop() {
+        for pid in read(dir.join("cgroup.procs")).lines() {
+            bytes += resident_bytes(&Path::new("/proc").join(pid));
+        }
+        // A cgroup that has just been removed has no processes.
+        let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+        let children = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+        pending.extend(children.map(|child| child.path()));
+    }
+    Some(bytes)
+}
+
+/// The resident set of the process with this directory in `/proc`; 0 if it has exited.
+fn resident_bytes(process: &Path) -> u64 {
+    field(&read(process.join("status")), "VmRSS:").unwrap_or(0) * 1_024
 }
 
 /// Sums the processes of each of `sessions`. Memory is the resident set, so a page counts once for
@@ -58,8 +83,7 @@ pub(super) fn of_sessions(sessions: &[i32]) -> BTreeMap<i32, Counters> {
         };
         let sum = sums.entry(session).or_default();
         sum.cpu_nanos += ticks * TICK_NANOS;
-        sum.memory_bytes +=
-            field(&read(process.path().join("status")), "VmRSS:").unwrap_or(0) * 1_024;
+        sum.memory_bytes += resident_bytes(&process.path());
     }
     sums
 }
@@ -121,6 +145,26 @@ mod tests {
                 of_cgroup(root.path(), "/c"),
                 Some(Counters { cpu_nanos: 7_000, memory_bytes: 600 })
             );
+        }
+    }
+
+    #[test]
+    fn without_a_memory_controller_the_processes_give_the_memory() {
+        for (dir, file, text) in
+            [("cpuacct/pod", "cpuacct.usage", "7000"), ("pod", "cpu.stat", "usage_usec 7")]
+        {
+            let root = tempfile::tempdir().expect("a directory");
+            let pod = root.path().join(dir);
+            std::fs::create_dir_all(pod.join("container")).expect("creates");
+            let own = std::process::id().to_string();
+            for (name, text) in
+                [(file, text), ("cgroup.procs", ""), ("container/cgroup.procs", &own)]
+            {
+                std::fs::write(pod.join(name), text).expect("writes");
+            }
+            let counters = of_cgroup(root.path(), "/pod").expect("counters");
+            assert_eq!(counters.cpu_nanos, 7_000);
+            assert!(counters.memory_bytes > 0, "{dir}");
         }
     }
 

@@ -176,9 +176,14 @@ impl OciEngine {
 
     pub(super) fn update(&self, id: &str, limits: Limits) -> Result<Progress, ShimError> {
         let mut resources = bundle::resources(limits, self.sandbox.spec.pids);
-        // An absent limit would stay as it is.
-        resources["cpu"]["quota"] = limits.cpu_quota.unwrap_or(-1).into();
-        resources["memory"]["limit"] = limits.memory_bytes.unwrap_or(-1).into();
+        // An absent limit would stay as it is. A missing controller has none.
+        let missing = crate::runtime::cgroup::missing_controllers();
+        if !missing.contains(&"cpu") {
+            resources["cpu"]["quota"] = limits.cpu_quota.unwrap_or(-1).into();
+        }
+        if !missing.contains(&"memory") {
+            resources["memory"]["limit"] = limits.memory_bytes.unwrap_or(-1).into();
+        }
         if self.sandbox.limits_swap {
             resources["memory"]["swap"] = resources["memory"]["limit"].clone();
         }

@@ -27,6 +27,15 @@ impl Containerd {
 
     /// With `network` it gets a CNI configuration; otherwise the test must write one.
     pub(crate) async fn start(dir: &Path, network: bool) -> Result<Self, String> {
+        Self::start_with_options(dir, network, "SystemdCgroup = false").await
+    }
+
+    /// `runc_options` are lines of TOML.
+    pub(crate) async fn start_with_options(
+        dir: &Path,
+        network: bool,
+        runc_options: &str,
+    ) -> Result<Self, String> {
         let bridge = format!("rc{}", std::process::id());
         let describe = |error: std::io::Error| error.to_string();
         std::fs::create_dir_all(dir.join("cni")).map_err(describe)?;
@@ -44,7 +53,7 @@ impl Containerd {
             std::fs::write(dir.join("cni/10-test.conflist"), network.to_string())
                 .map_err(describe)?;
         }
-        std::fs::write(dir.join("config.toml"), config(dir)).map_err(describe)?;
+        std::fs::write(dir.join("config.toml"), config(dir, runc_options)).map_err(describe)?;
         let log = std::fs::File::create(dir.join("containerd.log")).map_err(describe)?;
         let child = Command::new("containerd")
             .arg("--config")
@@ -125,7 +134,7 @@ impl Drop for Containerd {
 
 /// Sets `restrict_oom_score_adj`, without which sandboxes need the capability to lower the OOM
 /// score.
-fn config(dir: &Path) -> String {
+fn config(dir: &Path, runc_options: &str) -> String {
     let dir = dir.display();
     format!(
         r#"version = 2
@@ -156,7 +165,7 @@ disabled_plugins = [
     [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
       runtime_type = "io.containerd.runc.v2"
       [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
-        SystemdCgroup = false
+        {runc_options}
   [plugins."io.containerd.grpc.v1.cri".cni]
     bin_dir = "/usr/lib/cni"
     conf_dir = "{dir}/cni"

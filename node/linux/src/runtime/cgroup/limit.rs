@@ -5,7 +5,7 @@ use node::pod::resources::Limits;
 use node::runtime::RuntimeError;
 use std::path::{Path, PathBuf};
 
-const PERIOD_MICROS: u64 = 100_000;
+pub(super) const PERIOD_MICROS: u64 = 100_000;
 
 /// Writes the limits into the container's cgroup directories, one for each hierarchy.
 ///
@@ -39,6 +39,12 @@ pub(in crate::runtime) fn check_usage(
     Ok(())
 }
 
+/// Converts the CPU shares of version 1, from 2 to 262,144, into a weight from 1 to 10,000, as runc
+/// does it.
+pub(super) fn weight(shares: u64) -> u64 {
+    1 + (shares.max(2) - 2) * 9_999 / 262_142
+}
+
 fn files(limits: Limits) -> [(&'static str, String); 7] {
     let quota = limits.cpu_quota.map_or_else(|| "max".to_owned(), |quota| quota.to_string());
     [
@@ -46,8 +52,7 @@ fn files(limits: Limits) -> [(&'static str, String); 7] {
         ("cpu.cfs_period_us", PERIOD_MICROS.to_string()),
         ("cpu.cfs_quota_us", limits.cpu_quota.unwrap_or(-1).to_string()),
         ("memory.limit_in_bytes", limits.memory_bytes.unwrap_or(-1).to_string()),
-        // From [2, 262144] to [1, 10000], as runc does it.
-        ("cpu.weight", (1 + (limits.cpu_shares.max(2) - 2) * 9_999 / 262_142).to_string()),
+        ("cpu.weight", weight(limits.cpu_shares).to_string()),
         ("cpu.max", format!("{quota} {PERIOD_MICROS}")),
         (
             "memory.max",

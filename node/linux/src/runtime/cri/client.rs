@@ -51,20 +51,50 @@ impl CriClient {
         M: grpc::Message + Default + 'static,
         R: grpc::Message + Default + 'static,
     {
-        let name = method.rsplit('/').next().unwrap_or(method);
-        match rt::timeout(wait, self.client.call(method, &message)).await {
-            None => Err(RuntimeError::Failed(format!(
-                "{name}: timed out after {} ms",
-                wait.as_millis()
-            ))),
-            Some(Err(status)) => Err(to_runtime_error(name, &status)),
-            Some(Ok(response)) => Ok(response),
+        self.send(wait, method, message).await?.map_err(|status| to_runtime_error(method, &status))
+    }
+
+    /// Like [`Self::call`], but returns `None` if the runtime is too old for the method.
+    pub(super) async fn call_if_implemented<M, R>(
+        &self,
+        method: &'static str,
+        message: M,
+    ) -> Result<Option<R>, RuntimeError>
+    where
+        M: grpc::Message + Default + 'static,
+        R: grpc::Message + Default + 'static,
+    {
+        match self.send(CRI_WAIT, method, message).await? {
+            Ok(response) => Ok(Some(response)),
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            Err(status) => Err(to_runtime_error(method, &status)),
         }
+    }
+
+    /// The outer error is a timeout.
+    async fn send<M, R>(
+        &self,
+        wait: Duration,
+        method: &'static str,
+        message: M,
+    ) -> Result<Result<R, Status>, RuntimeError>
+    where
+        M: grpc::Message + Default + 'static,
+        R: grpc::Message + Default + 'static,
+    {
+        rt::timeout(wait, self.client.call(method, &message)).await.ok_or_else(|| {
+            let name = short_name(method);
+            RuntimeError::Failed(format!("{name}: timed out after {} ms", wait.as_millis()))
+        })
     }
 }
 
-fn to_runtime_error(name: &str, status: &Status) -> RuntimeError {
-    let text = format!("{name}: {}", status.message());
+fn short_name(method: &str) -> &str {
+    method.rsplit('/').next().unwrap_or(method)
+}
+
+fn to_runtime_error(method: &str, status: &Status) -> RuntimeError {
+    let text = format!("{}: {}", short_name(method), status.message());
     match status.code() {
         Code::NotFound => RuntimeError::NotFound(text),
         Code::InvalidArgument => RuntimeError::Config(text),

@@ -19,6 +19,7 @@ pub(super) const PROPAGATION_BOTH_WAYS: i32 = 2;
 pub(super) const PROFILE_RUNTIME_DEFAULT: i32 = 0;
 pub(super) const PROFILE_UNCONFINED: i32 = 1;
 pub(super) const PROFILE_LOCALHOST: i32 = 2;
+pub(super) const DRIVER_SYSTEMD: i32 = 0;
 
 grpc::protobuf_messages! {
     struct VersionRequest {
@@ -37,6 +38,14 @@ grpc::protobuf_messages! {
     struct StatusResponse {
         #[1, message, optional] status: Option<RuntimeStatus>,
         #[2, btree_map = "string, string"] info: BTreeMap<String, String>,
+    }
+
+    struct RuntimeConfigResponse {
+        #[1, message, optional] linux: Option<LinuxRuntimeConfiguration>,
+    }
+
+    struct LinuxRuntimeConfiguration {
+        #[1, int32] cgroup_driver: i32,
     }
 
     struct RuntimeStatus {
@@ -183,6 +192,7 @@ grpc::protobuf_messages! {
         #[3, int64] cpu_shares: i64,
         #[4, int64] memory_limit_in_bytes: i64,
         #[5, int64] oom_score_adj: i64,
+        #[8, btree_map = "string, string"] unified: BTreeMap<String, String>,
     }
 
     struct ContainerSecurity {

@@ -3,6 +3,7 @@ use super::super::seccomp::LOCAL_PROFILES;
 use super::super::{cgroup, oci, termination};
 use super::messages as cri;
 use crate::limits::{CRI_ANNOTATION_BYTES_MAX, CRI_SANDBOX_BYTES_MAX};
+use crate::runtime::cgroup::Driver;
 use crate::runtime::mounts::with_pod_files;
 use model::revision::Millis;
 use node::pod::resources::Limits;
@@ -41,9 +42,9 @@ pub(super) fn selector(uid: Option<&str>) -> BTreeMap<String, String> {
 }
 
 /// Leaves out large annotations, because the list of all sandboxes must fit into one message.
-pub(super) fn limit_size(spec: &mut SandboxSpec) -> Result<(), RuntimeError> {
+pub(super) fn limit_size(spec: &mut SandboxSpec, driver: Driver) -> Result<(), RuntimeError> {
     spec.annotations.retain(|_, value| value.len() <= CRI_ANNOTATION_BYTES_MAX);
-    if prost::Message::encoded_len(&sandbox(spec)) <= CRI_SANDBOX_BYTES_MAX {
+    if prost::Message::encoded_len(&sandbox(spec, driver)) <= CRI_SANDBOX_BYTES_MAX {
         return Ok(());
     }
     Err(RuntimeError::Config(format!(
@@ -52,7 +53,7 @@ pub(super) fn limit_size(spec: &mut SandboxSpec) -> Result<(), RuntimeError> {
     )))
 }
 
-pub(super) fn sandbox(spec: &SandboxSpec) -> cri::SandboxConfig {
+pub(super) fn sandbox(spec: &SandboxSpec, driver: Driver) -> cri::SandboxConfig {
     let mut labels = spec.labels.clone();
     labels.extend(selector(Some(&spec.uid)));
     labels.insert("io.kubernetes.pod.name".into(), spec.name.clone());
@@ -99,7 +100,7 @@ pub(super) fn sandbox(spec: &SandboxSpec) -> cri::SandboxConfig {
         labels,
         annotations,
         linux: Some(cri::LinuxSandboxConfig {
-            cgroup_parent: cgroup::of_pod(&spec.cgroup).unwrap_or_default(),
+            cgroup_parent: driver.pod(&spec.cgroup).unwrap_or_default(),
             security_context: Some(security),
             sysctls: spec.sysctls.iter().cloned().collect(),
         }),
@@ -239,11 +240,15 @@ pub(super) fn join_pid_namespace(config: &mut cri::ContainerConfig, target: &str
 }
 
 pub(super) fn resources(limits: Limits) -> cri::LinuxResources {
+    // runc fails on the shares of a missing controller. The value 0 sets none.
+    let has_cpu = !cgroup::missing_controllers().contains(&"cpu");
+    let shares = if has_cpu { limits.cpu_shares.max(2) } else { 0 };
     cri::LinuxResources {
         cpu_period: if limits.cpu_quota.is_some() { 100_000 } else { 0 },
         cpu_quota: limits.cpu_quota.unwrap_or(0),
-        cpu_shares: i64::try_from(limits.cpu_shares.max(2)).unwrap_or(i64::MAX),
+        cpu_shares: i64::try_from(shares).unwrap_or(i64::MAX),
         memory_limit_in_bytes: limits.memory_bytes.unwrap_or(0),
+        unified: cgroup::unified_settings(),
         ..cri::LinuxResources::default()
     }
 }
@@ -427,7 +432,7 @@ mod tests {
             hostname: "h".into(),
             ..SandboxSpec::default()
         };
-        let asked = sandbox(&spec);
+        let asked = sandbox(&spec, Driver::Cgroupfs);
         assert_eq!(asked.hostname, "", "the machine's own name stays");
         let status =
             cri::SandboxStatus { annotations: asked.annotations, ..cri::SandboxStatus::default() };
@@ -462,10 +467,15 @@ mod tests {
     fn a_sandbox_has_a_limited_size_and_a_seccomp_profile() {
         let large = BTreeMap::from([("a".to_owned(), "\u{1}".repeat(240_000))]);
         let mut spec = SandboxSpec { annotations: large.clone(), ..SandboxSpec::default() };
-        limit_size(&mut spec).expect("the annotation is left out");
-        assert!(sandbox(&spec).linux.and_then(|linux| linux.security_context?.seccomp).is_some());
+        limit_size(&mut spec, Driver::Cgroupfs).expect("the annotation is left out");
+        assert!(
+            sandbox(&spec, Driver::Cgroupfs)
+                .linux
+                .and_then(|linux| linux.security_context?.seccomp)
+                .is_some()
+        );
         spec.labels = large;
-        assert!(limit_size(&mut spec).is_err());
+        assert!(limit_size(&mut spec, Driver::Cgroupfs).is_err());
     }
 
     #[test]

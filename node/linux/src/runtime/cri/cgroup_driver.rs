@@ -1,0 +1,98 @@
+//! Asks a runtime for its cgroup driver (KEP-4033). The cgroups of pods must use the same driver.
+use super::client::CriClient;
+use super::messages as cri;
+use crate::runtime::cgroup::{Driver, slice};
+use node::runtime::RuntimeError;
+use serde_json::Value;
+
+/// Returns the driver. `status` is the runtime's verbose status.
+///
+/// # Errors
+/// `Config` if the driver is systemd, and systemd does not answer.
+pub(super) async fn detect(
+    client: &CriClient,
+    status: &cri::StatusResponse,
+) -> Result<Driver, RuntimeError> {
+    let driver = ask(client, status).await?;
+    if driver == Driver::Systemd
+        && let Err(error) = super::blocking(slice::check_systemd).await?
+    {
+        return Err(RuntimeError::Config(format!(
+            "the runtime uses the systemd cgroup driver, but systemd does not answer ({error}): \
+             run the node on a machine with systemd and D-Bus, or set SystemdCgroup = false in \
+             containerd's config.toml (CRI-O: cgroup_manager = \"cgroupfs\")"
+        )));
+    }
+    Ok(driver)
+}
+
+async fn ask(client: &CriClient, status: &cri::StatusResponse) -> Result<Driver, RuntimeError> {
+    let response: Option<cri::RuntimeConfigResponse> =
+        client.call_if_implemented(method!("RuntimeConfig"), cri::Empty {}).await?;
+    Ok(match response.and_then(|response| response.linux) {
+        Some(linux) if linux.cgroup_driver == cri::DRIVER_SYSTEMD => Driver::Systemd,
+        Some(_) => Driver::Cgroupfs,
+        // Without either answer the driver is cgroupfs, which is also the default of a kubelet.
+        None => status.info.get("config").map_or(Driver::Cgroupfs, |text| of_containerd(text)),
+    })
+}
+
+/// containerd has `RuntimeConfig` only from version 2.0 on, but each version reports its settings.
+fn of_containerd(config: &str) -> Driver {
+    // Another runtime may put any text here, which then names no driver.
+    let config: Value = serde_json::from_str(config).unwrap_or_default();
+    let containerd = &config["containerd"];
+    let default_handler = containerd["defaultRuntimeName"].as_str().unwrap_or("runc");
+    let options = containerd["runtimes"][default_handler]["options"].as_object();
+    // containerd's parser of TOML also accepts the key in other cases.
+    let is_systemd = options.into_iter().flatten().any(|(key, value)| {
+        key.eq_ignore_ascii_case("SystemdCgroup") && value.as_bool() == Some(true)
+    });
+    if is_systemd { Driver::Systemd } else { Driver::Cgroupfs }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use grpc::Status;
+    use serde_json::json;
+    use std::sync::Arc;
+
+    #[tokio::test]
+    async fn the_answer_to_runtime_config_gives_the_driver() {
+        // The bytes follow CRI's api.proto, in which SYSTEMD is 0 and so is not encoded.
+        for (answer, expected) in [
+            (Ok(vec![0x0a, 0]), Some(Driver::Systemd)),
+            (Ok(vec![0x0a, 2, 0x08, 1]), Some(Driver::Cgroupfs)),
+            (Ok(vec![]), Some(Driver::Cgroupfs)),
+            (Err(Status::unimplemented("")), Some(Driver::Cgroupfs)),
+            (Err(Status::unavailable("")), None),
+        ] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let socket = dir.path().join("socket");
+            let listener = tokio::net::UnixListener::bind(&socket).expect("listens");
+            let handler: grpc::Handler =
+                Arc::new(move |_, _| Box::pin(std::future::ready(answer.clone())));
+            rt::spawn("runtime", grpc::serve(handler, listener));
+
+            let driver = ask(&CriClient::open(&socket), &cri::StatusResponse::default()).await;
+            assert_eq!(driver.ok(), expected);
+        }
+    }
+
+    #[test]
+    fn the_default_handler_of_containerd_gives_the_driver() {
+        let runtimes = json!({
+            "on": {"options": {"SystemdCgroup": true}},
+            "off": {"options": {"SystemdCgroup": false}},
+            "plain": {"options": null},
+        });
+        for (name, driver) in
+            [("on", Driver::Systemd), ("off", Driver::Cgroupfs), ("plain", Driver::Cgroupfs)]
+        {
+            let config = json!({"containerd": {"defaultRuntimeName": name, "runtimes": runtimes}});
+            assert_eq!(of_containerd(&config.to_string()), driver, "{name}");
+        }
+        assert_eq!(of_containerd("no JSON"), Driver::Cgroupfs);
+    }
+}
