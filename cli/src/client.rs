@@ -109,6 +109,11 @@ impl ApiClient {
         Err(Failure::new(what, "start the members, or check the network to them"))
     }
 
+    /// Waits for a credential plug-in, whose time must not count against a caller's deadline.
+    pub async fn await_credentials(&self) -> Result<(), Failure> {
+        Ok(self.server.await_credentials().await?)
+    }
+
     async fn connect_here(&self) -> Result<Connection, Failure> {
         let inner = if let Some(shared) = &self.shared {
             let index = shared.next.fetch_add(1, Ordering::Relaxed) % shared.connections.len();

@@ -65,11 +65,15 @@ async fn proxies_are_chosen_as_by_kubectl() {
     let dead = "http://127.0.0.1:1";
     let selected = KubeconfigFiles::named(cluster.kubeconfig()).select(None).expect("a context");
 
-    let cases: [(&str, &str, &[(&str, &str)], bool); 8] = [
+    let cases: [(&str, &str, &[(&str, &str)], bool); 12] = [
         (SERVER, &http, &[("HTTPS_PROXY", dead)], true),
         (SERVER, &socks, &[("NO_PROXY", "*")], true),
         (SERVER, "", &[("https_proxy", &http)], true),
-        (SERVER, "", &[("HTTPS_PROXY", &http), ("NO_PROXY", ".invalid")], false),
+        (SERVER, "", &[("HTTPS_PROXY", &http), ("NO_PROXY", "a.test, *.INVALID:27310")], false),
+        (SERVER, "", &[("HTTPS_PROXY", &http), ("NO_PROXY", "invalid:443")], true),
+        (SERVER, "", &[("HTTPS_PROXY", &http), ("NO_PROXY", ".cluster.invalid,valid")], true),
+        (SERVER, "", &[("HTTPS_PROXY", &address.to_string()), ("https_proxy", dead)], true),
+        (SERVER, "", &[("HTTPS_PROXY", &socks)], true),
         (SERVER, "", &[("HTTP_PROXY", &http), ("ALL_PROXY", &http)], false),
         ("127.0.0.1", "", &[("HTTPS_PROXY", dead)], true),
         ("127.0.0.1", dead, &[], false),

@@ -16,6 +16,7 @@ mod crash;
 mod disk;
 mod facts;
 mod fault_scripts;
+mod foreign_servers;
 mod fork;
 mod helm;
 mod ingress;

@@ -3,6 +3,7 @@
 //! kube-apiserver does all three.
 use bytes::Bytes;
 use client::ApiError;
+use client::patience::Patience;
 use client::reflector::{ApiReply, ClusterApi};
 use consensus::Member;
 use futures::future::{BoxFuture, pending};
@@ -31,6 +32,12 @@ struct SourceState {
     writes: Vec<Option<(String, String)>>,
     is_down: bool,
     refuses_lists: bool,
+    /// Whether the recorder treats it as a real source, and repeats requests.
+    is_foreign: bool,
+    /// How many of the next requests for a watch are told to retry.
+    busy_watches: u32,
+    /// No response begins before this time, as while a user logs in.
+    silent_until: Option<rt::Instant>,
     /// The bytes of a page that arrive in one tick, or `None` for a fast link.
     tick_bytes: Option<usize>,
     lists: usize,
@@ -127,12 +134,26 @@ impl ClusterApi for SimulatedSource {
             ("/api/v1", _) => {
                 Ok(self.send(&json!({"kind": "APIResourceList", "resources": [kind]})))
             }
+            (_, Some(_)) if self.0.lock().busy_watches > 0 => {
+                self.0.lock().busy_watches -= 1;
+                Err(ApiError::Busy { code: 429, retry_after: None, body: Bytes::new() })
+            }
             (_, Some(version)) => Ok(self.watch(version)),
             _ if refuses_lists && path.contains("configmaps") => broken(),
             _ if path.starts_with("/api/v1/configmaps?") => Ok(self.send(&self.page(path))),
             _ => Ok((404, futures::stream::empty().boxed())),
         };
-        Box::pin(async { reply })
+        let silent_until = self.0.lock().silent_until;
+        Box::pin(async move {
+            if let Some(end) = silent_until {
+                rt::sleep_until(end).await;
+            }
+            reply
+        })
+    }
+
+    fn patience(&self) -> Patience {
+        if self.0.lock().is_foreign { Patience::Foreign } else { Patience::Member }
     }
 }
 
@@ -263,6 +284,37 @@ fn a_restore_without_a_broken_watch_is_found_although_the_version_is_the_same() 
     trial.wait(11 * MINUTE);
     assert!(trial.is_equal());
     assert!(trial.recording().gaps[0].reason.contains("restore"));
+}
+
+#[test]
+fn a_restore_is_found_at_once_although_retries_have_hidden_the_restart_of_the_source() {
+    let trial = Trial::start();
+    trial.source.0.lock().is_foreign = true;
+    trial.source.write("lost", "lost");
+    // The first watch ends regularly after a minute, and the next one is refused.
+    trial.source.0.lock().busy_watches = 10;
+    trial.wait(MINUTE);
+    assert!((1..10).contains(&trial.source.0.lock().busy_watches));
+    assert!(trial.is_equal() && !trial.has_open_gap() && trial.recording().gaps.is_empty());
+
+    trial.source.restore(1);
+    trial.wait(Duration::from_secs(15));
+    assert!(trial.is_equal());
+    assert!(trial.recording().gaps[0].reason.contains("restore"));
+}
+
+#[test]
+fn a_watch_that_waits_for_minutes_is_a_gap_until_its_changes_have_arrived() {
+    let trial = Trial::start();
+    trial.source.0.lock().is_foreign = true;
+    trial.source.0.lock().silent_until = Some(trial.world.enter(rt::now).after(5 * MINUTE));
+    trial.wait(2 * MINUTE);
+    assert!(trial.has_open_gap());
+
+    trial.source.write("kept", "second");
+    trial.wait(2 * MINUTE + MINUTE / 2);
+    trial.assert_never_silently_wrong();
+    assert_eq!(trial.recording().gaps.len(), 1);
 }
 
 #[test]

@@ -27,6 +27,8 @@ pub struct Connection {
     sender: Sender,
     /// The certificate from a plug-in with which the connection was opened.
     certificate: Option<String>,
+    /// The proxy at which the connection ends, if it is no tunnel.
+    forwarder: Option<Arc<Proxy>>,
 }
 
 impl ApiConnector {
@@ -70,6 +72,21 @@ impl ApiConnector {
         kubeconfig::authority(&self.url.host, self.url.port)
     }
 
+    /// Whether the kubeconfig allows to ask for compressed responses.
+    #[must_use]
+    pub fn allows_compression(&self) -> bool {
+        !self.config.is_compression_disabled
+    }
+
+    /// Waits until the credentials are renewed, if they have expired. A caller that limits the time
+    /// of a request calls this first, because a login may take minutes.
+    ///
+    /// # Errors
+    /// If the plug-in fails, or has failed shortly before.
+    pub async fn await_credentials(&self) -> Result<(), ConfigError> {
+        self.credential().await.map(drop)
+    }
+
     /// Opens a connection. The caller limits the time.
     ///
     /// # Errors
@@ -91,35 +108,42 @@ impl ApiConnector {
             _ => self.tls.clone(),
         };
         // The box keeps the handshakes out of the future of every request.
-        let sender = Box::pin(self.open(tls)).await;
-        Ok(Connection {
-            server: self.clone(),
-            sender: sender
-                .map_err(|source| ApiError::Unreachable { server: self.authority(), source })?,
-            certificate: credential.client_certificate_data.clone(),
-        })
+        let opened = Box::pin(self.open(tls)).await;
+        let (sender, forwarder) = opened.map_err(|source| self.unreachable(source))?;
+        let certificate = credential.client_certificate_data.clone();
+        Ok(Connection { server: self.clone(), sender, certificate, forwarder })
     }
 
-    async fn open(&self, tls: Option<Tls>) -> io::Result<Sender> {
+    /// Also returns the proxy, if the connection ends there.
+    async fn open(&self, tls: Option<Tls>) -> io::Result<(Sender, Option<Arc<Proxy>>)> {
         let origin = self.origin().parse().map_err(io::Error::other)?;
         let proxy = match &self.config.proxy {
             ProxyChoice::Direct => None,
             ProxyChoice::Environment => Proxy::from_env(&origin),
             ProxyChoice::Url(proxy) => Some(proxy.clone()),
         };
-        let mut stream = match proxy {
-            Some(proxy) => proxy.tunnel(&origin).await?,
-            None => https::dial(&self.url.host, self.url.port, None).await?,
+        let is_http1 = matches!(self.protocol, Protocol::Http1);
+        let (mut stream, forwarder) = match proxy {
+            Some(proxy) if is_http1 && proxy.forwards(&origin) => {
+                (proxy.dial().await?, Some(proxy.into()))
+            }
+            Some(proxy) => (proxy.tunnel(&origin).await?, None),
+            None => (https::dial(&self.url.host, self.url.port, None).await?, None),
         };
 
         if let Some(mut tls) = tls {
-            if !matches!(self.protocol, Protocol::Http1) {
+            if !is_http1 {
                 tls = tls.with_protocol("h2");
             }
             let name = self.config.server_name.as_ref().unwrap_or(&self.url.host);
             stream = Box::new(tls.connect(name, stream).await?);
         }
-        https::connect(stream, self.protocol).await.map_err(io::Error::other)
+        let sender = https::connect(stream, self.protocol).await.map_err(io::Error::other)?;
+        Ok((sender, forwarder))
+    }
+
+    fn unreachable(&self, source: io::Error) -> ApiError {
+        ApiError::Unreachable { server: self.authority(), source }
     }
 
     fn origin(&self) -> String {
@@ -147,21 +171,30 @@ impl Connection {
 
         let server = &self.server;
         let path = format!("{}{path}", server.url.base);
-        let mut request = match self.sender {
-            Sender::Http1(_) => request.uri(path).header("host", server.authority()),
-            Sender::Http2(_) => request.uri(server.origin() + &path),
-        };
-        if let Some(token) = credential.token {
+        let is_http1 = matches!(self.sender, Sender::Http1(_));
+        let needs_whole_url = !is_http1 || self.forwarder.is_some();
+        let mut request = request.uri(if needs_whole_url { server.origin() + &path } else { path });
+        if is_http1 {
+            request = request.header("host", server.authority());
+        }
+        if let Some(token) = &credential.token {
             request = request.header("authorization", format!("Bearer {token}"));
         }
+        let mut request = request.body(Full::new(body))?;
+        if let Some(proxy) = &self.forwarder {
+            proxy.authorize(request.headers_mut());
+        }
 
-        let response = self.sender.send(request.body(Full::new(body))?).await;
+        let response = self.sender.send(request).await;
         let response = response
             .map_err(|source| ApiError::NoResponse { server: server.authority(), source })?;
+        if let Some(proxy) = &self.forwarder {
+            proxy.check(response.status()).map_err(|source| server.unreachable(source))?;
+        }
         if response.status() == StatusCode::UNAUTHORIZED
             && let Some(renewal) = &server.config.renewal
         {
-            renewal.note_refusal().await;
+            renewal.note_refusal(&credential);
         }
         Ok(response)
     }
@@ -170,7 +203,12 @@ impl Connection {
     #[must_use]
     pub fn share(&self) -> Option<Self> {
         let sender = self.sender.share()?;
-        Some(Self { server: self.server.clone(), sender, certificate: self.certificate.clone() })
+        Some(Self {
+            server: self.server.clone(),
+            sender,
+            certificate: self.certificate.clone(),
+            forwarder: None,
+        })
     }
 
     #[must_use]

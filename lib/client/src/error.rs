@@ -1,7 +1,11 @@
 //! Why a kubeconfig is unusable, or a request has failed.
+use bytes::Bytes;
 use https::body::TooLarge;
+use https::retry::is_broken_connection;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// `files` names the merged kubeconfigs.
 #[derive(Debug, thiserror::Error)]
@@ -33,14 +37,14 @@ pub enum ConfigError {
     Plugin { program: PathBuf, source: PluginError },
 }
 
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum PluginError {
     #[error("has an unknown apiVersion")]
     Version,
     #[error("needs a terminal")]
     NoTerminal,
     #[error("cannot be run: {source}")]
-    Start { source: io::Error, install_hint: Option<String> },
+    Start { source: Arc<io::Error>, install_hint: Option<String> },
     #[error("failed with {0}")]
     Exit(std::process::ExitStatus),
     /// The parser's message could quote a secret.
@@ -66,6 +70,9 @@ pub enum ApiError {
     Connection(#[from] io::Error),
     #[error("{path}: the API server did not answer in time")]
     Timeout { path: String },
+    /// The server asks for a retry.
+    #[error("the API server is busy, and answered {code}")]
+    Busy { code: u16, retry_after: Option<Duration>, body: Bytes },
     #[error("the API server answered {code}: {body}")]
     ListRefused { code: u16, body: String },
     #[error("the API server answered {code}")]
@@ -76,4 +83,18 @@ pub enum ApiError {
     Malformed(#[from] serde_json::Error),
     #[error("the API server's response cannot be read: {0}")]
     TooLarge(#[from] TooLarge),
+}
+
+impl ApiError {
+    /// Whether a connection was reset or closed early, so that a new one may work.
+    #[must_use]
+    pub fn is_broken_connection(&self) -> bool {
+        match self {
+            Self::Unreachable { source, .. } | Self::Connection(source) => {
+                is_broken_connection(source)
+            }
+            Self::NoResponse { source, .. } => is_broken_connection(source),
+            _ => false,
+        }
+    }
 }

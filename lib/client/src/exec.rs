@@ -1,6 +1,6 @@
 //! Runs the credential plug-in of a kubeconfig (client-go's `exec`, with the ExecCredential of
 //! `client.authentication.k8s.io`).
-use crate::error::PluginError;
+use crate::error::{ConfigError, PluginError};
 use https::Identity;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -41,7 +41,7 @@ enum InteractiveMode {
 }
 
 /// A token, or a certificate and its key in PEM, or both.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Credential {
     pub token: Option<String>,
@@ -64,6 +64,11 @@ impl Credential {
 }
 
 impl Plugin {
+    /// Adds the program's name to the error of a run.
+    pub(crate) fn fail(&self, source: PluginError) -> ConfigError {
+        ConfigError::Plugin { program: self.command.clone(), source }
+    }
+
     /// Runs the program to its end. It may ask for `cluster`.
     pub(crate) fn run(&self, cluster: &Value) -> Result<Credential, PluginError> {
         let version = self.api_version.as_str();
@@ -89,7 +94,7 @@ impl Plugin {
             .stdin(if interactive { Stdio::inherit() } else { Stdio::null() })
             .stderr(Stdio::inherit())
             .output()
-            .map_err(|source| PluginError::Start { source, install_hint })?;
+            .map_err(|source| PluginError::Start { source: source.into(), install_hint })?;
         if !output.status.success() {
             return Err(PluginError::Exit(output.status));
         }

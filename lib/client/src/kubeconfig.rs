@@ -26,6 +26,8 @@ pub struct Kubeconfig {
     /// `None` trusts the CAs of this machine.
     pub authority: Option<Vec<u8>>,
     pub insecure: bool,
+    /// The cluster's `disable-compression`.
+    pub is_compression_disabled: bool,
     pub certificate: Option<Vec<u8>>,
     pub key: Option<Vec<u8>>,
     pub token: Option<String>,
@@ -134,6 +136,7 @@ impl Kubeconfig {
                 &cluster.certificate_authority,
             )?,
             insecure: cluster.insecure_skip_tls_verify.unwrap_or(false),
+            is_compression_disabled: cluster.disable_compression.unwrap_or(false),
             certificate: pem(
                 "client-certificate",
                 &user.client_certificate_data,
@@ -156,7 +159,7 @@ impl Kubeconfig {
             self.certificate = Some(identity.certificate.into());
             self.key = Some(identity.key.into());
         }
-        self.renewal = Some(Arc::new(Renewal::new(source, credential)));
+        self.renewal = Some(Renewal::new(source, credential));
         Ok(())
     }
 

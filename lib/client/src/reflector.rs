@@ -1,14 +1,13 @@
 //! Lists and watches one collection of the API (client-go: `Reflector`).
+pub use crate::cluster_api::{ApiReply, ClusterApi};
 use crate::error::ApiError;
 use crate::limits::{
-    API_TIMEOUT, EVENT_BYTES_MAX, PAGE_ITEMS_MAX, PAGE_SHRINK_FACTOR, RESPONSE_BYTES_MAX,
-    RETRY_FIRST, RETRY_MAX,
+    EVENT_BYTES_MAX, PAGE_ITEMS_MAX, PAGE_SHRINK_FACTOR, RESPONSE_BYTES_MAX, RETRY_FIRST, RETRY_MAX,
 };
-use bytes::Bytes;
+use crate::patience::open;
 use futures::TryStreamExt as _;
-use futures::future::BoxFuture;
-use futures::stream::BoxStream;
 use https::body::{Buffer, pieces};
+use hyper::header::CONTENT_ENCODING;
 use model::backoff::doubling;
 use model::json::memory;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -20,24 +19,10 @@ use serde_json::value::RawValue;
 /// and its version.
 pub const UNREADABLE: &str = "rutter.dev/unreadable";
 
-/// The status code and the body of a response.
-pub type ApiReply = (u16, BoxStream<'static, Result<Bytes, ApiError>>);
-
-/// Sends requests to any API server of a cluster.
-pub trait ClusterApi: Send + Sync {
-    /// Sends a GET, or a POST if there is a body. The body of the response ends with an error if
-    /// the server dies.
-    fn request<'a>(
-        &'a self,
-        path: &'a str,
-        body: Option<Value>,
-    ) -> BoxFuture<'a, Result<ApiReply, ApiError>>;
-}
-
 /// Returns the status code and the whole body of a response.
 ///
 /// # Errors
-/// If the server is silent for ten seconds, or the response is incomplete or too large.
+/// If the server is silent for too long, or the response is incomplete or too large.
 pub async fn fetch(
     api: &dyn ClusterApi,
     path: &str,
@@ -49,44 +34,35 @@ pub async fn fetch(
 /// As [`fetch`], for a response whose size other users of the cluster control.
 ///
 /// # Errors
-/// If the server is silent for ten seconds, or the response is incomplete or exceeds `bytes_max`.
+/// If the server is silent for too long, or the response is incomplete or exceeds `bytes_max`.
 pub async fn fetch_at_most(
     api: &dyn ClusterApi,
     path: &str,
     body: Option<Value>,
     bytes_max: usize,
 ) -> Result<(u16, Vec<u8>), ApiError> {
-    let (code, chunks) = unless_silent(path, api.request(path, body)).await?;
-    Ok((code, read_body(path, chunks, bytes_max).await?))
-}
-
-/// Fails a step of the request for `path` if the server stays silent for too long.
-async fn unless_silent<T>(
-    path: &str,
-    step: impl Future<Output = Result<T, ApiError>>,
-) -> Result<T, ApiError> {
-    let result = rt::timeout(API_TIMEOUT, step).await;
-    result.ok_or_else(|| ApiError::Timeout { path: path.to_owned() })?
-}
-
-/// The deadline holds for each piece, because a large body may take any time on a slow link.
-async fn read_body(
-    path: &str,
-    mut chunks: BoxStream<'static, Result<Bytes, ApiError>>,
-    bytes_max: usize,
-) -> Result<Vec<u8>, ApiError> {
-    let mut body = Buffer::new(bytes_max);
-    while let Some(chunk) = unless_silent(path, chunks.try_next()).await? {
-        body.push(&chunk)?;
+    let mut retries = api.patience().retries();
+    loop {
+        let (code, chunks) = open(api, path, body.clone()).await?;
+        let result = api.patience().read_body(path, chunks, bytes_max).await;
+        let has_broken_off = result.as_ref().is_err_and(ApiError::is_broken_connection);
+        if !has_broken_off || !retries.wait(None).await {
+            return Ok((code, result?));
+        }
     }
-    Ok(body.take())
 }
 
-/// Converts the response of a real connection.
+/// Converts the response of a real connection, and decompresses it if it has gzip.
 pub fn reply(response: hyper::Response<hyper::body::Incoming>) -> ApiReply {
     let (head, body) = response.into_parts();
-    let chunks = pieces(body).map_err(|error| std::io::Error::other(error).into());
-    (head.status.as_u16(), Box::pin(chunks))
+    let code = head.status.as_u16();
+    let chunks = Box::pin(pieces(body).map_err(|error| std::io::Error::other(error).into()));
+    match head.headers.get(CONTENT_ENCODING) {
+        Some(encoding) if encoding.as_bytes().eq_ignore_ascii_case(b"gzip") => {
+            (code, crate::gzip::decompress(chunks))
+        }
+        _ => (code, chunks),
+    }
 }
 
 pub enum CollectionChange<'a> {
@@ -178,7 +154,7 @@ pub async fn resume(
         None => revision.insert(list(api, path, handle).await?),
     };
     let path = format!("{path}watch=1&allowWatchBookmarks=true&resourceVersion={from}");
-    let (code, mut chunks) = unless_silent(&path, api.request(&path, None)).await?;
+    let (code, mut chunks) = open(api, &path, None).await?;
     if code != 200 {
         if !matches!(code, 401 | 403 | 429 | 503) {
             *revision = None;
@@ -225,8 +201,8 @@ pub async fn list(
     let mut limit = PAGE_ITEMS_MAX;
     let revision = loop {
         let path = format!("{path}limit={limit}{from}");
-        let (code, chunks) = unless_silent(&path, api.request(&path, None)).await?;
-        let body = match read_body(&path, chunks, RESPONSE_BYTES_MAX).await {
+        let (code, chunks) = open(api, &path, None).await?;
+        let body = match api.patience().read_body(&path, chunks, RESPONSE_BYTES_MAX).await {
             // kube-apiserver ends a response after a minute, so a slow link needs small pages.
             Err(error) if limit > 1 => {
                 tracing::debug!(path, %error, "a page broke off, will ask for a smaller one");

@@ -19,10 +19,10 @@ mod tests;
 mod tls;
 mod verifier;
 
-pub use causes::root_cause;
+pub use causes::{is_unknown_authority, root_cause};
 pub use client::Client;
 pub use connection::{Protocol, Sender, Stream, connect, dial};
 pub use dialer::{DialError, dial_addresses};
 pub use ecdsa::{PROVIDER, ring_provider};
 pub use proxy::Proxy;
-pub use tls::{Identity, Tls, TlsError, Trust, is_unknown_authority};
+pub use tls::{Identity, Tls, TlsError, Trust};

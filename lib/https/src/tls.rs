@@ -1,10 +1,9 @@
 //! The TLS settings of a client: the servers that it trusts, and its own certificate.
-use crate::causes::causes;
 use crate::machine;
 use crate::verifier::Verifier;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{CertificateError, ClientConfig, RootCertStore};
+use rustls::{ClientConfig, RootCertStore};
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
@@ -131,13 +130,6 @@ impl Tls {
         let name = ServerName::try_from(server.to_owned()).map_err(io::Error::other)?;
         TlsConnector::from(self.0.clone()).connect(name, stream).await
     }
-}
-
-/// Returns whether a connection has failed because no trusted CA signed the server's certificate.
-/// Only the caller knows where its user adds one.
-pub fn is_unknown_authority(error: &(dyn std::error::Error + 'static)) -> bool {
-    let unknown = rustls::Error::from(CertificateError::UnknownIssuer);
-    causes(error).any(|cause| cause.downcast_ref() == Some(&unknown))
 }
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {

@@ -26,8 +26,8 @@ use container_logs::LogCollector;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use limits::{
-    DISCOVERY_DELAY, DISCOVERY_EVERY, HOLD, LAST_CHANGES_WAIT, LAST_DISCOVERY_MAX, LAST_LOGS_MAX,
-    REQUESTS_MAX, WRITE_PAUSE,
+    DISCOVERY_DELAY, DISCOVERY_EVERY, HOLD, LAST_ANSWER_MAX, LAST_CHANGES_WAIT, LAST_DISCOVERY_MAX,
+    LAST_LOGS_MAX, REQUESTS_MAX, WRITE_PAUSE,
 };
 use model::recording::{Interruption, Recording};
 use rules::Hasher;
@@ -119,10 +119,7 @@ impl Recorder {
         let stopping = stop.then(|()| rt::sleep(LAST_CHANGES_WAIT));
         let stopping = rt::race(stopping, logs.run()).map(Ok);
         self.write_during(rt::race(stopping, discovering).boxed()).await?;
-        if !matches!(rt::timeout(LAST_DISCOVERY_MAX, self.inbox.source.probe()).await, Some(Ok(())))
-        {
-            self.writer.lock().await.note_silence();
-        }
+        self.write_during(self.await_last_changes().map(Ok).boxed()).await?;
         // A command may have defined a kind just before its end.
         let last = rt::timeout(LAST_DISCOVERY_MAX, self.update_watchers());
         self.write_during(last.map(|result| result.unwrap_or(Ok(()))).boxed()).await?;
@@ -130,6 +127,17 @@ impl Recorder {
         self.write_during(rt::timeout(LAST_LOGS_MAX, logs.finish()).map(|_| Ok(())).boxed())
             .await?;
         Ok(self.writer.lock().await.finish().await?)
+    }
+
+    /// Notes a gap wherever the changes up to now may not have arrived.
+    async fn await_last_changes(&self) {
+        let watchers = self.watchers.lock().await;
+        // A watch that is open looks the same whether its source is quiet or dead.
+        let probe = rt::timeout(LAST_ANSWER_MAX, self.inbox.source.probe());
+        let (answer, ()) = futures::future::join(probe, watchers.await_delayed_watches()).await;
+        if !matches!(answer, Some(Ok(()))) {
+            self.writer.lock().await.note_silence();
+        }
     }
 
     async fn update_watchers(&self) -> Result<(), RecordError> {

@@ -13,6 +13,9 @@ pub(crate) const BACKLOG_MAX: usize = 10_000;
 /// How long the source keeps a watch open, and the silence after which a response counts as lost.
 pub(crate) const WATCH_SECONDS: u64 = 60;
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(WATCH_SECONDS + 15);
+/// A resource that has no watch for so long has a gap, even while its request is still waiting.
+/// This exceeds the 15 seconds for which kube-apiserver may queue a request.
+pub(crate) const WATCH_DELAY_MAX: Duration = Duration::from_secs(30);
 /// The first and the longest pause after a failed request, and the longest after a forbidden one.
 pub(crate) const RETRY_FIRST: Duration = Duration::from_millis(250);
 pub(crate) const RETRY_MAX: Duration = Duration::from_secs(10);
@@ -22,6 +25,9 @@ pub(crate) const DISCOVERY_EVERY: Duration = Duration::from_secs(60);
 pub(crate) const DISCOVERY_DELAY: Duration = Duration::from_millis(500);
 /// The lists and discovery documents that are requested at once.
 pub(crate) const REQUESTS_MAX: usize = 8;
+/// How long a recorder that stops waits for a slow or busy source: longer than kube-apiserver may
+/// queue a request, and shorter than the grace period of a pod.
+pub(crate) const LAST_ANSWER_MAX: Duration = Duration::from_secs(20);
 /// How long a recorder that stops waits for the last changes, and for new kinds.
 pub(crate) const LAST_CHANGES_WAIT: Duration = Duration::from_millis(500);
 pub(crate) const LAST_DISCOVERY_MAX: Duration = Duration::from_secs(3);

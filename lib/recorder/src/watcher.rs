@@ -2,8 +2,8 @@
 use crate::backlog::{Backlog, Observation};
 use crate::delivered::Delivered;
 use crate::limits::{
-    BACKLOG_MAX, FORBIDDEN_RETRY_MAX, RETRY_FIRST, RETRY_MAX, SILENCE_MAX, WATCH_SECONDS,
-    WRITE_PAUSE,
+    BACKLOG_MAX, FORBIDDEN_RETRY_MAX, RETRY_FIRST, RETRY_MAX, SILENCE_MAX, WATCH_DELAY_MAX,
+    WATCH_SECONDS, WRITE_PAUSE,
 };
 use crate::objects::SourceObject;
 use crate::rules::{ConcealedField, Hasher};
@@ -11,6 +11,7 @@ use crate::source::{Source, SourceKind};
 use api::kind::Kind;
 use api::typed::AnyObject;
 use client::ApiError;
+use client::patience::Patience;
 use client::reflector::{self, ApiReply, ClusterApi, CollectionChange};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -60,6 +61,10 @@ pub(crate) struct WatcherState {
     pub(crate) turn: Option<OwnedSemaphorePermit>,
     /// Up to this time, all changes have arrived.
     pub(crate) heard: Option<Millis>,
+    /// Whether the source has accepted a watch that has not ended.
+    pub(crate) is_watching: bool,
+    /// Whether a connection has broken since the source has last shown which cluster it is.
+    pub(crate) has_lost_contact: bool,
     /// The failures since a watch has last begun.
     pub(crate) failures: u32,
     /// Counts all failures and lists. A check during which it grows proves nothing.
@@ -73,13 +78,28 @@ pub(crate) struct WatcherState {
     pub(crate) delivered: Delivered,
 }
 
+impl WatcherState {
+    /// Whether changes do not arrive, although no gap says so.
+    pub(crate) fn is_delayed(&self) -> bool {
+        !self.is_watching && !self.is_interrupted
+    }
+
+    /// Makes the next watch that begins ask for a check, and voids a check that is running.
+    fn count_failure(&mut self) {
+        self.restarts += 1;
+        self.is_unchecked = true;
+        self.failures = self.failures.saturating_add(1);
+    }
+}
+
 impl Watcher {
     /// Never returns.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(self: Arc<Self>) {
         let path =
             format!("{}?timeoutSeconds={WATCH_SECONDS}&", self.inbox.source.path(&self.kind));
         loop {
             rt::race(self.follow(&path), self.check_until_difference(&path)).await;
+            self.state.lock().is_watching = false;
         }
     }
 
@@ -87,7 +107,9 @@ impl Watcher {
     async fn follow(&self, path: &str) {
         let mut revision = None;
         loop {
-            let pause = match self.attempt(path, &mut revision).await {
+            let result = rt::race(self.attempt(path, &mut revision), self.report_delay()).await;
+            self.state.lock().is_watching = false;
+            let pause = match result {
                 Ok(()) => RETRY_FIRST / 4,
                 Err(error) => self.fail(&error),
             };
@@ -96,10 +118,8 @@ impl Watcher {
     }
 
     async fn attempt(&self, path: &str, revision: &mut Option<String>) -> Result<(), ApiError> {
-        // Another cluster may have taken the address. Its lists would delete all objects.
         let has_failed = self.state.lock().failures > 0;
-        if has_failed && !self.inbox.source.identity().await?.matches(&self.inbox.identity) {
-            self.inbox.rediscover.notify_one();
+        if has_failed && !self.is_same_cluster().await? {
             return Ok(());
         }
         self.state.lock().watched_from =
@@ -107,6 +127,44 @@ impl Watcher {
         reflector::resume(self, path, revision, &|change| self.handle(change)).await?;
         self.state.lock().heard = Some(rt::wall());
         Ok(())
+    }
+
+    /// Another cluster may have taken the address. Its lists would delete all objects.
+    async fn is_same_cluster(&self) -> Result<bool, ApiError> {
+        let is_same = self.inbox.source.identity().await?.matches(&self.inbox.identity);
+        if !is_same {
+            self.inbox.rediscover.notify_one();
+        }
+        self.state.lock().has_lost_contact = !is_same;
+        Ok(is_same)
+    }
+
+    /// Opens a gap if the watch of an attempt is late. A request may wait for minutes, for a busy
+    /// source or for a login, and a reader must know that changes are missing. Never returns.
+    async fn report_delay<T>(&self) -> T {
+        loop {
+            rt::sleep(WATCH_DELAY_MAX).await;
+            let state = self.state.lock();
+            if state.is_watching {
+                break;
+            }
+            // A first list may take any time, and the recording does not have its kind until then.
+            if state.heard.is_some_and(|heard| rt::wall().since(heard) >= WATCH_DELAY_MAX) {
+                drop(state);
+                self.interrupt_if_delayed();
+            }
+        }
+        std::future::pending().await
+    }
+
+    pub(crate) fn interrupt_if_delayed(&self) {
+        let mut state = self.state.lock();
+        if state.is_delayed() {
+            let since = state.heard.unwrap_or_else(rt::wall);
+            let reason = "the source did not answer, or a login was pending".into();
+            self.interrupt(&mut state, since, reason);
+            state.count_failure();
+        }
     }
 
     /// Returns the pause before the next attempt.
@@ -133,9 +191,7 @@ impl Watcher {
             let since = state.heard.unwrap_or_else(rt::wall);
             self.interrupt(&mut state, since, reason);
         }
-        state.restarts += 1;
-        state.is_unchecked = true;
-        state.failures = state.failures.saturating_add(1);
+        state.count_failure();
         match code {
             Some(403) if state.heard.is_none() => {
                 doubling(RETRY_MAX, state.failures, FORBIDDEN_RETRY_MAX)
@@ -150,6 +206,25 @@ impl Watcher {
         self.inbox.push(&self.resource, Observation::Interrupted(interruption));
         state.is_interrupted = true;
         state.turn = None;
+    }
+
+    /// Sends one try of a request. The reflector repeats it without a failure of the attempt. But
+    /// the source may meanwhile have been restored, or replaced by another cluster.
+    async fn send(&self, path: &str) -> Result<ApiReply, ApiError> {
+        let result = self.inbox.source.api.request(path, None).await;
+        let has_lost_contact = {
+            let mut state = self.state.lock();
+            if let Err(error) = &result {
+                state.has_lost_contact |= error.is_broken_connection();
+                state.is_unchecked |= !state.is_watching;
+            }
+            state.has_lost_contact
+        };
+        let reply = result?;
+        if has_lost_contact && !self.is_same_cluster().await? {
+            return Err(std::io::Error::other("another cluster has answered").into());
+        }
+        Ok(reply)
     }
 
     fn handle(&self, change: CollectionChange<'_>) {
@@ -197,9 +272,10 @@ impl ClusterApi for Watcher {
         _: Option<Value>,
     ) -> BoxFuture<'a, Result<ApiReply, ApiError>> {
         Box::pin(async move {
-            let (code, chunks) = self.inbox.source.api.request(path, None).await?;
+            let (code, chunks) = self.send(path).await?;
             if code == 200 && path.contains("&watch=") {
                 let mut state = self.state.lock();
+                state.is_watching = true;
                 state.failures = 0;
                 if state.is_unchecked {
                     self.check_wanted.notify_one();
@@ -216,5 +292,9 @@ impl ClusterApi for Watcher {
             });
             Ok((code, chunks.boxed()))
         })
+    }
+
+    fn patience(&self) -> Patience {
+        self.inbox.source.api.patience()
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps one watcher for each resource that the source's discovery lists.
 use crate::backlog::Observation;
 use crate::error::RecordError;
-use crate::limits::{REQUESTS_MAX, WRITE_PAUSE};
+use crate::limits::{LAST_ANSWER_MAX, LAST_CHANGES_WAIT, REQUESTS_MAX, WRITE_PAUSE};
 use crate::objects::SourceObject;
 use crate::rules::ConcealedField;
 use crate::source::{Discovery, MADE_LABEL, SourceKind};
@@ -28,7 +28,7 @@ pub(crate) struct Watchers {
     inbox: Arc<Inbox>,
     builtin: KindRegistry,
     /// By resource. Dropping the handle ends the watcher.
-    running: BTreeMap<String, (SourceKind, RemoteHandle<()>)>,
+    running: BTreeMap<String, (Arc<Watcher>, RemoteHandle<()>)>,
     first_lists: Arc<Semaphore>,
     /// The resources that each name in a rule stands for.
     named: BTreeMap<String, BTreeSet<String>>,
@@ -94,6 +94,27 @@ impl Watchers {
         }
         self.await_lists().await;
         Ok(())
+    }
+
+    /// Lets the watches that have not begun yet deliver the last changes, or gives them a gap.
+    pub(crate) async fn await_delayed_watches(&self) {
+        let watchers = self.running.values().map(|(watcher, _)| watcher);
+        let delayed = Vec::from_iter(watchers.filter(|watcher| watcher.state.lock().is_delayed()));
+        if delayed.is_empty() {
+            return;
+        }
+
+        let deadline = rt::now().after(LAST_ANSWER_MAX);
+        for watcher in delayed {
+            while watcher.state.lock().is_delayed() {
+                if rt::now() >= deadline {
+                    watcher.interrupt_if_delayed();
+                } else {
+                    rt::sleep(WRITE_PAUSE).await;
+                }
+            }
+        }
+        rt::sleep(LAST_CHANGES_WAIT).await;
     }
 
     /// Finds the resources of the rules. A name keeps those that it had, in case their discovery
@@ -175,11 +196,11 @@ impl Watchers {
         if self.is_omitted(resource) {
             return self.leave_out(resource, "a rule leaves it out");
         }
-        if self.running.get(resource).is_some_and(|(running, _)| running == kind) {
+        if self.running.get(resource).is_some_and(|(running, _)| running.kind == *kind) {
             return;
         }
         let turn = self.first_lists.clone().acquire_owned().await.ok();
-        let watcher = Watcher {
+        let watcher = Arc::new(Watcher {
             inbox: self.inbox.clone(),
             resource: resource.into(),
             kind: kind.clone(),
@@ -187,10 +208,10 @@ impl Watchers {
             concealed: self.concealed_fields(resource),
             check_wanted: Notify::new(),
             state: WatcherState { turn, ..WatcherState::default() }.into(),
-        };
-        let (task, handle) = watcher.run().remote_handle();
+        });
+        let (task, handle) = watcher.clone().run().remote_handle();
         rt::spawn("recorded watch", task);
-        self.running.insert(resource.into(), (kind.clone(), handle));
+        self.running.insert(resource.into(), (watcher, handle));
     }
 
     async fn await_lists(&self) {

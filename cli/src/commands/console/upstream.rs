@@ -6,6 +6,7 @@ use bytes::Bytes;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 use parking_lot::Mutex;
+use rt::IgnoreError as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,12 +30,13 @@ pub(super) struct Login {
 pub(super) struct Upstream {
     /// `None` for a stopped directory.
     login: Option<Login>,
-    state: Mutex<UpstreamState>,
+    state: Arc<Mutex<UpstreamState>>,
 }
 
 struct UpstreamState {
     config: Kubeconfig,
-    logged_in: rt::Instant,
+    /// When the last login has ended. `None` while one runs.
+    logged_in: Option<rt::Instant>,
     /// The URL that has accepted the last connection.
     preferred: String,
     /// The URLs of the members, if the user may list them.
@@ -54,8 +56,9 @@ impl Upstream {
             && config.authority.is_some()
             && config.server.strip_prefix("https://").is_some_and(|rest| !rest.contains('/'));
         let preferred = config.server.clone();
-        let state = UpstreamState { config, logged_in: rt::now(), preferred, members: Vec::new() };
-        let upstream = Arc::new(Self { login, state: Mutex::new(state) });
+        let logged_in = Some(rt::now());
+        let state = UpstreamState { config, logged_in, preferred, members: Vec::new() };
+        let upstream = Arc::new(Self { login, state: Arc::new(Mutex::new(state)) });
         upstream.connect().await?;
 
         if has_members {
@@ -155,36 +158,33 @@ impl Upstream {
         if !self.begin_login() {
             return;
         }
-        let reading = move || Kubeconfig::log_in(&files, context.as_deref());
-        match rt::blocking("console login", reading).await {
-            Ok(Ok(config)) => {
-                let mut state = self.state.lock();
+        // The task keeps the result itself, because the browser may give up the request meanwhile.
+        let state = self.state.clone();
+        let login = rt::blocking("console login", move || {
+            let result = Kubeconfig::log_in(&files, context.as_deref());
+            let mut state = state.lock();
+            state.logged_in = Some(rt::now());
+            match result {
+                Ok(config) if config.server == state.config.server => state.config = config,
                 // The page must not change to another cluster.
-                if config.server == state.config.server {
-                    state.config = config;
+                Ok(_) => {}
+                Err(error) => {
+                    tracing::warn!(%error, "cannot renew the credentials; keeping the old ones");
                 }
             }
-            Ok(Err(error)) => {
-                tracing::warn!(%error, "cannot renew the credentials; keeping the old ones");
-            }
-            // The task has reported its panic.
-            Err(_) => {}
-        }
+        });
+        login.await.ignore_error("the task has reported its panic");
     }
 
-    /// Returns false if the last login is too recent.
+    /// Returns false if another login is running, or the last one is too recent.
     fn begin_login(&self) -> bool {
         let mut state = self.state.lock();
-        let now = rt::now();
-        let is_due = now.since(state.logged_in) >= LOGIN_INTERVAL_MIN;
-        if is_due {
-            state.logged_in = now;
-        }
-        is_due
+        state.logged_in.take_if(|ended| rt::now().since(*ended) >= LOGIN_INTERVAL_MIN).is_some()
     }
 }
 
 async fn connect_in_time(member: &ApiClient) -> Result<Connection, Failure> {
+    member.await_credentials().await?;
     let connected = rt::timeout(MEMBER_TIMEOUT, member.connect()).await;
     connected.unwrap_or_else(|| {
         Err(Failure::new(format!("{} does not answer", member.authority()), NEXT))

@@ -6,11 +6,13 @@
 //!
 //! These connections have no pings, for the same reason. Instead, a connection gets no further
 //! requests once one of them has not reached its end, whether it has failed or was given up.
+use client::patience::{Patience, unless_busy, unless_silent};
 use client::reflector::{self, ApiReply, ClusterApi};
-use client::{ApiConnector, ApiError, Connection};
+use client::{ApiConnector, ApiError, Connection, FOREIGN_SILENCE_MAX};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use serde_json::Value;
+use std::io::ErrorKind::TimedOut;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -48,6 +50,9 @@ struct PooledConnection {
     is_suspect: Arc<AtomicBool>,
 }
 
+/// A response, and the pause that its `Retry-After` asks for.
+type Answer = (ApiReply, Option<Duration>);
+
 /// One request on a connection. Dropping it before its end retires that connection.
 struct StreamTicket {
     is_suspect: Arc<AtomicBool>,
@@ -77,10 +82,26 @@ impl SourceClient {
         }
     }
 
-    async fn get_over_http2(&self, http2: &ApiConnector, path: &str) -> Result<ApiReply, ApiError> {
+    async fn get(&self, path: &str) -> Result<Answer, ApiError> {
+        if let Some(http2) = self.http2.as_ref().filter(|_| !self.lacks_http2.load(Relaxed)) {
+            match self.get_over_http2(http2, path).await {
+                Ok(answer) => return Ok(answer),
+                Err(ApiError::Unreachable { server, source }) if source.kind() == TimedOut => {
+                    return Err(ApiError::Unreachable { server, source });
+                }
+                // A proxy may lack HTTP/2, or the server has just closed this connection.
+                Err(error) => tracing::debug!(path, %error, "HTTP/2 failed, will try HTTP/1.1"),
+            }
+        }
+        let answer = self.send(&mut self.http1.connect().await?, path).await?;
+        self.lacks_http2.store(!self.has_http2.load(Relaxed), Relaxed);
+        Ok(answer)
+    }
+
+    async fn get_over_http2(&self, http2: &ApiConnector, path: &str) -> Result<Answer, ApiError> {
         let pool = if path.contains("&watch=") { &self.watches } else { &self.requests };
         let (mut connection, ticket) = pool.take(http2).await?;
-        let (code, chunks) = get(&mut connection, path).await?;
+        let ((code, chunks), retry_after) = self.send(&mut connection, path).await?;
         self.has_http2.store(true, Relaxed);
 
         let chunks =
@@ -89,7 +110,20 @@ impl SourceClient {
                 ticket.has_ended = chunk.is_none();
                 Ok(chunk.map(|chunk| (chunk, (chunks, ticket))))
             });
-        Ok((code, chunks.boxed()))
+        Ok(((code, chunks.boxed()), retry_after))
+    }
+
+    async fn send(&self, connection: &mut Connection, path: &str) -> Result<Answer, ApiError> {
+        let mut request = hyper::Request::builder()
+            .method(hyper::Method::GET)
+            .header("user-agent", concat!("rutter-record/", env!("CARGO_PKG_VERSION")))
+            .header("accept", "application/json, */*");
+        if self.http1.allows_compression() {
+            request = request.header("accept-encoding", "gzip");
+        }
+        let response = connection.send(request, path, Default::default()).await?;
+        let retry_after = https::retry::retry_after(response.headers());
+        Ok((reflector::reply(response), retry_after))
     }
 }
 
@@ -100,17 +134,15 @@ impl ClusterApi for SourceClient {
         _: Option<Value>,
     ) -> BoxFuture<'a, Result<ApiReply, ApiError>> {
         Box::pin(async move {
-            if let Some(http2) = self.http2.as_ref().filter(|_| !self.lacks_http2.load(Relaxed)) {
-                match self.get_over_http2(http2, path).await {
-                    Ok(reply) => return Ok(reply),
-                    // A proxy may lack HTTP/2, or the server has just closed this connection.
-                    Err(error) => tracing::debug!(path, %error, "HTTP/2 failed, will try HTTP/1.1"),
-                }
-            }
-            let reply = get(&mut self.http1.connect().await?, path).await?;
-            self.lacks_http2.store(!self.has_http2.load(Relaxed), Relaxed);
-            Ok(reply)
+            self.http1.await_credentials().await?;
+            let (reply, retry_after) =
+                unless_silent(FOREIGN_SILENCE_MAX, path, self.get(path)).await?;
+            unless_busy(path, reply, retry_after).await
         })
+    }
+
+    fn patience(&self) -> Patience {
+        Patience::Foreign
     }
 }
 
@@ -137,12 +169,4 @@ impl SharedConnections {
         let ticket = StreamTicket { is_suspect: pooled.is_suspect.clone(), has_ended: false };
         Ok((pooled.connection.share().expect("the connection uses HTTP/2"), ticket))
     }
-}
-
-async fn get(connection: &mut Connection, path: &str) -> Result<ApiReply, ApiError> {
-    let request = hyper::Request::builder()
-        .method(hyper::Method::GET)
-        .header("user-agent", concat!("rutter-record/", env!("CARGO_PKG_VERSION")))
-        .header("accept", "application/json, */*");
-    Ok(reflector::reply(connection.send(request, path, Default::default()).await?))
 }
