@@ -389,6 +389,14 @@ pub const TRACE_EXPORT_PAUSE: Duration = Duration::from_secs(1);
 pub const TRACE_EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest pause before a failed export is repeated.
 pub const TRACE_RETRY_PAUSE_MAX: Duration = Duration::from_secs(15);
+/// A failed export is repeated until it succeeds. Only a collector that asks for a pause of more
+/// than ten minutes loses the batch.
+pub const TRACE_RETRIES: https::retry::Policy = https::retry::Policy {
+    retries_max: u32::MAX,
+    pause_first: TRACE_EXPORT_PAUSE,
+    pause_max: TRACE_RETRY_PAUSE_MAX,
+    retry_after_max: Duration::from_secs(600),
+};
 /// The bytes of a collector's answer, which has at most one message.
 pub const TRACE_ANSWER_BYTES_MAX: usize = 64 << 10;
 /// The revisions that may wait for a collector. The exporter skips older ones.
@@ -397,3 +405,5 @@ pub const TRACE_BACKLOG_MAX: u64 = 100_000;
 pub const TRACE_TAKEOVER_REVISIONS: u64 = 10_000;
 /// A new leader sends the spans of this last period, which its predecessor may not have sent.
 pub const TRACE_TAKEOVER_OVERLAP: Duration = Duration::from_secs(5);
+/// The characters of a Node's condition that `rutter status` repeats.
+pub(crate) const NODE_MESSAGE_SHOWN_MAX: usize = 4_096;

@@ -7,13 +7,12 @@ use api::typed::ServiceType;
 use api::typed::core_v1::{Pod, Service};
 use api::typed::discovery_v1::{self, EndpointSlice};
 use consensus::Member;
+use https::DialError;
 use messages::{PodStream, StreamKind};
-use rt::IgnoreError as _;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use store::view::View;
-use tokio::net::TcpStream;
 
 /// The resources that `find` reads.
 pub(crate) const RESOURCES: [&str; 2] = [Service::RESOURCE, EndpointSlice::RESOURCE];
@@ -110,20 +109,21 @@ async fn connect_to_host(
     let addresses = tokio::net::lookup_host((host, port)).await;
     let unresolved = |source| CallError::Lookup { host: host.into(), source };
     let mut failure = unresolved(io::Error::other("no such host"));
+    let mut allowed = Vec::new();
     for address in addresses.map_err(unresolved)? {
-        if let Some(reason) = refusal(address.ip(), || serves_on_loopback(member)) {
-            failure = CallError::Dial { address, source: io::Error::other(reason) };
-            continue;
-        }
-        match TcpStream::connect(address).await {
-            Ok(stream) => {
-                stream.set_nodelay(true).ignore_error("a failure only costs latency");
-                return Ok(Box::new(stream));
-            }
-            Err(source) => failure = CallError::Dial { address, source },
+        match refusal(address.ip(), || serves_on_loopback(member)) {
+            Some(reason) => failure = CallError::Dial { address, source: io::Error::other(reason) },
+            None => allowed.push(address),
         }
     }
-    Err(failure)
+    if allowed.is_empty() {
+        return Err(failure);
+    }
+
+    match https::dial_addresses(&allowed).await {
+        Ok(stream) => Ok(Box::new(stream)),
+        Err(DialError { address, source }) => Err(CallError::Dial { address, source }),
+    }
 }
 
 /// Why a member does not connect to `address`. Services of the machine and of its cloud trust

@@ -8,8 +8,8 @@ pub mod otlp;
 
 use crate::error::Cause;
 use crate::limits::{
-    TRACE_BACKLOG_MAX, TRACE_EXPORT_PAUSE, TRACE_RETRY_PAUSE_MAX, TRACE_TAKEOVER_OVERLAP,
-    TRACE_TAKEOVER_REVISIONS,
+    TRACE_BACKLOG_MAX, TRACE_EXPORT_PAUSE, TRACE_RETRIES, TRACE_RETRY_PAUSE_MAX,
+    TRACE_TAKEOVER_OVERLAP, TRACE_TAKEOVER_REVISIONS,
 };
 use apiserver::server::ApiServer;
 use collector::Collector;
@@ -17,7 +17,7 @@ use consensus::{Leader, Member};
 use debugger::past::{FullAccess, Past};
 use debugger::trace::span::Span;
 use debugger::trace::tracer::Tracer;
-use model::backoff::doubling;
+use https::retry::Retries;
 use model::revision::Revision;
 use parking_lot::Mutex;
 use rt::monitor::Metric;
@@ -122,18 +122,16 @@ impl TraceExporter {
             return;
         }
         let monitor = self.member.monitor();
-        let mut failures = 0;
+        let mut retries = Retries::new(TRACE_RETRIES);
         let refused = loop {
             let Err(error) = self.collector.send(spans).await else {
                 monitor.clear_problem(PROBLEM);
                 break 0;
             };
             self.report(&error, collector::REMEDY);
-            if !error.is_temporary() {
+            if !error.is_temporary() || !retries.wait(error.retry_after()).await {
                 break error.refused_of(spans.len() as u64);
             }
-            rt::sleep(doubling(TRACE_EXPORT_PAUSE, failures, TRACE_RETRY_PAUSE_MAX)).await;
-            failures = failures.saturating_add(1);
         };
         monitor.series(&SPANS, &[("result", "accepted")]).add(spans.len() as u64 - refused);
         monitor.series(&SPANS, &[("result", "refused")]).add(refused);

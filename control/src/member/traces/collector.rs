@@ -10,6 +10,7 @@ use percent_encoding::percent_decode_str;
 use prost::Message as _;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// OpenTelemetry's variable for further headers, such as credentials: `name=value,name=value`.
 pub const HEADERS_VARIABLE: &str = "OTEL_EXPORTER_OTLP_HEADERS";
@@ -42,8 +43,11 @@ pub enum SettingError {
 pub enum ExportError {
     #[error("the collector does not answer: {0}")]
     NoAnswer(String),
-    #[error("the collector answers {0}")]
-    Status(StatusCode),
+    #[error("the collector answers {code}")]
+    Status { code: StatusCode, retry_after: Option<Duration> },
+    /// A proxy may have written this answer itself.
+    #[error("the proxy {proxy}, or the collector behind it, answers {code}")]
+    ProxyStatus { proxy: String, code: StatusCode, retry_after: Option<Duration> },
     #[error("the answer is not that of an OTLP collector")]
     Malformed,
     #[error("the collector has refused {count} spans: {message:.200}")]
@@ -104,8 +108,13 @@ impl Collector {
         let response = self.client.request(request).await;
         let response = response
             .map_err(|error| ExportError::NoAnswer(https::root_cause(&error).to_string()))?;
-        if !response.status().is_success() {
-            return Err(ExportError::Status(response.status()));
+        let code = response.status();
+        if !code.is_success() {
+            let retry_after = https::retry::retry_after(response.headers());
+            return Err(match response.extensions().get().map(https::Proxy::to_string) {
+                Some(proxy) => ExportError::ProxyStatus { proxy, code, retry_after },
+                None => ExportError::Status { code, retry_after },
+            });
         }
         // Only one answer is read at a time, so it has the budget to itself.
         let share = Budget::new(2 * TRACE_ANSWER_BYTES_MAX).share(());
@@ -137,8 +146,20 @@ impl ExportError {
     pub(super) fn is_temporary(&self) -> bool {
         match self {
             Self::NoAnswer(_) => true,
-            Self::Status(code) => matches!(code.as_u16(), 429 | 502..=504),
+            Self::Status { code, .. } | Self::ProxyStatus { code, .. } => {
+                matches!(code.as_u16(), 429 | 502..=504)
+            }
             Self::Malformed | Self::Partial { .. } => false,
+        }
+    }
+
+    /// The pause that the collector asks for.
+    pub(super) fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Status { retry_after, .. } | Self::ProxyStatus { retry_after, .. } => {
+                *retry_after
+            }
+            _ => None,
         }
     }
 
