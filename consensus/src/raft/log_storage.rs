@@ -96,6 +96,13 @@ impl LogStorage {
     }
 
     /// Reads the entries of one append to a follower.
+    ///
+    /// It returns none for a damaged range, although openraft's contract for
+    /// `limited_get_log_entries` forbids an empty result. The contract leaves no safe answer: an
+    /// error stops Raft on a member whose state is intact, and a read that waits for the purge
+    /// would block it, because openraft does not purge entries that a replication is reading.
+    /// openraft 0.10.2 sends a heartbeat for an empty result, and sleeps for 10 ms. Check at each
+    /// upgrade that it still does.
     fn read_for_append(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let start = start.max(self.inner.purged().map_or(0, |purged| purged.index + 1));
         match self.inner.reader().entries(start, end, APPEND_BYTES_MAX) {
