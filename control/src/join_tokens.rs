@@ -10,7 +10,7 @@ use api::typed::core_v1::{Node, Secret};
 use apiserver::authentication::agent::AgentCertificate;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use consensus::Member;
+use consensus::{Member, MembershipEntry};
 use feed::rejection::Rejection;
 use link::error::LinkError;
 use model::command::{Outcome, Write};
@@ -257,6 +257,24 @@ pub(crate) fn list(view: &View) -> Vec<Value> {
     names.filter_map(|id| describe(view, id)).collect()
 }
 
+/// Whether a machine that the cluster does not know yet can still use a token.
+pub(crate) fn is_join_pending(view: &View, now: Millis, members: &[MembershipEntry]) -> bool {
+    let is_pending = |id: &str| {
+        let Some(token) = kept(view, id).filter(|token| now < token.expires) else { return false };
+        let secret = view.get_key(&key(id)).map(|secret| secret.value()).unwrap_or_default();
+        match (decoded(Secret::new(&secret), USED_BY), token.role) {
+            (None, _) => true,
+            (Some(_), Role::Node) => is_registered(view, id) != Some(true),
+            // The member that is being replaced has the same name.
+            (Some(name), Role::Member) => !members
+                .iter()
+                .any(|entry| entry.info.name == name && Some(entry.info.id) != token.replaces),
+        }
+    };
+    let secrets = view.list(Secret::RESOURCE, Some(NAMESPACE));
+    secrets.filter_map(|secret| secret.key.name.strip_prefix(JOIN_TOKEN_PREFIX)).any(is_pending)
+}
+
 /// Describes one token for the operator. Returns `None` if the Secret is not that of a join token.
 fn describe(view: &View, id: &str) -> Option<Value> {
     let kept = kept(view, id)?;
@@ -304,6 +322,26 @@ mod tests {
         });
         assert!(list(&view).contains(&shown));
         assert_eq!(kept(&view, "zzzzzz"), None);
+    }
+
+    #[tokio::test]
+    async fn a_join_is_pending_until_its_token_expires_or_its_node_is_registered() {
+        let member = Member::standalone();
+        let authority = Authority::generate("c", rt::wall()).expect("founds");
+        let is_pending = |now| is_join_pending(&member.view(), now, &[]);
+        assert!(!is_pending(member.now()));
+
+        let token = create(&member, BY, &authority, Role::Node, 60_000, Replaces::Nobody)
+            .await
+            .expect("made");
+        assert!(is_pending(member.now()) && !is_pending(token.expires));
+        redeem(&member, &member.view(), &token, "n1", "a key").await.expect("redeems");
+        assert!(is_pending(member.now()), "no Node has the machine's address yet");
+
+        let view = member.view();
+        let write = mark_registered(&view, &token.id).expect("valid").expect("a write");
+        submit(&member, BY, view.revision(), vec![write]).await.expect("commits");
+        assert!(!is_pending(member.now()));
     }
 
     #[tokio::test]

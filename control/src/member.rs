@@ -1,6 +1,7 @@
 //! A member as a process: opens the data directory, the log, the link port and the API listener,
 //! and passes them to `wiring`.
 mod audit;
+pub mod machines;
 mod manifests;
 pub mod traces;
 

@@ -1,7 +1,8 @@
 //! What the leader reports about nodes, pods and the cloud, so that alerts need only the members as
 //! targets.
-use crate::limits::NAMES_SHOWN_MAX;
+use crate::limits::{NAMES_SHOWN_MAX, NODE_MESSAGE_SHOWN_MAX};
 use api::format::shell::Command;
+use api::typed::ConditionStatus;
 use api::typed::core_v1::{Event, Node, Pod};
 use consensus::Member;
 use model::revision::Millis;
@@ -25,9 +26,10 @@ pub(crate) const MACHINES_MISSING: Metric = Metric::gauge(
 );
 
 /// Nodes choose the names of conditions and reasons, so only these become labels.
-const BAD_CONDITIONS: [&str; 6] = [
+const BAD_CONDITIONS: [&str; 7] = [
     "DNSUnavailable",
     "DiskPressure",
+    "FirewallClosesPorts",
     "MemoryPressure",
     "NetworkPolicyUnavailable",
     "NetworkUnavailable",
@@ -103,11 +105,13 @@ fn report_nodes(view: &View, report: &mut Report) {
     for (condition, names) in bad {
         report.count(&CONDITIONS, &[("condition", condition)], names.len() as u64);
         if let Some(first) = names.first() {
-            report.notices.push(format!(
-                "Nodes with the condition {condition}: {}. See `{}`.",
-                first_names(&names),
-                Command::new("kubectl describe node").word(first)
-            ));
+            let names = first_names(&names);
+            let mut notice = format!("Nodes with the condition {condition}: {names}. ");
+            notice += &match reported(view, first, condition, ConditionStatus::True) {
+                Some(message) => format!("On {first}, {message}"),
+                None => format!("See `{}`.", Command::new("kubectl describe node").word(first)),
+            };
+            report.notices.push(notice);
         }
     }
 
@@ -115,6 +119,11 @@ fn report_nodes(view: &View, report: &mut Report) {
         let names = first_names(&failed);
         let describe = Command::new("kubectl describe node").word(first);
         let mut remedy = format!("see `{describe}`; cordon a node that is off on purpose");
+        // The agent of such a node runs, and knows the cause and the remedy.
+        let explain = |name| Some((name, reported(view, name, "Ready", ConditionStatus::False)?));
+        if let Some((name, message)) = failed.iter().copied().find_map(explain) {
+            remedy = format!("on {name}, {message}");
+        }
 
         // The backup may have an older CA than the nodes, which then cannot connect.
         if crate::recovery::is_from_backup(view) {
@@ -123,6 +132,17 @@ fn report_nodes(view: &View, report: &mut Report) {
         }
         report.problem("node-not-ready", format!("nodes are not Ready: {names}"), remedy);
     }
+}
+
+/// The message of a node's condition, if that has the status and a message.
+fn reported(view: &View, node: &str, kind: &str, status: ConditionStatus) -> Option<String> {
+    let node = view.get(Node::RESOURCE, "", node)?.value();
+    let mut conditions = Node::new(&node).status().conditions().iter();
+    let found = conditions.find(|found| found.r#type() == kind && found.status() == status)?;
+    // A node chooses this text, and must not add lines to the output of `rutter status`.
+    let message = found.message().chars().filter(|character| !character.is_control());
+    let message: String = message.take(NODE_MESSAGE_SHOWN_MAX).collect();
+    (!message.is_empty()).then_some(message)
 }
 
 fn first_names(names: &[&str]) -> String {
@@ -204,6 +224,19 @@ mod tests {
             assert_eq!(report.notices, [notice]);
             assert!(report.problems.is_empty());
         }
+    }
+
+    #[test]
+    fn the_remedy_of_a_node_that_explains_itself_is_its_message_on_one_line() {
+        let node = serde_json::json!({
+            "apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"},
+            "status": {"conditions": [{"type": "Ready", "status": "False", "message": "run\n `x`"}]},
+        });
+        let mut builder = ViewBuilder::default();
+        builder.apply(Millis(1), vec![api::writes::create(Node::RESOURCE, &node).expect("valid")]);
+        let mut report = Report::default();
+        report_nodes(&builder.view(), &mut report);
+        assert_eq!(report.problems[0].remedy, "on n1, run `x`");
     }
 
     #[test]

@@ -92,6 +92,7 @@ use crate::dns::ClusterDns;
 use crate::kubelet_port::KubeletPort;
 use crate::limits::MESSAGE_QUEUE_MAX;
 use crate::network::PodNetwork;
+use crate::network::checks::{NetworkCheck, PathState};
 use crate::network::policy::PolicyFilter;
 use crate::network::routes::Routes;
 use crate::runtime::Runtime;
@@ -103,6 +104,7 @@ use crate::volume::driver::VolumeDriver;
 use crate::volume::plugin_volumes::PluginVolumes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use health::HealthUpdate;
 use link::error::LinkError;
 use link::sessions::Sessions;
 use loop_event::LoopEvent;
@@ -159,6 +161,8 @@ pub struct Agent {
     address: Arc<CurrentAddress>,
     /// The new addresses of the machine; `None` if it keeps its address.
     moves: Option<UnboundedReceiver<NodeAddress>>,
+    /// The results of the machine's checks of the pod network; `None` if it makes none.
+    network_checks: Option<UnboundedReceiver<NetworkCheck>>,
     sessions: Arc<dyn Sessions>,
     state_files: StateFiles,
     /// The renewal of the node's certificate; `None` if the certificate is not renewed.
@@ -232,6 +236,7 @@ impl Agent {
             members,
             address: Arc::new(CurrentAddress::new(machine.ip.clone())),
             moves: None,
+            network_checks: None,
             sessions,
             state_files: StateFiles { node: state_file, cluster: cluster_file },
             renewal: None,
@@ -275,6 +280,12 @@ impl Agent {
     #[must_use]
     pub fn with_moves(self, moves: UnboundedReceiver<NodeAddress>) -> Self {
         Self { moves: Some(moves), ..self }
+    }
+
+    /// Makes the node's readiness depend on the machine's checks of the pod network.
+    #[must_use]
+    pub fn with_network_checks(self, checks: UnboundedReceiver<NetworkCheck>) -> Self {
+        Self { network_checks: Some(checks), ..self }
     }
 
     #[must_use]
@@ -325,6 +336,13 @@ impl Agent {
                         }
                     }
                 });
+            }
+            if let Some(checks) = self.network_checks.take() {
+                // This precedes the first registration, so that a new node starts as not Ready.
+                events
+                    .send(LoopEvent::Health(HealthUpdate::Paths(PathState::Untried)))
+                    .ignore_error("this function still has the receiver");
+                rt::spawn("network checks", forward_network_checks(checks, events.clone()));
             }
             if let Some(shutdown) = self.shutdown.take() {
                 let events = events.clone();
@@ -510,6 +528,18 @@ async fn forward_csi_drivers(
     // Each channel closes only when the agent stops.
     while drivers.changed().await.is_ok() {
         if events.send(LoopEvent::CsiDrivers(drivers.borrow_and_update().clone())).is_err() {
+            break;
+        }
+    }
+}
+
+/// Sends the results of the checks to the sync loop, until either of them stops.
+async fn forward_network_checks(
+    mut checks: UnboundedReceiver<NetworkCheck>,
+    events: UnboundedSender<LoopEvent>,
+) {
+    while let Some(check) = checks.recv().await {
+        if events.send(check.into()).is_err() {
             break;
         }
     }

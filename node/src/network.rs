@@ -1,4 +1,5 @@
 //! The pod network interface, which gives each pod of a node a network namespace and an IP address.
+pub mod checks;
 pub mod cni;
 pub(crate) mod conditions;
 pub(crate) mod error;

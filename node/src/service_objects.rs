@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The key of the Service of the API servers.
-pub(crate) const API_SERVICE: &str = "default/kubernetes";
+pub const API_SERVICE: &str = "default/kubernetes";
 /// The key of the cluster's DNS Service.
 pub(crate) const DNS_SERVICE: &str = "kube-system/kube-dns";
 

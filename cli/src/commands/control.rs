@@ -1,4 +1,6 @@
 //! `rutter control`: runs one member until it is stopped or fails.
+mod firewall;
+
 use crate::config_file::ConfigFlags;
 use crate::failure::{EXIT_DATA_LOST, EXIT_REMOVED, EXIT_USAGE, Failure, Output};
 use crate::flags::addresses::AddressFlags;
@@ -12,6 +14,7 @@ use crate::flags::retention::RetentionFlags;
 use crate::flags::tasks::TaskFlags;
 use control::config::{Config, StartMode};
 use control::error::ControlError;
+use firewall::MemberFirewall;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -97,9 +100,24 @@ pub(crate) async fn run(flags: &Control, output: Output) -> Result<(), Failure> 
         console: Some(console::serve_for_member),
         begin,
     };
+    let mut firewall = MemberFirewall::begin(&config).await;
+    let result = serve(flags, &config, firewall.as_mut(), output).await;
+    if let Some(firewall) = firewall {
+        firewall.end().await;
+    }
+    result
+}
+
+/// Starts the member, and returns when it has stopped.
+async fn serve(
+    flags: &Control,
+    config: &Config,
+    firewall: Option<&mut MemberFirewall>,
+    output: Output,
+) -> Result<(), Failure> {
     let collector = flags.tasks.collector()?;
     let mut running =
-        control::member::start(&config).await.map_err(|error| failure(&error, &flags.name))?;
+        control::member::start(config).await.map_err(|error| failure(&error, &flags.name))?;
     if let Some(path) = &flags.tasks.manifests_dir {
         running.follow_manifests(path.clone());
     }
@@ -119,7 +137,13 @@ pub(crate) async fn run(flags: &Control, output: Output) -> Result<(), Failure> 
     }
     crate::commands::fork::hollow_nodes::start(&running, &flags.name).await;
     let error = {
-        let stopped = std::pin::pin!(crate::program::stopped());
+        let following = async {
+            match firewall {
+                Some(firewall) => firewall.follow(&running).await,
+                None => std::future::pending().await,
+            }
+        };
+        let stopped = std::pin::pin!(rt::race(crate::program::stopped(), following));
         let failed = std::pin::pin!(running.failed());
         match futures::future::select(stopped, failed).await {
             futures::future::Either::Left(_) => None,

@@ -3,13 +3,15 @@
 use crate::directory::folders;
 use crate::failure::{Failure, Output};
 use crate::output;
+use node_linux::firewall::Firewall;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Purge {
-    /// The directory of a stopped `rutter up`, `rutter node` or `rutter cloud local`.
+    /// The directory of a stopped `rutter up`, `rutter node`, `rutter control` or
+    /// `rutter cloud local`.
     #[arg(long, default_value = crate::flags::cluster::DEFAULT_DIR)]
     dir: PathBuf,
 }
@@ -42,6 +44,7 @@ pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
             )
         })?);
     }
+    close_member_ports(&flags.dir).await?;
     nodes.iter().try_for_each(|node| require_no_foreign_mount(node))?;
     output::print(output, &json!({"removed": removed}), |result| {
         let removed: Vec<&str> =
@@ -53,6 +56,16 @@ pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
         }
     });
     Ok(())
+}
+
+/// Removes the rules that a member which was killed has left in the machine's firewall.
+async fn close_member_ports(dir: &Path) -> Result<(), Failure> {
+    // A member may have been killed before it wrote any file, so each directory can be one's.
+    if !node_linux::privileges::may_change_network() {
+        return Ok(());
+    }
+    let removed = async { Firewall::of_member(dir)?.remove().await };
+    removed.await.map_err(|error| Failure::new(error, "repair the firewall, and purge again"))
 }
 
 /// Fails if something is mounted in a local volume. People delete the directory after a purge, and

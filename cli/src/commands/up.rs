@@ -212,7 +212,7 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     systemd::notify_ready();
 
     let supervise = pin!(supervisor::supervise(children, &layout, &report));
-    match select(supervise, pin!(nodes::explain_missing_network(&target, &report))).await {
+    match select(supervise, pin!(nodes::follow_networks(&target, &report))).await {
         Either::Left((result, _)) => result,
         Either::Right(((), supervise)) => supervise.await,
     }
@@ -275,7 +275,7 @@ fn next_steps(environment: &Path, up: &Up, nodes: u16, ready: &[NodeState]) -> S
             shell::path(environment)
         );
     }
-    let notice = nodes::process_notice(&up.dir, ready);
+    let notice = nodes::limitations(&up.dir, ready);
     let how = notice.map(|notice| format!("{notice}\n\n")).unwrap_or_default();
     let (zones, columns, kind, status) = match up.cloud {
         Some(_) => (

@@ -4,6 +4,7 @@ mod error;
 mod families;
 mod identity;
 mod moves;
+mod network_monitor;
 mod trial;
 mod volumes;
 
@@ -14,6 +15,7 @@ use crate::address::Interfaces;
 use crate::context::Context as _;
 use crate::devices;
 use crate::dns::supervisor::{self, DnsSupervisor};
+use crate::firewall::Firewall;
 use crate::host;
 use crate::image::folder;
 use crate::image::registries::Registries;
@@ -38,9 +40,11 @@ use crate::volume::Directory;
 use crate::volume::layout::Layout;
 use crate::volume::local::LocalDriver;
 use engine::{ChosenEngine, Processes};
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use link::quic::Endpoint;
 use model::ip_family::IpFamilies;
+use network_monitor::{MonitorSettings, NetworkMonitor, NetworkParts};
 use node::agent::resource_settings::ResourceSettings;
 use node::agent::{Agent, AgentParts, IdentityFiles, NodeIdentity, PodInterfaces, Renewal};
 use node::agent::{ImageSharing, KnownMembers, NodeSettings, PullRecords};
@@ -65,8 +69,8 @@ use trial::Trial;
 /// The host's resolver configuration.
 const RESOLVER: &str = "/etc/resolv.conf";
 
-/// The file in the agent's directory that says why pods are plain processes, and what they lack. It
-/// is empty with containers. The agent writes it before it connects.
+/// The file in the agent's directory that says what the embedded runtime's pods lack on this machine,
+/// and why. The agent writes it before it connects.
 pub const LIMITATIONS_FILE: &str = "limitations.txt";
 
 /// Which runtime runs the pods.
@@ -163,12 +167,19 @@ impl Default for ImageSettings {
 /// An agent that has its directory to itself and is ready to connect.
 pub struct LinuxAgent {
     pub agent: Agent,
-    /// Serves the kubelet port and follows the machine's address. It never ends.
-    serving: BoxFuture<'static, ()>,
+    background: Background,
     /// Two agents in one directory would undo each other's work.
     lock: std::fs::File,
     /// Shows the machine's other agents that this one runs.
     presence: Option<std::os::unix::net::UnixDatagram>,
+}
+
+/// The machine's work beside the agent.
+struct Background {
+    /// Serves the kubelet port, follows the machine's address and checks the network. It never ends.
+    running: BoxFuture<'static, ()>,
+    /// The bridge of the probe pods, if the node has those.
+    bridge: Option<Arc<Bridge>>,
 }
 
 impl LinuxAgent {
@@ -183,15 +194,15 @@ impl LinuxAgent {
             let dir = config.dir.canonicalize().at(&config.dir)?;
             let lock = lock_dir(&dir)?;
             let presence = presence::announce(&config.name);
-            let (agent, serving) = open_agent(config, &dir).await?;
-            Ok(Self { agent, serving, lock, presence })
+            let (agent, background) = open_agent(config, &dir).await?;
+            Ok(Self { agent, background, lock, presence })
         })
     }
 
     /// Runs the agent until `stopped` ends. Pods keep running after that, unless the machine shuts
     /// down.
     pub async fn run(self, stopped: impl Future<Output = ()>) {
-        let Self { agent, serving, lock: _lock, presence: _presence } = self;
+        let Self { agent, background, lock: _lock, presence: _presence } = self;
         let (shut_down, shutdown) = tokio::sync::oneshot::channel();
         let stopping = async {
             stopped.await;
@@ -199,14 +210,16 @@ impl LinuxAgent {
                 std::future::pending().await
             }
         };
-        rt::race(stopping, rt::race(agent.with_shutdown(shutdown).run(), serving)).await;
+        rt::race(stopping, rt::race(agent.with_shutdown(shutdown).run(), background.running)).await;
+        if let Some(bridge) = background.bridge
+            && let Err(error) = bridge.remove_if_unused().await
+        {
+            tracing::warn!(%error, "the unused bridge stays until `rutter purge`");
+        }
     }
 }
 
-async fn open_agent(
-    config: &Config,
-    dir: &Path,
-) -> Result<(Agent, BoxFuture<'static, ()>), AgentError> {
+async fn open_agent(config: &Config, dir: &Path) -> Result<(Agent, Background), AgentError> {
     check_runtime_flags(config).await?;
     config.node_ips.iter().copied().try_for_each(check_node_ip)?;
     let identity = identity::load_or_join(&join_flags(config), dir).await?;
@@ -240,10 +253,11 @@ async fn open_agent(
         create_private_dir(&dir.join("network"))?;
         crate::network::neighbours::reserve(config.resources.pods_max);
     }
+    let bridge = if cni.is_none() { network.clone() } else { None };
     let (network, routes) = open_network(network, cni, &identity, dir, &ips, config.pod_routes);
     let services = open_service_proxy(config, dir, identity.families, network.as_deref()).await?;
     let names = open_dns(config, dir, &runtime.info());
-    report_limitations(dir, &runtime.info());
+    report_limitations(config, dir, &runtime.info());
 
     let may_mount = privileges::may_mount() && !runtime.info().plain_processes;
     let layout = config.volumes.apply(dir, may_mount)?;
@@ -256,6 +270,19 @@ async fn open_agent(
     let flags = (addresses, config.kubelet_port);
     let served =
         moves::serve(flags, dir, &identity, &members, &mut machine, &runtime, &meter).await;
+    let mut parts = NetworkParts { routes, services, names };
+    let monitor = network.is_some().then(|| {
+        let settings = MonitorSettings {
+            agent: agent_id(&identity.node, dir),
+            cluster: identity.cluster.clone(),
+            families: identity.families,
+            routing: config.pod_routes,
+            bridge: bridge.clone(),
+            kubelet_port: machine.kubelet_port,
+        };
+        NetworkMonitor::new(settings, &mut parts)
+    });
+    let NetworkParts { routes, services, names } = parts;
     let agent = Agent::new(AgentParts {
         node: identity.node.clone(),
         members,
@@ -286,7 +313,12 @@ async fn open_agent(
     let files = Arc::new(IdentityFiles(dir.to_owned()));
     let renewal = Renewal::new(files, Arc::new(endpoint), identity, config.token.clone());
     let agent = agent.with_renewal(renewal).with_kubelet_port(served.port);
-    Ok((agent.with_moves(served.moves), served.running))
+    let agent = agent.with_moves(served.moves);
+    let Some((monitor, checks)) = monitor else {
+        return Ok((agent, Background { running: served.running, bridge }));
+    };
+    let running = Box::pin(futures::future::join(served.running, monitor.run()).map(drop));
+    Ok((agent.with_network_checks(checks), Background { running, bridge }))
 }
 
 /// Checks the address that the operator has chosen for the node.
@@ -297,11 +329,13 @@ pub fn check_node_ip(ip: IpAddr) -> Result<(), AgentError> {
     if Interfaces::read().has(ip) { Ok(()) } else { Err(AgentError::NodeIpNotLocal(ip)) }
 }
 
-fn report_limitations(dir: &Path, runtime: &RuntimeInfo) {
+fn report_limitations(config: &Config, dir: &Path, runtime: &RuntimeInfo) {
     for limitation in &runtime.limitations {
         tracing::warn!("{limitation}");
     }
-    let text = if runtime.plain_processes { runtime.limitations.join("\n") } else { String::new() };
+    // Those of a CRI runtime are the same on every machine.
+    let is_embedded = !matches!(config.runtime, RuntimeChoice::Cri(_));
+    let text = if is_embedded { runtime.limitations.join("\n") } else { String::new() };
     if let Err(error) = std::fs::write(dir.join(LIMITATIONS_FILE), text) {
         tracing::warn!(%error, "cannot save the limitations; `rutter up` will not print them");
     }
@@ -401,7 +435,7 @@ impl PodNetworks {
             engine: Engine::Oci,
             handlers: BTreeMap::new(),
             images: Arc::new(images),
-            bridge: self.plugins.is_none().then(|| self.bridge.clone()),
+            has_bridge: self.plugins.is_none(),
         })
     }
 }
@@ -708,6 +742,9 @@ pub fn purge<'a>(
         }
         if let Some(network) = network {
             network.purge().await;
+            Firewall::new(&agent_id(&identity.node, &dir), identity.families.iter())
+                .remove()
+                .await?;
             match open_policies(&identity, &dir).apply(&PolicyTable::default()).await {
                 Ok(()) => {}
                 Err(NetworkError::Nft(error)) if crate::nft::is_unavailable(&error) => {}

@@ -2,17 +2,15 @@
 //! a flow decides its address translation, and each further packet keeps the entry alive. So after
 //! a rule has changed, a client that keeps its socket would never reach the new target. TCP and
 //! SCTP connections end by themselves, and must be allowed to finish.
-//!
-//! The crate netlink-packet-netfilter has no types for filters, ids and zones.
 use crate::address::{ip_from_bytes, ip_of};
 use crate::context::Context as _;
+use crate::nfnetlink::{self, BUFFER_BYTES, attribute, find, nested, receive, send};
 use model::ip_family::IpFamily;
 use nix::libc;
-use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
 use node::system_error::SystemError;
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, Read as _, Write as _};
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 // The numbers of `linux/netfilter/nfnetlink_conntrack.h`.
@@ -34,14 +32,8 @@ const CTA_PROTO_SRC_PORT: u16 = 2;
 const CTA_PROTO_DST_PORT: u16 = 3;
 const CTA_FILTER_ORIG_FLAGS: u16 = 1;
 const CTA_FILTER_FLAG_PROTO_NUM: u32 = 1 << 3;
-const NLA_F_NESTED: u16 = 0x8000;
 
 const UDP: u8 = libc::IPPROTO_UDP as u8;
-/// The sizes of `nlmsghdr` and of `nfgenmsg`.
-const HEADER_BYTES: usize = 16;
-const FAMILY_BYTES: usize = 4;
-/// The kernel sends at most 32 KiB at once.
-const BUFFER_BYTES: usize = 64 * 1024;
 
 /// A tracked UDP flow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,10 +61,7 @@ pub(crate) async fn delete_flows(
     is_stale: impl Fn(&Flow) -> bool + Send + 'static,
 ) -> Result<(), SystemError> {
     const OPERATION: &str = "delete stale conntrack entries";
-    // The socket belongs to the network namespace of this thread.
-    let protocol = SockProtocol::NetlinkNetFilter;
-    let socket = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, protocol);
-    let socket = File::from(socket.cannot(OPERATION)?);
+    let socket = nfnetlink::open().cannot(OPERATION)?;
     let deleted = rt::blocking("conntrack", move || delete_on(&socket, family, is_stale)).await;
     deleted.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into())).cannot(OPERATION)
 }
@@ -93,6 +82,7 @@ fn delete_on(socket: &File, family: IpFamily, is_stale: impl Fn(&Flow) -> bool) 
     let flags = attribute(CTA_FILTER_ORIG_FLAGS, &CTA_FILTER_FLAG_PROTO_NUM.to_ne_bytes());
     let filter = [nested(CTA_TUPLE_ORIG, &protocol), nested(CTA_FILTER, &flags)].concat();
 
+    let family = if family == IpFamily::Ipv4 { libc::AF_INET } else { libc::AF_INET6 };
     let mut buffer = vec![0; BUFFER_BYTES];
     let mut stale = Vec::new();
     send(socket, family, IPCTNL_MSG_CT_GET, libc::NLM_F_DUMP, &filter)?;
@@ -111,47 +101,6 @@ fn delete_on(socket: &File, family: IpFamily, is_stale: impl Fn(&Flow) -> bool) 
         }
     }
     Ok(())
-}
-
-fn send(
-    mut socket: &File,
-    family: IpFamily,
-    kind: u16,
-    flags: libc::c_int,
-    attributes: &[u8],
-) -> io::Result<()> {
-    let mut message = Vec::new();
-    message.extend(((HEADER_BYTES + FAMILY_BYTES + attributes.len()) as u32).to_ne_bytes());
-    message.extend(kind.to_ne_bytes());
-    message.extend(((libc::NLM_F_REQUEST | flags) as u16).to_ne_bytes());
-    // Neither a sequence number nor a port is needed: one request is open at a time.
-    message.extend([0; 8]);
-    let domain = if family == IpFamily::Ipv4 { libc::AF_INET } else { libc::AF_INET6 };
-    message.extend([domain as u8, 0, 0, 0]);
-    message.extend(attributes);
-    socket.write_all(&message)
-}
-
-/// Passes the attributes of each entry to `visit`, until the answer to the request ends.
-fn receive(mut socket: &File, buffer: &mut [u8], mut visit: impl FnMut(&[u8])) -> io::Result<()> {
-    let invalid = || io::Error::from(io::ErrorKind::InvalidData);
-    loop {
-        let length = socket.read(buffer)?;
-        let mut rest = &buffer[..length];
-        while let Some(&[a, b, c, d, e, f]) = rest.first_chunk() {
-            let length = u32::from_ne_bytes([a, b, c, d]) as usize;
-            let payload = rest.get(HEADER_BYTES..length).ok_or_else(invalid)?;
-            let (first, attributes) = payload.split_first_chunk().ok_or_else(invalid)?;
-            if matches!(u16::from_ne_bytes([e, f]).into(), libc::NLMSG_DONE | libc::NLMSG_ERROR) {
-                return match i32::from_ne_bytes(*first) {
-                    0 => Ok(()),
-                    code => Err(io::Error::from_raw_os_error(-code)),
-                };
-            }
-            visit(attributes);
-            rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
-        }
-    }
 }
 
 /// `None` for an entry of another protocol.
@@ -181,28 +130,4 @@ fn identity(entry: &[u8]) -> Option<Vec<u8>> {
         attributes.extend(find(entry, kind).into_iter().flat_map(|value| attribute(kind, value)));
     }
     Some(attributes)
-}
-
-/// The value of the first attribute of this kind.
-fn find(mut attributes: &[u8], kind: u16) -> Option<&[u8]> {
-    loop {
-        let &[a, b, c, d] = attributes.first_chunk()?;
-        let length = usize::from(u16::from_ne_bytes([a, b]));
-        let value = attributes.get(4..length)?;
-        if u16::from_ne_bytes([c, d]) & libc::NLA_TYPE_MASK as u16 == kind {
-            return Some(value);
-        }
-        attributes = attributes.get(length.next_multiple_of(4)..)?;
-    }
-}
-
-fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
-    let length = 4 + value.len() as u16;
-    let mut bytes = [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), value].concat();
-    bytes.resize(bytes.len().next_multiple_of(4), 0);
-    bytes
-}
-
-fn nested(kind: u16, attributes: &[u8]) -> Vec<u8> {
-    attribute(kind | NLA_F_NESTED, attributes)
 }

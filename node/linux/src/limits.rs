@@ -52,10 +52,25 @@ pub const IMAGE_SYMLINKS_MAX: usize = 40;
 pub const IMAGE_LOOKUPS_MAX: usize = 20_000;
 /// Bytes of an image's `/etc/passwd` or `/etc/group`.
 pub const USER_FILE_BYTES_MAX: u64 = 10 * 1024 * 1024;
-/// Redirects followed for one blob.
-pub const REDIRECTS_MAX: usize = 5;
-/// The timeout for the start of a registry's HTTP response.
+/// Indexes within each other. Tools write one or two.
+pub const INDEX_DEPTH_MAX: usize = 8;
+/// Redirects followed for one request to a registry (containerd: 10 requests).
+pub const REDIRECTS_MAX: usize = 10;
+/// Challenges of one server that are answered for one request. A token that another download has
+/// fetched may have expired too, and the second answer replaces it.
+pub const REGISTRY_CHALLENGES_MAX: usize = 2;
+/// How long a registry may be silent, before its response or within a layer.
 pub const REGISTRY_WAIT: Duration = Duration::from_secs(30);
+/// The retries of one request to a registry, which wait about 6 s in all (containerd: five attempts
+/// without a pause). A longer `Retry-After` is left to the back-off of the pod.
+pub const REGISTRY_RETRIES: https::retry::Policy = https::retry::Policy {
+    retries_max: 5,
+    pause_first: Duration::from_millis(200),
+    pause_max: Duration::from_secs(5),
+    retry_after_max: Duration::from_secs(60),
+};
+/// The layers of one image that are downloaded at once (containerd: `max_concurrent_downloads`).
+pub const LAYER_DOWNLOADS_MAX: usize = 3;
 /// How long the download of an image may take, and how long its unpacking.
 pub const PULL_TIME_MAX: Duration = Duration::from_secs(3_600);
 /// Images that are unpacked at the same time: more would only wait for the disk.
@@ -205,3 +220,27 @@ pub const ENV_FILE_BYTES_MAX: u64 = 256 << 10;
 pub const VOLUME_METRICS_WAIT: Duration = Duration::from_secs(1);
 /// How long the inspection, the formatting or the mount of a local disk may take.
 pub const LOCAL_DISK_WAIT: Duration = Duration::from_secs(600);
+/// How often a node compares the fingerprint of the machine's packet filters.
+pub const FIREWALL_POLL: Duration = Duration::from_secs(2);
+/// How often it reads the rules of iptables-legacy although their fingerprint is the same.
+pub const FIREWALL_EVERY: Duration = Duration::from_secs(60);
+/// How long a firewall's program may take. `firewall-cmd` waits for the end of a reload.
+pub const FIREWALL_WAIT: Duration = Duration::from_secs(60);
+/// The closed ports, and the chains that may drop packets, that one message names.
+pub const FIREWALL_PORTS_SHOWN_MAX: usize = 20;
+pub const FIREWALL_SUSPECTS_MAX: usize = 4;
+/// The rules of a firewall's chain, with those that it calls, that a node examines.
+pub const IPTABLES_CLAUSES_MAX: usize = 100_000;
+/// How often a node tries the paths of its pods, and among them that to the API.
+pub const PATHS_EVERY: Duration = Duration::from_secs(10);
+pub const PATHS_API_EVERY: Duration = Duration::from_secs(30);
+/// The pause between tries while the kernel's rules change, and after a first failure.
+pub const PATHS_SETTLE: Duration = Duration::from_secs(3);
+pub const PATHS_RETRY: Duration = Duration::from_millis(500);
+/// How long one call of a probe pod may take. It allows for one lost SYN, which the kernel repeats
+/// after a second.
+pub const PATH_WAIT: Duration = Duration::from_millis(1_500);
+/// How long a path must have failed before the node is NotReady.
+pub const PATHS_BROKEN_AFTER: Duration = Duration::from_secs(5);
+/// How long a new node's readiness waits for the first updates of its routes and its DNS.
+pub const PATHS_FIRST_WAIT: Duration = Duration::from_secs(20);

@@ -2,11 +2,13 @@
 pub mod bridge;
 pub mod cni;
 mod forward_filter;
+mod frame_hook;
 mod host_ports;
 pub mod kernel;
 mod links;
 pub(crate) mod neighbours;
 pub(crate) mod netns;
+pub(crate) mod paths;
 mod ping;
 pub mod policy;
 mod routing_table;

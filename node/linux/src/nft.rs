@@ -50,6 +50,19 @@ pub(crate) fn bridge_sysctl(family: IpFamily) -> String {
     format!("/proc/sys/net/bridge/bridge-nf-call-{}tables", keyword(family))
 }
 
+/// Whether the family's bridged packets pass netfilter. Without br_netfilter, the sysctl is missing.
+pub(crate) fn filters_bridges(family: IpFamily) -> bool {
+    std::fs::read_to_string(bridge_sysctl(family)).is_ok_and(|value| value.trim() == "1")
+}
+
+/// Lets the kernel check `script`, which changes nothing.
+///
+/// # Errors
+/// If [`apply`] would fail.
+pub(crate) async fn check(script: &str) -> Result<(), NftError> {
+    run(&["--check", "-f", "-"], script).await
+}
+
 /// Applies `text` atomically.
 ///
 /// # Errors
@@ -120,9 +133,8 @@ pub(crate) async fn chain_exists(family: &str, table: &str, chain: &str) -> bool
     has_all_that_is_named(&format!("flush chain {family} {table} {chain}\n")).await
 }
 
-/// Lets the kernel check `script`, which changes nothing.
 async fn has_all_that_is_named(script: &str) -> bool {
-    let probe = run(&["--check", "-f", "-"], script).await;
+    let probe = check(script).await;
     !matches!(probe, Err(NftError::Rejected { output }) if output.contains("No such file"))
 }
 

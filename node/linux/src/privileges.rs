@@ -32,6 +32,12 @@ pub fn denial() -> Option<Denial> {
     }
 }
 
+/// Whether this process may change links, routes and packet filters.
+#[must_use]
+pub fn may_change_network() -> bool {
+    nix::unistd::geteuid().is_root() && !lacks_capability(NET_ADMIN)
+}
+
 /// Whether this process is root, and no capability, seccomp filter or security module stops mounts.
 pub(crate) fn may_mount() -> bool {
     static ALLOWED: LazyLock<bool> = LazyLock::new(|| {

@@ -6,6 +6,7 @@ use crate::limits::{
     HEALTH_CHECK_EVERY, HEALTH_CHECK_WAIT, HEALTH_FAILURES_MAX, LIST_TIMEOUT, NODE_STATUS_EVERY,
     PRESSURE_CHECK_EVERY,
 };
+use crate::network::checks::PathState;
 use crate::runtime::{ImageInfo, Runtime, RuntimeError};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,8 @@ pub(crate) enum HealthUpdate {
     Runtime(Result<(), RuntimeError>),
     /// A new result of [`Runtime::start_problem`].
     StartProblem(Option<String>),
+    Paths(PathState),
+    ClosedPorts(Option<String>),
     Resources(Reading),
     Images(Vec<ImageInfo>),
 }
@@ -30,6 +33,9 @@ pub(crate) struct NodeHealth {
     pub(crate) runtime_down: Option<String>,
     /// The message of the `Ready` condition while no pod can start.
     pub(crate) start_problem: Option<String>,
+    pub(crate) paths: PathState,
+    /// The message of the condition about the ports that the machine's firewall closes.
+    pub(crate) closed_ports: Option<String>,
     pub(crate) pressures: Vec<Pressure>,
     /// `None` until the runtime has listed them.
     pub(crate) images: Option<Vec<ImageInfo>>,
@@ -64,6 +70,10 @@ impl NodeHealth {
             HealthUpdate::StartProblem(problem) => {
                 self.start_problem = problem.map(|problem| format!("no pod can start: {problem}"));
                 true
+            }
+            HealthUpdate::Paths(paths) => std::mem::replace(&mut self.paths, paths) != self.paths,
+            HealthUpdate::ClosedPorts(ports) => {
+                std::mem::replace(&mut self.closed_ports, ports) != self.closed_ports
             }
             HealthUpdate::Resources(Reading { pressures, .. }) => {
                 std::mem::replace(&mut self.pressures, pressures) != self.pressures

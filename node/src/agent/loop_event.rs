@@ -9,6 +9,7 @@ use super::offline::OfflineEvent;
 use super::pressure::Availability;
 use super::volume_upkeep::Upkeep;
 use crate::facts::ContainerSample;
+use crate::network::checks::{NetworkCheck, PathState};
 use crate::pod::storage::DiskUsage;
 use crate::runtime::{RuntimeError, SandboxView};
 use crate::volume::{DriverError, VolumeError};
@@ -54,6 +55,8 @@ pub(crate) enum LoopEvent {
     /// An action recorded a Kubernetes Event.
     PodEvent(String, Event),
     NetworkUpdated(NetworkPart, Result<Applied, String>),
+    /// Another program has changed the machine's network.
+    NetworkOutdated,
     Health(HealthUpdate),
     Eviction(EvictionEvent),
     /// The machine shuts down.
@@ -61,6 +64,18 @@ pub(crate) enum LoopEvent {
     /// The pods that have a sandbox or volumes here and were unknown when the search began.
     OrphansListed(Result<UnknownPods, RuntimeError>),
     OrphanRemoved(String, Result<(), RemoveError>),
+}
+
+impl From<NetworkCheck> for LoopEvent {
+    fn from(check: NetworkCheck) -> Self {
+        match check {
+            NetworkCheck::Outdated => Self::NetworkOutdated,
+            NetworkCheck::Paths(problem) => Self::Health(HealthUpdate::Paths(
+                problem.map_or(PathState::Working, PathState::Broken),
+            )),
+            NetworkCheck::ClosedPorts(ports) => Self::Health(HealthUpdate::ClosedPorts(ports)),
+        }
+    }
 }
 
 /// The end of a call that removes the data of volumes.

@@ -3,7 +3,10 @@ use super::machine::Machine;
 use super::network_sync::{NetworkPart, NetworkProblem};
 use super::pressure::Pressure;
 use crate::limits::{NODE_IMAGE_NAMES_MAX, NODE_IMAGES_MAX};
-use crate::network::conditions::{IMPAIRED, NOT_WRITTEN, WRITTEN};
+use crate::network::checks::PathState;
+use crate::network::conditions::{
+    FIREWALL_CLOSES_PORTS, IMPAIRED, NOT_WRITTEN, PATH_BROKEN, WRITTEN,
+};
 use crate::runtime::{ImageInfo, RuntimeInfo};
 use api::typed::ConditionStatus;
 use api::typed::core_v1::{Node, NodeStatus};
@@ -26,6 +29,9 @@ pub(crate) struct NodeFacts<'a> {
     pub(crate) images: Option<&'a [ImageInfo]>,
     /// Why the node cannot run pods.
     pub(crate) not_ready: Option<&'a str>,
+    pub(crate) paths: &'a PathState,
+    /// Which ports of Services the machine's firewall closes, and how to open them.
+    pub(crate) closed_ports: Option<&'a str>,
     pub(crate) pressures: &'a [Pressure],
     pub(crate) network: &'a [(NetworkPart, Option<&'a NetworkProblem>)],
 }
@@ -105,16 +111,37 @@ fn conditions(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis) -> V
     }
     for (part, problem) in network {
         let Some(kind) = part.condition() else { continue };
-        let (status, reason, message) = match problem {
-            None => (ConditionStatus::False, WRITTEN, part.healthy_message().to_owned()),
-            Some(problem) if problem.failed => {
+        let (status, reason, message) = match (problem, facts.paths) {
+            (Some(problem), _) if problem.failed => {
                 (ConditionStatus::True, NOT_WRITTEN, problem.message.clone())
             }
-            Some(problem) => (ConditionStatus::False, IMPAIRED, problem.message.clone()),
+            (_, PathState::Broken(message)) if *part == NetworkPart::Routes => {
+                (ConditionStatus::True, PATH_BROKEN, message.clone())
+            }
+            (Some(problem), _) => (ConditionStatus::False, IMPAIRED, problem.message.clone()),
+            (None, _) => (ConditionStatus::False, WRITTEN, part.healthy_message().to_owned()),
         };
         conditions.push(condition(kind, status, reason, &message, before, now));
     }
+    conditions.extend(firewall_condition(facts.closed_ports, before, now));
     conditions
+}
+
+/// Most machines have no firewall, so a Node has this condition only once a port has been closed.
+fn firewall_condition(
+    closed_ports: Option<&str>,
+    before: Option<Node<'_>>,
+    now: Millis,
+) -> Option<Value> {
+    let mut stored = before.into_iter().flat_map(|node| node.status().conditions());
+    let (status, reason, message) = match closed_ports {
+        Some(message) => (ConditionStatus::True, "PortsClosed", message),
+        None if stored.any(|condition| condition.r#type() == FIREWALL_CLOSES_PORTS) => {
+            (ConditionStatus::False, "PortsOpen", "the firewall closes no port of a Service")
+        }
+        None => return None,
+    };
+    Some(condition(FIREWALL_CLOSES_PORTS, status, reason, message, before, now))
 }
 
 /// Lists images as the kubelet does: the largest first, each with a few of its names.
@@ -171,6 +198,37 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_broken_path_and_closed_ports_begin_and_end_their_conditions() {
+        let machine = Machine::default();
+        let runtime = RuntimeInfo::default();
+        let healthy = NodeFacts {
+            name: "n1",
+            machine: &machine,
+            runtime: &runtime,
+            images: None,
+            not_ready: None,
+            paths: &PathState::Working,
+            closed_ports: None,
+            pressures: &[],
+            network: &[(NetworkPart::Routes, None)],
+        };
+        let states = |node: &Value| {
+            [NetworkPart::Routes.condition(), Some(FIREWALL_CLOSES_PORTS)].map(|kind| {
+                let mut all = Node::new(node).status().conditions().iter();
+                let found = all.find(|condition| Some(condition.r#type()) == kind)?;
+                Some(found.status().is_true())
+            })
+        };
+        assert_eq!(states(&build(&healthy, None, Millis(1))), [Some(false), None]);
+
+        let paths = &PathState::Broken("a chain drops".into());
+        let facts = NodeFacts { paths, closed_ports: Some("80/tcp"), ..healthy };
+        let broken = build(&facts, None, Millis(2));
+        assert_eq!(states(&broken), [Some(true); 2]);
+        assert_eq!(states(&build(&healthy, Some(Node::new(&broken)), Millis(3))), [Some(false); 2]);
+    }
+
+    #[test]
     fn unchanged_facts_give_the_same_node() {
         let machine = Machine { cores: 2, memory_bytes: 4 << 30, ..Machine::default() };
         let runtime = RuntimeInfo { name: "oci".into(), ..RuntimeInfo::default() };
@@ -187,6 +245,8 @@ mod tests {
             runtime: &runtime,
             images: None,
             not_ready: None,
+            paths: &PathState::Working,
+            closed_ports: None,
             pressures: &[],
             network: &[],
         };

@@ -1,7 +1,9 @@
 //! Adds the operator's labels, taints and provider id to the Node that the agent reports, and
 //! leaves a cloud-controller-manager its part of the Node (kubelet: `initialNode`). Pure.
 use crate::limits::NODE_LABEL_REPORTS_MAX;
-use crate::network::conditions::{IMPAIRED, NETWORK_UNAVAILABLE, NOT_WRITTEN, WRITTEN};
+use crate::network::conditions::{
+    IMPAIRED, NETWORK_UNAVAILABLE, NOT_WRITTEN, PATH_BROKEN, WRITTEN,
+};
 use api::cloud::UNINITIALIZED_TAINT;
 use api::kinds::core::node::{EXTERNAL_IPS, PROVIDED_NODE_IP};
 use api::typed::TaintEffect;
@@ -162,7 +164,7 @@ fn leave_network_condition(report: &mut Value, stored: Option<Node<'_>>) {
     let stored = stored.and_then(|node| node.status().conditions().iter().find(is_network));
     let is_reported = |reason: &str| match stored.map(|condition| condition.reason()) {
         None | Some(WRITTEN) => reason != WRITTEN,
-        Some(NOT_WRITTEN | IMPAIRED) => true,
+        Some(NOT_WRITTEN | IMPAIRED | PATH_BROKEN) => true,
         Some(_) => false,
     };
 

@@ -10,6 +10,7 @@ use super::pressure::Availability;
 use super::shutdown;
 use crate::facts::{self, FactConditions};
 use crate::limits::{NODE_STATUS_EVERY, REGISTER_AGAIN, REPORT_AGAIN_AFTER};
+use crate::network::checks::PathState;
 use api::facts::{FactKind, FactReading};
 use api::kinds::storage::csi_node::NODE_IDS;
 use api::pod_range::Cidrs;
@@ -17,6 +18,8 @@ use api::typed::core_v1::Node;
 use messages::{CsiNodeDriver, FromNode};
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
+
+const NO_POD_CIDR: &str = "the node has no podCIDR yet";
 
 #[derive(Default)]
 pub(super) struct Registration {
@@ -73,7 +76,8 @@ impl Registration {
 
     pub(super) fn handle_health(&mut self, update: HealthUpdate) {
         // Without the taint, the replacement of an evicted pod could be scheduled here again.
-        let is_urgent = matches!(update, HealthUpdate::Resources(_));
+        // A new node waits for the result of its paths.
+        let is_urgent = matches!(update, HealthUpdate::Resources(_) | HealthUpdate::Paths(_));
         if self.health.apply(update) {
             let due = if is_urgent { Millis::EPOCH } else { clock::now() + REGISTER_AGAIN };
             self.at = self.at.map(|at| at.min(due));
@@ -112,6 +116,9 @@ impl Registration {
             // Answering every change would never end: two updates with different timestamps would
             // trigger each other.
             outdated |= node_object::is_ready(node) != Some(self.not_ready(context).is_none());
+            // The node may now wait for its paths, and must not go on naming the old reason.
+            let mut conditions = node.status().conditions().iter();
+            outdated |= conditions.any(|condition| condition.message() == NO_POD_CIDR);
             outdated |= injected(Bug::RegistrationRepeated);
         }
         if outdated {
@@ -130,6 +137,8 @@ impl Registration {
             runtime: &context.runtime,
             images: self.health.images.as_deref(),
             not_ready: self.not_ready(context),
+            paths: &self.health.paths,
+            closed_ports: self.health.closed_ports.as_deref(),
             pressures: &self.health.pressures,
             network: &NetworkPart::ALL.map(|part| (part, network.problem(part))),
         };
@@ -174,11 +183,23 @@ impl Registration {
         let lacks_cidr = context.runtime.pod_network && context.pod_cidr().is_none();
         let problem = self.health.runtime_down.as_deref().or(self.health.start_problem.as_deref());
         let message = if context.node().is_none_or(|node| node.spec().pod_cidr().is_empty()) {
-            "the node has no podCIDR yet"
+            NO_POD_CIDR
         } else {
             "spec.podCIDRs does not match the cluster's IP families; delete the Node and join again"
         };
-        problem.or(lacks_cidr.then_some(message))
+        problem.or(lacks_cidr.then_some(message)).or_else(|| self.path_problem(context))
+    }
+
+    fn path_problem(&self, context: &NodeContext) -> Option<&str> {
+        match &self.health.paths {
+            PathState::Working => None,
+            PathState::Broken(message) => Some(message),
+            // A restart of the agent must not take the running pods out of their Services.
+            PathState::Untried if context.node().and_then(node_object::is_ready) == Some(true) => {
+                None
+            }
+            PathState::Untried => Some("the node has not tried its pod network yet"),
+        }
     }
 }
 

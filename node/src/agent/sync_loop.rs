@@ -282,6 +282,7 @@ impl SyncLoop {
                 context.outbox.record_pod_event(state, &event);
             }),
             LoopEvent::NetworkUpdated(part, result) => self.handle_network_result(part, result),
+            LoopEvent::NetworkOutdated => self.network.schedule(&NetworkPart::ALL, clock::now()),
             LoopEvent::Health(update) => self.handle_health(update),
             LoopEvent::Eviction(event) => self.handle_eviction(event),
             LoopEvent::ShutDown => {

@@ -10,12 +10,14 @@ use api::typed::core_v1::Node;
 use hyper::Method;
 use node_linux::agent::LIMITATIONS_FILE;
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
 /// Healthy nodes are ready sooner, so their reasons are not printed.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
+/// How often a running cluster's nodes are read.
+const NETWORKS_EVERY: Duration = Duration::from_secs(10);
 
 pub(super) struct NodeState {
     name: String,
@@ -71,19 +73,42 @@ pub(super) async fn await_ready(
     Ok(ready)
 }
 
-/// Reports the nodes that have no pod network. A node finds that out only after it is Ready.
-pub(super) async fn explain_missing_network(target: &ApiClient, report: &impl Fn(&str, String)) {
+/// Reports each node that loses or regains its pod network, as when a firewall starts. Never ends.
+pub(super) async fn follow_networks(target: &ApiClient, report: &impl Fn(&str, String)) {
+    let mut connection = None;
+    let mut reported = BTreeMap::new();
+    // A node finds out that it cannot write its routes only after it is Ready.
     rt::sleep(EXPLAIN_AFTER).await;
-    // If the request fails, `rutter status` still shows the same condition.
-    for node in list(target).await.unwrap_or_default() {
-        if let Some(problem) = node.network_problem {
-            report("waiting", escape(&format!("node {} gets no pods: {problem}", node.name)));
+    loop {
+        if connection.is_none() {
+            connection = target.connect().await.ok();
         }
+        // The next round repeats a failed request, and the supervisor reports a member's failure.
+        let list = match &mut connection {
+            Some(connection) => connection.json(Method::GET, "/api/v1/nodes", None).await.ok(),
+            None => None,
+        };
+        if list.is_none() {
+            connection = None;
+        }
+
+        let nodes = list.iter().filter_map(|list| list["items"].as_array()).flatten().map(state);
+        for NodeState { name, network_problem, .. } in nodes {
+            let before = reported.insert(name.clone(), network_problem.clone()).flatten();
+            match network_problem {
+                problem if problem == before => {}
+                Some(problem) => {
+                    report("waiting", escape(&format!("node {name} gets no pods: {problem}")));
+                }
+                None => report("ready", escape(&format!("the pod network of node {name} works"))),
+            }
+        }
+        rt::sleep(NETWORKS_EVERY).await;
     }
 }
 
-/// Why the pods of these nodes of the cluster in `dir` are plain processes, if they are.
-pub(super) fn process_notice(dir: &Path, nodes: &[NodeState]) -> Option<String> {
+/// What the pods of these nodes of the cluster in `dir` lack, and why, if they lack anything.
+pub(super) fn limitations(dir: &Path, nodes: &[NodeState]) -> Option<String> {
     let files = nodes.iter().map(|node| dir.join("nodes").join(&node.name).join(LIMITATIONS_FILE));
     // A node that was started by hand may have its directory elsewhere.
     files.filter_map(|file| std::fs::read_to_string(file).ok()).find(|text| !text.is_empty())

@@ -66,6 +66,10 @@ fn is_bad(condition: Condition<'_>) -> bool {
     if FactKind::of_condition(condition.r#type()).is_some() {
         return false;
     }
+    // The node works, and its firewall may close these ports on purpose.
+    if condition.r#type() == "FirewallClosesPorts" {
+        return false;
+    }
     if NEGATIVE.iter().any(|word| condition.r#type().contains(word)) {
         condition.status().is_true()
     } else {

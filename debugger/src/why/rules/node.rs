@@ -42,7 +42,17 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
     }
 
     if conditions::report(diagnosis, object, Problem::Node) {
-        diagnosis.advice = Some(if is_true(&value, "Ready") {
+        let mut conditions = Node::new(&value).status().conditions().iter();
+        // An agent that is down leaves the status Unknown.
+        let is_explained = conditions.any(|condition| {
+            condition.reason() == "AgentNotReady"
+                || (condition.r#type() == "NetworkUnavailable" && condition.status().is_true())
+        });
+        diagnosis.advice = Some(if is_explained && !diagnosis.inquiry.is_recording() {
+            let text = "Remove the cause that the node names, on its machine. To see its report";
+            let commands = vec![command("kubectl describe node", "", &key.name, &[])];
+            Repair { text: text.into(), commands }
+        } else if is_true(&value, "Ready") {
             let commands = vec![command("kubectl describe node", "", &key.name, &[])];
             Repair { text: "Free that resource on the machine. To see its pods".into(), commands }
         } else if diagnosis.inquiry.is_recording() {

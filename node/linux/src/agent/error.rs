@@ -32,6 +32,8 @@ pub enum AgentError {
     NotJoined { dir: PathBuf },
     /// The node's identity cannot be read, or no member has issued one.
     #[error(transparent)]
+    Firewall(#[from] crate::firewall::FirewallError),
+    #[error(transparent)]
     Identity(Box<dyn std::error::Error + Send + Sync>),
 
     #[error(

@@ -7,6 +7,7 @@ use crate::limits::{
 };
 use crate::network::bridge::Bridge;
 use crate::network::netns;
+use crate::runtime::cgroup::missing_controllers;
 use crate::runtime::embedded::{Embedded, StartHealth};
 use crate::runtime::handler::Handler;
 use crate::shim::protocol::Engine;
@@ -22,6 +23,10 @@ const NAME: &str = "trial";
 const IMAGE: &str = "rutter.dev/hello";
 /// A range for documentation (RFC 5737).
 const POD_CIDR: &str = "192.0.2.0/24";
+/// Limits that the trial's container never reaches: one core, in microseconds of each 100 ms, and
+/// 512 MiB.
+const CPU_QUOTA: i64 = 100_000;
+const MEMORY_BYTES: i64 = 512 << 20;
 
 #[derive(Clone)]
 pub(super) struct Trial {
@@ -31,8 +36,8 @@ pub(super) struct Trial {
     pub(super) engine: Engine,
     pub(super) handlers: BTreeMap<String, Handler>,
     pub(super) images: Arc<ImageStore>,
-    /// The agent's bridge, whose settings the trial copies; `None` if CNI plug-ins attach pods.
-    pub(super) bridge: Option<Arc<Bridge>>,
+    /// False if CNI plug-ins attach pods, which the trial does not call.
+    pub(super) has_bridge: bool,
 }
 
 impl Trial {
@@ -101,7 +106,9 @@ impl Trial {
         let dir = self.dir.join(NAME);
         let bridge = Arc::new(Bridge::new(&dir, NAME, NAME));
         bridge.set_pod_cidr(POD_CIDR)?;
-        bridge.set_source_checks(self.bridge.as_ref().is_some_and(|own| own.checks_sources()));
+        // The cluster may have turned these off, and the agent learns that only later. The probe
+        // pods then try them.
+        bridge.set_source_checks(false);
 
         let images = self.images.clone();
         let runtime = Embedded::open(&dir, &self.binary, self.engine, images, bridge, Vec::new());
@@ -114,17 +121,22 @@ impl Trial {
         let uid = format!("{NAME}{:08x}", rt::random() >> 32);
         let pod = SandboxSpec {
             name: NAME.into(),
-            host_network: self.bridge.is_none(),
+            host_network: !self.has_bridge,
             log_dir: self.dir.join(NAME).join("logs"),
             cgroup: uid.clone(),
             uid,
             ..SandboxSpec::default()
         };
+        // Real pods have limits. A missing controller is only a warning, so its limit is not tried.
+        let missing = missing_controllers();
+        let can_limit = |controller| self.engine == Engine::Oci && !missing.contains(&controller);
         let container = ContainerSpec {
             name: NAME.into(),
             image: IMAGE.into(),
             command: vec!["/rutter".into(), "--version".into()],
             cpu_shares: 1_024,
+            cpu_quota: can_limit("cpu").then_some(CPU_QUOTA),
+            memory_bytes: can_limit("memory").then_some(MEMORY_BYTES),
             oom_score: 1_000,
             log_path: "0.log".into(),
             ..ContainerSpec::default()

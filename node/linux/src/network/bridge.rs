@@ -1,5 +1,8 @@
 //! The pod network on a Linux bridge: a network namespace and a veth pair for each pod, with an
 //! address from the pod CIDR. Allocations are on disk and survive a restart of the agent.
+pub(crate) mod probe_pods;
+
+use super::frame_hook::{self, FrameHook};
 use super::host_ports::{self, UdpPorts};
 use super::{links, netns, source_checks};
 use crate::context::Context as _;
@@ -13,10 +16,13 @@ use node::network::{Attachment, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
 use node::system_error::SystemError;
 use parking_lot::Mutex;
+use probe_pods::ProbePods;
+use rt::IgnoreError as _;
 use rt::durable::{self, Readers};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub struct Bridge {
@@ -28,6 +34,8 @@ pub struct Bridge {
     mtu: Option<u32>,
     range: Mutex<Option<Cidrs>>,
     checks_sources: AtomicBool,
+    /// It changes only under the lock of `state`.
+    probe_pods: Mutex<Option<Arc<ProbePods>>>,
     /// The lock serializes changes.
     state: tokio::sync::Mutex<State>,
 }
@@ -58,6 +66,7 @@ impl Bridge {
             mtu: None,
             range: Mutex::new(None),
             checks_sources: AtomicBool::new(true),
+            probe_pods: Mutex::new(None),
             state: tokio::sync::Mutex::default(),
         }
     }
@@ -74,8 +83,20 @@ impl Bridge {
         self.mtu
     }
 
+    /// The name of the nftables table, in each family.
+    pub(crate) fn table(&self) -> &str {
+        &self.table
+    }
+
+    /// False if somebody has taken the bridge down. If the links cannot be listed, nothing says so.
+    pub(crate) fn is_up(&self) -> bool {
+        let links = nix::ifaddrs::getifaddrs().into_iter().flatten();
+        let mut own = links.filter(|link| link.interface_name == self.bridge);
+        own.all(|link| link.flags.contains(nix::net::if_::InterfaceFlags::IFF_UP))
+    }
+
     /// The last setting of [`PodNetwork::set_source_checks`].
-    pub(crate) fn checks_sources(&self) -> bool {
+    fn checks_sources(&self) -> bool {
         self.checks_sources.load(Ordering::Relaxed)
     }
 
@@ -117,7 +138,13 @@ impl Bridge {
             self.prepare(range).await?;
             state.ready = Some(range);
         }
-        let ip = self.allocate(id, range.pool(), spec.address)?;
+        let ip = match self.allocate(id, range.pool(), spec.address) {
+            Err(NetworkError::NoFreeAddress { .. }) => {
+                self.detach_probe_pods().await?;
+                self.allocate(id, range.pool(), spec.address)?
+            }
+            allocated => allocated?,
+        };
         let ips = range.pod_addresses(ip);
         self.write_source_checks(&mut state, range).await?;
         self.refuse_unused_addresses(&mut state, range).await?;
@@ -127,6 +154,7 @@ impl Bridge {
         let (host, inside) = veth_names(id);
         let pod = links::PodInterface { ip, ranges: range, mtu: self.mtu };
         links::join(&self.bridge, &host, &inside, &netns, pod).await?;
+        self.check_sources_of(&state, &host).await?;
         if !spec.ports.is_empty() {
             let chains = port_chains(id);
             let rules: String = ips
@@ -150,8 +178,15 @@ impl Bridge {
         }
         // The kernel deletes the link with its namespace, but deleting it first frees the address
         // at once.
-        if let Err(error) = links::remove(&veth_names(id).0).await {
+        let (link, _) = veth_names(id);
+        if let Err(error) = links::remove(&link).await {
             tracing::debug!(id, %error, "cannot remove the veth pair of a sandbox");
+        }
+        if FrameHook::detect().await == FrameHook::Netdev {
+            let chain = frame_hook::ingress_chain_name(&self.table, &link);
+            nft::apply(&format!("delete chain {chain}\n"))
+                .await
+                .ignore_error("many kernels delete the chain with its link");
         }
         netns::remove(&netns);
 
@@ -209,7 +244,7 @@ impl Bridge {
         }
 
         let has_checks = state.checked.as_ref().is_some_and(|blocks| !blocks.is_empty());
-        if has_checks && !nft::table_exists("bridge", &self.table).await {
+        if has_checks && !nft::table_exists(FrameHook::detect().await.family(), &self.table).await {
             state.checked = None;
         }
         // The next call after the node has got its range writes the rest.
@@ -279,13 +314,16 @@ impl Bridge {
         }
 
         links::ignore_router_advertisements(&self.bridge)?;
+        let hook = FrameHook::detect().await;
         if blocks.is_empty() {
-            nft::remove_or_warn(&source_checks::delete_table(&self.table)).await;
+            nft::remove_or_warn(&hook.delete_table(&self.table)).await;
         } else {
             let mut running = BTreeMap::new();
+            let mut ports = Vec::from_iter(self.probe_links().into_iter().map(|(_, link)| link));
             for (ip, id) in self.allocations()? {
                 let netns = self.dir.join("netns").join(&id);
                 if netns::is_namespace(&netns) {
+                    ports.push(veth_names(&id).0);
                     match links::adopt(&veth_names(&id).0, &netns, ip).await {
                         Ok(mac) => running.extend(mac.map(|mac| (ip, mac))),
                         // The pod is being detached.
@@ -297,11 +335,22 @@ impl Bridge {
                     }
                 }
             }
-            let rules = source_checks::rules(&self.table, range, &blocks, &running);
+            ports.retain(|link| links::exists(link));
+            let rules = source_checks::rules(hook, &self.table, range, &blocks, &running, &ports);
             nft::apply(&rules).await.map_err(NetworkError::SourceChecks)?;
         }
         state.checked = Some(blocks);
         Ok(())
+    }
+
+    /// Extends the source checks to a new link, where they do not cover all links by themselves.
+    async fn check_sources_of(&self, state: &State, link: &str) -> Result<(), NetworkError> {
+        let has_checks = state.checked.as_ref().is_some_and(|blocks| !blocks.is_empty());
+        if !has_checks || FrameHook::detect().await == FrameHook::Bridge {
+            return Ok(());
+        }
+        let chain = frame_hook::ingress_chain(&self.table, link);
+        nft::apply(&chain).await.map_err(NetworkError::SourceChecks)
     }
 
     /// Removes links, namespaces, the bridge and the rules.
@@ -317,7 +366,7 @@ impl Bridge {
         for family in self.families.iter() {
             nft::remove_or_warn(&nft::delete_table(family, &self.table)).await;
         }
-        nft::remove_or_warn(&source_checks::delete_table(&self.table)).await;
+        nft::remove_or_warn(&FrameHook::detect().await.delete_table(&self.table)).await;
         *self.state.lock().await = State::default();
         tree::remove_or_warn(&self.dir);
     }
@@ -390,10 +439,12 @@ impl Bridge {
         .await
     }
 
+    /// The primary addresses of the pods and of the probe pods.
     fn addresses(&self) -> Result<BTreeSet<IpAddr>, SystemError> {
         let names = tree::names(&self.dir.join("addresses"))?;
         // Other names belong to temporary files.
-        Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
+        let saved = names.iter().filter_map(|name| name.parse().ok());
+        Ok(saved.chain(self.probe_links().into_iter().map(|(ip, _)| ip)).collect())
     }
 
     /// Each allocated address with the id of its sandbox.

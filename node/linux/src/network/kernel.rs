@@ -99,9 +99,7 @@ impl KernelRoutes {
         mode: RoutingMode,
         bridge: Option<String>,
     ) -> Self {
-        let cluster = short_hash(cluster);
         let mark = short_hash(agent);
-        let suffix = if family == IpFamily::Ipv6 { "v6" } else { "" };
         Self {
             family,
             mode,
@@ -109,8 +107,8 @@ impl KernelRoutes {
             bridge,
             table: nft::table("rutter_routes", agent),
             agent: mark.max(1),
-            device: format!("{TUNNEL}{cluster:08x}{suffix}"),
-            vni: (cluster >> 8).max(1),
+            device: tunnel_name(cluster, family),
+            vni: (short_hash(cluster) >> 8).max(1),
             unreachable_since: tokio::sync::Mutex::default(),
             written: tokio::sync::Mutex::default(),
         }
@@ -379,6 +377,12 @@ pub async fn pod_mtu(families: IpFamilies, ips: &[IpAddr], mode: RoutingMode) ->
         limits.extend(table.ok()?.mtu(*ip).map(|whole| whole - overhead));
     }
     limits.into_iter().min()
+}
+
+/// The name of the link that leads to the pods of the cluster's other machines.
+pub(crate) fn tunnel_name(cluster: &str, family: IpFamily) -> String {
+    let suffix = if family == IpFamily::Ipv6 { "v6" } else { "" };
+    format!("{TUNNEL}{:08x}{suffix}", short_hash(cluster))
 }
 
 /// Joins adjacent ranges, as `first-last`. The pod CIDRs of a cluster mostly form one.

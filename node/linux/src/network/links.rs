@@ -49,6 +49,11 @@ pub(super) async fn index(handle: &Handle, name: &str) -> Result<Option<u32>, Sy
     Ok(find(handle, name).await?.map(|link| link.header.index))
 }
 
+/// Whether a link has the name. It costs less than a request over netlink.
+pub(super) fn exists(name: &str) -> bool {
+    nix::net::if_::if_nametoindex(name).is_ok()
+}
+
 async fn require_index(handle: &Handle, name: &str) -> Result<u32, NetworkError> {
     index(handle, name).await?.ok_or_else(|| NetworkError::LinkNotFound { name: name.to_owned() })
 }

@@ -96,7 +96,7 @@ async fn filter_bridges(family: IpFamily) -> Result<(), NetworkError> {
         let loaded = rt::timeout(MODPROBE_TIMEOUT, command.output()).await;
         loaded.transpose().ignore_error("if the module is still missing, the write below fails");
     }
-    if std::fs::read_to_string(path).is_ok_and(|value| value.trim() == "1") {
+    if nft::filters_bridges(family) {
         return Ok(());
     }
     std::fs::write(path, "1").cannot_on("write", path).map_err(NetworkError::BridgeNetfilter)

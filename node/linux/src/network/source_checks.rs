@@ -1,9 +1,10 @@
-//! The bridge rules that let a pod send only in the cluster's IP families, and only with its own
+//! The rules that let a pod send only in the cluster's IP families, and only with its own
 //! addresses. Pure.
 //!
 //! The host's end of a pod's veth pair has a link group that follows from the pod's primary
 //! address, and so do its other addresses. So the rules for a whole block of addresses are written
-//! once, and the start of a pod needs no transaction.
+//! once, and the start of a pod needs no transaction, unless the kernel lacks the family `bridge`.
+use super::frame_hook::FrameHook;
 use api::pod_range::{Cidr, Cidrs};
 use model::ip_family::{IpFamily, address_bits};
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,17 +62,16 @@ pub(super) fn block(ip: IpAddr, range: Cidr) -> Cidr {
     Cidr::around(ip, range.length().max(IpFamily::of(ip).bits() - BLOCK_BITS))
 }
 
-pub(super) fn delete_table(table: &str) -> String {
-    format!("add table bridge {table}\ndelete table bridge {table}\n")
-}
-
 /// Replaces the table. `running` has the MAC addresses of the existing pods, which an earlier
-/// version chose at random. `blocks` must not be empty.
+/// version chose at random. `blocks` must not be empty. `links` are the host's ends of the pods' veth
+/// pairs.
 pub(super) fn rules(
+    hook: FrameHook,
     table: &str,
     ranges: Cidrs,
     blocks: &BTreeSet<Cidr>,
     running: &BTreeMap<IpAddr, Vec<u8>>,
+    links: &[String],
 ) -> String {
     let addresses =
         blocks.iter().flat_map(|block| (0..1 << block.host_bits()).map(|host| block.address(host)));
@@ -106,7 +106,7 @@ pub(super) fn rules(
         }
     }
     format!(
-        "{}table bridge {table} {{
+        "{}table {} {table} {{
             set ports {{ typeof iifgroup; elements = {{ {ports} }}; }}
             set senders {{ typeof iifgroup . ether saddr; elements = {{ {senders} }}; }}
             {sets}
@@ -115,11 +115,10 @@ pub(super) fn rules(
                 {checks}
                 drop
             }}
-            chain prerouting {{
-                type filter hook prerouting priority filter; iifgroup @ports goto check
-            }}
-        }}\n",
-        delete_table(table)
+        }}\n{}",
+        hook.delete_table(table),
+        hook.family(),
+        hook.entrances(table, "iifgroup @ports", links)
     )
 }
 

@@ -4,15 +4,13 @@ mod render;
 
 use super::flows::Frontend;
 use super::kernel::{KernelProxy, NodeNetwork, PacketFilter, RuleStep};
+use crate::command;
 use crate::limits::IPTABLES_WAIT;
 use model::ip_family::IpFamily;
 use node::service_proxy::table::PortTable;
 use node::service_proxy::{ProxyFuture, ServiceProxyError};
 use render::{Chains, DISPATCH, FILTER, POSTROUTING};
 use std::fmt::Write as _;
-use std::io::ErrorKind;
-use std::process::Stdio;
-use tokio::io::AsyncWriteExt as _;
 
 /// The table, the built-in chain, and the chain to which that leads.
 const HOOKS: [(&str, &str, &str); 6] = [
@@ -52,17 +50,7 @@ impl IptablesChains {
         input: &str,
     ) -> Result<String, ServiceProxyError> {
         let program = format!("{}{suffix}", self.program);
-        let mut command = tokio::process::Command::new(&program);
-        command.args(arguments).kill_on_drop(true);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let work = async {
-            let mut child = command.spawn()?;
-            let mut stdin = child.stdin.take().expect("stdin is piped");
-            // If the program exits early, its own message says more than a broken pipe.
-            let write = async move { stdin.write_all(input.as_bytes()).await };
-            futures::future::join(write, child.wait_with_output()).await.1
-        };
-        match rt::timeout(IPTABLES_WAIT, work).await.unwrap_or(Err(ErrorKind::TimedOut.into())) {
+        match command::output(&program, arguments, input, IPTABLES_WAIT).await {
             Err(source) => Err(ServiceProxyError::IptablesNotRun { program, source }),
             Ok(output) if output.status.success() => {
                 Ok(String::from_utf8_lossy(&output.stdout).into_owned())
@@ -105,7 +93,7 @@ impl IptablesChains {
 }
 
 /// The input of `iptables-restore`. Declaring a chain creates or empties it.
-fn script(
+pub(crate) fn script(
     table: &str,
     chains: &[(&String, &Vec<String>)],
     hooks: &str,

@@ -107,9 +107,8 @@ impl<F: PacketFilter> KernelProxy<F> {
 
     fn node_network(&self) -> NodeNetwork {
         let pod_ranges = self.pod_ranges.lock().clone();
-        let seen = std::fs::read_to_string(nft::bridge_sysctl(self.family))
-            .is_ok_and(|text| text.trim() == "1");
-        NodeNetwork { family: self.family, pod_ranges, bridge_netfilter: seen }
+        let bridge_netfilter = nft::filters_bridges(self.family);
+        NodeNetwork { family: self.family, pod_ranges, bridge_netfilter }
     }
 
     async fn serve(

@@ -2,6 +2,7 @@
 //! the source checks need a veth pair whose other end is on the host.
 use super::configuration::INTERFACE;
 use crate::context::Context as _;
+use crate::network::frame_hook::FrameHook;
 use crate::network::{links, netns};
 use futures::TryStreamExt as _;
 use node::network::NetworkError;
@@ -94,8 +95,9 @@ fn veth_peer(link: &LinkMessage) -> Option<u32> {
     })
 }
 
-pub(super) fn delete_table(family: &str, table: &str) -> String {
-    format!("add table {family} {table}\ndelete table {family} {table}\n")
+/// The script that deletes the table of [`host_rules`].
+pub(super) fn delete_host_table(table: &str) -> String {
+    format!("add table inet {table}\ndelete table inet {table}\n")
 }
 
 /// Replaces the table that protects the host's loopback addresses, for which the plug-in `portmap`
@@ -104,19 +106,22 @@ pub(super) fn host_rules(table: &str, checked: &[PodLink]) -> String {
     format!(
         "{}table inet {table} {{
             {}
+            chain prerouting {{
+                type filter hook prerouting priority raw; iif @ports goto check
+            }}
             chain guard {{
                 type filter hook input priority filter;
                 ip daddr 127.0.0.0/8 iif != lo ct status dnat accept
                 ip daddr 127.0.0.0/8 iif != lo drop
             }}
         }}\n",
-        delete_table("inet", table),
-        source_checks(checked, "raw", "", ""),
+        delete_host_table(table),
+        source_checks(checked, "", ""),
     )
 }
 
 /// Replaces the table that checks the sources of pods on a bridge.
-pub(super) fn bridge_rules(table: &str, checked: &[PodLink]) -> String {
+pub(super) fn bridge_rules(hook: FrameHook, table: &str, checked: &[PodLink]) -> String {
     let senders = set("senders", "iif . ether saddr", checked, |link| {
         let octets: Vec<String> = link.mac.iter().map(|octet| format!("{octet:02x}")).collect();
         format!("{} . {}", link.index, octets.join(":"))
@@ -124,12 +129,20 @@ pub(super) fn bridge_rules(table: &str, checked: &[PodLink]) -> String {
     let frames = "iif . ether saddr != @senders drop
         ether type arp iif . arp saddr ether != @senders drop
         ether type arp iif . arp saddr ip @sources accept";
-    let checks = source_checks(checked, "filter", &senders, frames);
-    format!("{}table bridge {table} {{\n{checks}\n}}\n", delete_table("bridge", table))
+    let checks = source_checks(checked, &senders, frames);
+    // The link of a pod that is being detached has no name any more.
+    let names = checked.iter().filter_map(|link| nix::net::if_::if_indextoname(link.index).ok());
+    let names: Vec<String> = names.map(|name| name.to_string_lossy().into_owned()).collect();
+    format!(
+        "{}table {} {table} {{\n{checks}\n}}\n{}",
+        hook.delete_table(table),
+        hook.family(),
+        hook.entrances(table, "iif @ports", &names)
+    )
 }
 
 /// The DHCP client of the plug-in `dhcp` sends through the pod's link, also without an address.
-fn source_checks(checked: &[PodLink], priority: &str, sets: &str, first_rules: &str) -> String {
+fn source_checks(checked: &[PodLink], sets: &str, first_rules: &str) -> String {
     let ports = set("ports", "iif", checked, |link| link.index.to_string());
     let sources =
         set("sources", "iif . ip saddr", checked, |link| format!("{} . {}", link.index, link.ip));
@@ -140,9 +153,6 @@ fn source_checks(checked: &[PodLink], priority: &str, sets: &str, first_rules: &
             meta protocol ip iif . ip saddr @sources accept
             meta protocol ip ip saddr 0.0.0.0 udp sport 68 udp dport 67 accept
             drop
-        }}
-        chain prerouting {{
-            type filter hook prerouting priority {priority}; iif @ports goto check
         }}"
     )
 }

@@ -8,6 +8,7 @@ use super::filters::{self, PodLink};
 use super::process::{self, Invocation};
 use crate::context::Context as _;
 use crate::limits::{CNI_PLUGIN_WAIT, CNI_PURGE_SILENT};
+use crate::network::frame_hook::FrameHook;
 use crate::network::netns;
 use crate::nft;
 use crate::shim::protocol;
@@ -257,13 +258,14 @@ impl CniNetwork {
         };
         links.extend(new.map(|(id, link)| (id.to_owned(), link.clone())));
 
+        let hook = FrameHook::detect().await;
         if self.checks_sources.load(Ordering::Relaxed) {
             let checked: Vec<PodLink> = links.values().cloned().collect();
             let rules = filters::host_rules(&self.table, &checked)
-                + &filters::bridge_rules(&self.table, &checked);
+                + &filters::bridge_rules(hook, &self.table, &checked);
             return nft::apply(&rules).await.map_err(NetworkError::SourceChecks);
         }
-        nft::remove_or_warn(&filters::delete_table("bridge", &self.table)).await;
+        nft::remove_or_warn(&hook.delete_table(&self.table)).await;
         Ok(nft::apply(&filters::host_rules(&self.table, &[])).await?)
     }
 
@@ -285,9 +287,8 @@ impl CniNetwork {
             }
         }
         // Nothing would retry these steps.
-        for family in ["inet", "bridge"] {
-            nft::remove_or_warn(&filters::delete_table(family, &self.table)).await;
-        }
+        nft::remove_or_warn(&filters::delete_host_table(&self.table)).await;
+        nft::remove_or_warn(&FrameHook::detect().await.delete_table(&self.table)).await;
         tree::remove_or_warn(&self.dir);
     }
 }

@@ -1,0 +1,141 @@
+//! The chains that the tables of Docker, ufw and administrators get.
+use super::render::{self, Chains};
+use super::saved::{FORWARD, INPUT, SavedTable};
+use crate::firewall::openings::{Openings, PodOpenings};
+use api::pod_range::Cidr;
+use model::ip_family::IpFamily;
+use node::service_proxy::table::Protocol;
+
+const PREFIX: &str = "RUTTER-a-";
+
+/// The structure of ufw's rules, after some `ufw allow`, `ufw deny` and `ufw limit`.
+const UFW: &str = r#"*filter
+:INPUT DROP [0:0]
+:FORWARD DROP [0:0]
+:OUTPUT ACCEPT [0:0]
+-A INPUT -j before
+-A INPUT -j logging
+-A INPUT -j track
+-A before -i lo -j ACCEPT
+-A before -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
+-A before -m conntrack --ctstate INVALID -j DROP
+-A before -p icmp -m icmp --icmp-type 8 -j ACCEPT
+-A before -j not-local
+-A before -j ufw-user-input
+-A not-local -m addrtype --dst-type LOCAL -j RETURN
+-A not-local -j DROP
+-A ufw-user-input -s 192.0.2.66/32 -j DROP
+-A ufw-user-input -p tcp -m multiport --dports 80,8000:8080 -m comment --comment "a -j b" -j ACCEPT
+-A ufw-user-input -s 192.0.2.0/24 -p udp -m udp --dport 30053 -j ACCEPT
+-A ufw-user-input -s 198.51.100.0/24 -j ACCEPT
+-A ufw-user-input -p tcp -m tcp --dport 22 -m recent --update --seconds 30 -j limit
+-A ufw-user-input -p tcp -m tcp --dport 22 -j limit-accept
+-A ufw-user-input -p tcp -m tcp --dport 23 -m set --match-set friends src -j ACCEPT
+-A limit -j REJECT --reject-with icmp-port-unreachable
+-A limit-accept -j ACCEPT
+-A logging -m limit --limit 3/min --limit-burst 10 -j LOG --log-prefix "[UFW BLOCK] "
+COMMIT
+"#;
+
+const DOCKER: &str = "*filter
+:INPUT ACCEPT [0:0]
+:FORWARD DROP [0:0]
+-A FORWARD -j DOCKER-USER
+-A FORWARD -o docker0 -j DOCKER
+-A FORWARD -i docker0 ! -o docker0 -j ACCEPT
+-A DOCKER-USER -j RETURN
+COMMIT
+";
+
+fn range() -> Cidr {
+    Cidr::parse("10.244.0.0/24").expect("a range")
+}
+
+fn chains(table: &SavedTable) -> Chains {
+    let pods = PodOpenings {
+        range: range(),
+        bridge: Some("rub1".into()),
+        tunnel: None,
+        other_pods: Vec::new(),
+        services: Vec::new(),
+        routed: Vec::new(),
+        ports: Default::default(),
+    };
+    let openings = Openings { pods: vec![pods], ..Openings::default() };
+    render::chains(PREFIX, IpFamily::Ipv4, &openings, table)
+}
+
+fn jumps(text: &str) -> String {
+    let table = SavedTable::parse(text);
+    render::jumps(PREFIX, &chains(&table), &table)
+}
+
+#[test]
+fn a_table_that_drops_nothing_by_default_gets_no_chain() {
+    for text in ["", ":INPUT ACCEPT [0:0]\n-A INPUT -s 192.0.2.1/32 -j DROP\n"] {
+        assert_eq!(chains(&SavedTable::parse(text)), Chains::new());
+    }
+}
+
+#[test]
+fn the_jump_follows_the_administrators_rules_and_precedes_logging_and_the_last_drop() {
+    assert_eq!(jumps(UFW), "-I INPUT 2 -j RUTTER-a-INPUT\n-I FORWARD 1 -j RUTTER-a-FORWARD\n");
+    assert_eq!(jumps(DOCKER), "-I FORWARD 4 -j RUTTER-a-FORWARD\n");
+
+    let own = "-A INPUT -j RUTTER-a-INPUT\n";
+    let reject = "-A INPUT -j REJECT --reject-with icmp-host-prohibited\n";
+    assert_eq!(jumps(&format!("{own}-A INPUT -j RUTTER-b-INPUT\n{reject}")), "");
+    let moved = "-D INPUT -j RUTTER-a-INPUT\n-I INPUT 1 -j RUTTER-a-INPUT\n";
+    assert_eq!(jumps(&format!("{reject}{own}")), moved);
+    assert_eq!(jumps(own), "-D INPUT -j RUTTER-a-INPUT\n");
+}
+
+#[test]
+fn the_ports_of_services_follow_the_rules_of_input() {
+    assert_eq!(chains(&SavedTable::parse(DOCKER))["RUTTER-a-PUBLIC"], ["-j ACCEPT"]);
+    let expected = [
+        "-i lo -j ACCEPT",
+        "-s 192.0.2.66/32 -j RETURN",
+        "-p tcp -m conntrack --ctorigdstport 80:80 -j ACCEPT",
+        "-p tcp -m conntrack --ctorigdstport 8000:8080 -j ACCEPT",
+        "-s 192.0.2.0/24 -p udp -m conntrack --ctorigdstport 30053:30053 -j ACCEPT",
+        "-s 198.51.100.0/24 -j ACCEPT",
+        "-p tcp -m conntrack --ctorigdstport 22:22 -j ACCEPT",
+        "-j RETURN",
+    ];
+    assert_eq!(chains(&SavedTable::parse(UFW))["RUTTER-a-PUBLIC"], expected);
+}
+
+#[test]
+fn a_port_counts_as_open_if_a_rule_names_it() {
+    let table = SavedTable::parse(UFW);
+    for (protocol, port, is_open) in [
+        (Protocol::Tcp, 80, true),
+        (Protocol::Udp, 80, false),
+        (Protocol::Tcp, 8080, true),
+        (Protocol::Tcp, 8081, false),
+        (Protocol::Udp, 30053, true),
+        (Protocol::Tcp, 22, true),
+        (Protocol::Tcp, 23, false),
+    ] {
+        assert_eq!(table.admits(INPUT, protocol, port), is_open, "{protocol:?} {port}");
+    }
+    assert!(SavedTable::parse(DOCKER).admits(INPUT, Protocol::Tcp, 1));
+}
+
+#[test]
+fn only_a_rule_that_matches_pods_is_suspected() {
+    for (rule, is_against) in [
+        ("-s 10.0.0.0/8 -j DROP", true),
+        ("! -s 192.0.2.0/24 -j DROP", true),
+        ("-i rub+ -j REJECT", true),
+        ("-p udp -m udp --dport 53 -j DROP", true),
+        ("-s 192.0.2.0/24 -j DROP", false),
+        ("-i eth0 -j DROP", false),
+        ("-p udp -m udp --dport 137 -j DROP", false),
+        ("-j DROP", false),
+    ] {
+        let table = SavedTable::parse(&format!(":FORWARD DROP [0:0]\n-A FORWARD {rule}\n"));
+        assert_eq!(table.has_rule_against(FORWARD, "rub1", range()), is_against, "{rule}");
+    }
+}
