@@ -7,8 +7,8 @@ use crate::pod::spec::Pod;
 use crate::runtime::Credentials;
 use api::typed::core_v1::Secret;
 use base64::Engine as _;
-use serde::Deserialize;
-use serde_json::Value;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use serde_json::{Map, Value};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,21 +40,13 @@ impl Credential {
     }
 }
 
-/// `.dockerconfigjson`; a `.dockercfg` is the inner map alone.
-#[derive(Deserialize)]
-struct DockerConfig {
-    #[serde(default)]
-    auths: BTreeMap<String, DockerAuth>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct DockerAuth {
-    username: String,
-    password: String,
-    /// `username:password` in base64.
-    auth: String,
-}
+/// Reads Base64 as the kubelet does, with or without padding.
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new()
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+        .with_decode_allow_trailing_bits(true),
+);
 
 /// Returns the credentials for `image` from the pod's pull Secrets.
 #[must_use]
@@ -82,7 +74,7 @@ pub(crate) fn find(
             if !matches_image(&address, image) {
                 return None;
             }
-            Some((address, Credential::new(entry.credentials()?, secret)))
+            Some((address, Credential::new(login(&entry)?, secret)))
         }));
     }
 
@@ -92,34 +84,51 @@ pub(crate) fn find(
     found
 }
 
-fn entries(secret: &Value) -> Option<BTreeMap<String, DockerAuth>> {
+/// The entries of a pull Secret by their addresses; `None` if it is no such Secret.
+fn entries(secret: &Value) -> Option<Map<String, Value>> {
     let data = texts(secret);
-    match Secret::new(secret).r#type() {
+    let parse = |key: &str| serde_json::from_str::<Value>(data.get(key)?).ok();
+    let entries = match Secret::new(secret).r#type() {
         "kubernetes.io/dockerconfigjson" => {
-            serde_json::from_str::<DockerConfig>(data.get(".dockerconfigjson")?)
-                .ok()
-                .map(|config| config.auths)
+            go_field(&parse(".dockerconfigjson")?, "auths").cloned().unwrap_or_default()
         }
-        "kubernetes.io/dockercfg" => serde_json::from_str(data.get(".dockercfg")?).ok(),
+        "kubernetes.io/dockercfg" => parse(".dockercfg")?,
+        _ => return None,
+    };
+    match entries {
+        Value::Object(entries) => Some(entries),
+        Value::Null => Some(Map::new()),
         _ => None,
     }
 }
 
-impl DockerAuth {
-    fn credentials(self) -> Option<Credentials> {
-        if self.auth.is_empty() {
-            return (!self.username.is_empty())
-                .then_some(Credentials { user: self.username, password: self.password });
-        }
-        let pair = base64::engine::general_purpose::STANDARD.decode(self.auth.trim()).ok()?;
-        let pair = String::from_utf8(pair).ok()?;
-        let (user, password) = pair.split_once(':')?;
-        Some(Credentials { user: user.into(), password: password.trim_end_matches('\0').into() })
+/// A field as Go's `encoding/json` finds it: in any case of its letters, and `null` is absent.
+fn go_field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
+    let mut fields = object.as_object()?.iter().rev();
+    let found = fields.find(|(key, value)| key.eq_ignore_ascii_case(name) && !value.is_null());
+    found.map(|(_, value)| value)
+}
+
+/// The login of one entry; `None` if it has none that can be read.
+fn login(entry: &Value) -> Option<Credentials> {
+    let field = |name: &str| go_field(entry, name).and_then(Value::as_str).unwrap_or_default();
+    // This field has `username:password`, and overrules the other two. Go's decoder skips line
+    // breaks, which the command `base64` writes into a long value.
+    let auth = field("auth").trim().replace(['\r', '\n'], "");
+    if auth.is_empty() {
+        let login =
+            Credentials { user: field("username").into(), password: field("password").into() };
+        return (!login.user.is_empty()).then_some(login);
     }
+
+    let pair = String::from_utf8(BASE64.decode(auth).ok()?).ok()?;
+    let (user, password) = pair.split_once(':')?;
+    Some(Credentials { user: user.into(), password: password.trim_end_matches('\0').into() })
 }
 
 /// Removes the scheme and API version from an address. Docker calls its own registry
-/// `https://index.docker.io/v1/`.
+/// `https://index.docker.io/v1/`. A slash after a path stays, so that `example.com/team/` does not
+/// match `example.com/teammate`.
 fn normalize_address(address: &str) -> String {
     let address = address.trim_start_matches("https://").trim_start_matches("http://");
     let (host, path) = address.split_once('/').unwrap_or((address, ""));
@@ -129,7 +138,10 @@ fn normalize_address(address: &str) -> String {
         .filter(|rest| rest.is_empty() || rest.starts_with('/'))
         .unwrap_or(path);
     let host = if host == "index.docker.io" { "docker.io" } else { host };
-    format!("{host}/{}", path.trim_matches('/')).trim_end_matches('/').to_owned()
+    match path.trim_start_matches('/') {
+        "" => host.to_owned(),
+        path => format!("{host}/{path}"),
+    }
 }
 
 /// Matches the host label by label with wildcards, the port exactly, and the path by prefix.
@@ -143,7 +155,7 @@ fn matches_image(address: &str, image: &Reference) -> bool {
             .iter()
             .zip(&parts)
             .all(|(pattern, part)| matches_glob(pattern.as_bytes(), part.as_bytes()))
-        && image.path.starts_with(path)
+        && format!("{}/", image.path).starts_with(path)
 }
 
 /// Splits `a.example:5000` into the labels of the name and the port, which may be empty.
@@ -206,11 +218,36 @@ mod tests {
     }
 
     #[test]
+    fn an_entry_is_read_as_the_kubelet_reads_it() {
+        for (entry, expected) in [
+            (json!({"auth": "YW5uOnNlY3JldA=="}), Some("ann:secret")),
+            (json!({"auth": "YW5uOnNlY3JldA"}), Some("ann:secret")),
+            (json!({"auth": "YW5uOnNl\r\nY3JldB==\n", "username": "bob"}), Some("ann:secret")),
+            (
+                json!({"auth": null, "username": "ann", "password": "1", "email": null}),
+                Some("ann:1"),
+            ),
+            (json!({"Username": "ann", "PASSWORD": "1"}), Some("ann:1")),
+            (json!({"username": "ann", "password": null}), Some("ann:")),
+            (json!({"auth": "YW5u"}), None),
+            (json!({}), None),
+            (Value::Null, None),
+        ] {
+            let config = json!({"Auths": {"a": entry, "b": null}, "HttpHeaders": null});
+            let secret = secret("kubernetes.io/dockerconfigjson", ".dockerconfigjson", &config);
+            let found = login(&entries(&secret).expect("a pull Secret")["a"]);
+            let found = found.map(|login| format!("{}:{}", login.user, login.password));
+            assert_eq!(found.as_deref(), expected, "{entry}");
+        }
+    }
+
+    #[test]
     fn matching_pull_secrets_are_ordered_by_the_most_specific_address() {
         let auths = json!({"auths": {
             "https://index.docker.io/v1/": {"username": "hub", "password": "1"},
             "reg.corp:5000": {"auth": base64::engine::general_purpose::STANDARD.encode("all:2:3")},
             "reg.corp:5000/team": {"username": "team", "password": "4"},
+            "https://reg.corp:5000/v2/ops/": {"username": "ops", "password": "7"},
             "*.example.com": {"username": "any", "password": "5"},
             "broken.example.com": {"auth": "?"}}});
         let old = json!({"reg.corp:5000": {"username": "old", "password": "6"}});
@@ -236,7 +273,9 @@ mod tests {
         };
         assert_eq!(users("busybox"), ["hub:1"]);
         assert_eq!(users("reg.corp:5000/team/app:1"), ["team:4", "all:2:3", "old:6"]);
-        assert_eq!(users("reg.corp:5000/other"), ["all:2:3", "old:6"]);
+        assert_eq!(users("index.docker.io/team/app"), ["hub:1"]);
+        assert_eq!(users("reg.corp:5000/ops/app"), ["ops:7", "all:2:3", "old:6"]);
+        assert_eq!(users("reg.corp:5000/opsother"), ["all:2:3", "old:6"]);
         assert_eq!(users("a.example.com/x"), ["any:5"]);
         assert_eq!(
             users("broken.example.com/x"),
