@@ -7,12 +7,15 @@ pub mod builtin;
 pub mod endpoint;
 pub(crate) mod folder;
 pub mod garbage_collection;
+mod hasher;
 mod integrity;
 pub(crate) mod layers;
+mod platform;
 pub mod progress;
 pub mod registries;
 pub mod registry;
 pub mod removal;
+mod stack;
 pub mod store;
 mod tar_reader;
 mod unpack;
@@ -20,8 +23,11 @@ mod zstd;
 
 use crate::limits::IMAGE_LAYERS_MAX;
 use node::image::ImageError;
+use node::image::reference::Reference;
 use node::runtime::ImageInfo;
+use platform::Platform;
 use rt::process::architecture;
+use serde::de::{Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -29,8 +35,13 @@ use std::path::PathBuf;
 /// A local image that is unpacked and ready to run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Image {
-    /// The `imageID`: `name@digest`, or the configuration's digest.
+    /// The `imageID`: `repository@digest`. A pulled image has the digest of its outermost index,
+    /// and any other that of its manifest.
     pub id: String,
+    /// The digests of a pulled image's indexes, outermost first, and then that of its manifest. If
+    /// it is empty, `id` has the manifest's digest.
+    #[serde(default)]
+    pub documents: Vec<String>,
     pub names: Vec<String>,
     pub bytes: u64,
     pub config: ImageConfig,
@@ -77,6 +88,11 @@ impl Image {
         ImageInfo { id, names, bytes: self.bytes, user, pinned: !self.pulled }
     }
 
+    fn manifest_digest(&self) -> &str {
+        let of_id = || self.id.rsplit('@').next().unwrap_or_default();
+        self.documents.last().map_or_else(of_id, String::as_str)
+    }
+
     /// The command line: the container's command or the image's entrypoint, then the container's or
     /// the image's arguments.
     #[must_use]
@@ -112,6 +128,38 @@ impl Image {
     }
 }
 
+/// What a tag or an entry of an index stands for.
+enum Document {
+    Index(Index),
+    Manifest(Manifest),
+}
+
+impl Document {
+    /// The fields decide the kind, because registries send wrong media types.
+    fn parse(bytes: &[u8], image: &Reference) -> Result<Self, ImageError> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Fields {
+            manifests: Option<IgnoredAny>,
+            layers: Option<IgnoredAny>,
+            fs_layers: Option<IgnoredAny>,
+        }
+
+        let parsed = serde_json::from_slice(bytes).and_then(|fields| match fields {
+            Fields { fs_layers: Some(_), .. } => Err(serde_json::Error::custom(
+                "it has Docker's obsolete schema 1; push the image again with a current tool",
+            )),
+            // Two programs could see different images under one digest (CVE-2021-41190).
+            Fields { manifests: Some(_), layers: Some(_), .. } => {
+                Err(serde_json::Error::custom("it is both an index and a manifest"))
+            }
+            Fields { manifests: Some(_), .. } => serde_json::from_slice(bytes).map(Self::Index),
+            Fields { .. } => serde_json::from_slice(bytes).map(Self::Manifest),
+        });
+        parsed.map_err(|source| ImageError::MalformedManifest { image: image.to_string(), source })
+    }
+}
+
 /// The used fields of an OCI image manifest or a Docker schema 2 manifest.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Manifest {
@@ -142,42 +190,34 @@ pub struct Index {
 }
 
 #[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub struct Descriptor {
-    #[serde(default)]
-    pub media_type: String,
     pub digest: String,
     #[serde(default)]
     pub size: u64,
     #[serde(default)]
-    pub platform: Option<Platform>,
+    platform: Option<Platform>,
+    /// Other places than the registry that have the content.
+    #[serde(default, deserialize_with = "nullable")]
+    urls: Vec<String>,
     #[serde(default, deserialize_with = "nullable")]
     pub annotations: BTreeMap<String, String>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
-pub struct Platform {
-    #[serde(default)]
-    pub architecture: String,
-    #[serde(default)]
-    pub os: String,
+impl Index {
+    /// The first of the entries that fit this machine best. An entry without a platform, such as
+    /// another index, fits least.
+    fn choose(&self, image: &Reference) -> Result<&Descriptor, ImageError> {
+        let ranked = self.manifests.iter().filter_map(|entry| match &entry.platform {
+            Some(platform) => Some((platform.rank(architecture())?, entry)),
+            None => Some((usize::MAX, entry)),
+        });
+        let best = ranked.min_by_key(|(rank, _)| *rank);
+        best.map(|(_, entry)| entry).ok_or_else(|| no_platform(image))
+    }
 }
 
-impl Index {
-    /// The manifest for this machine.
-    #[must_use]
-    pub fn choose(&self) -> Option<&Descriptor> {
-        let fits = |descriptor: &&Descriptor| {
-            descriptor
-                .platform
-                .as_ref()
-                .is_some_and(|p| p.os == "linux" && p.architecture == architecture())
-        };
-        self.manifests.iter().find(fits).or_else(|| match &self.manifests[..] {
-            [only] => Some(only),
-            _ => None,
-        })
-    }
+fn no_platform(image: &Reference) -> ImageError {
+    ImageError::NoPlatform { image: image.to_string(), architecture: architecture() }
 }
 
 /// Reads `null` as the default, as Go does.

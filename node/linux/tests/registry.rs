@@ -1,7 +1,10 @@
 //! Pulls from private, mirrored and slow registries, which a small local server simulates.
+mod behaviours;
+mod server;
+mod stored;
+
 use node::image::digest_of;
 use node::runtime::{Credentials, RuntimeError};
-use node_linux::image::endpoint::RegistryEndpoint;
 use node_linux::image::registries::Registries;
 use node_linux::image::registry::pull;
 use node_linux::image::store::ImageStore;
@@ -101,6 +104,19 @@ fn store(dir: &Path) -> ImageStore {
     ImageStore::open(dir, Path::new("/none")).expect("opens").with_local_registries()
 }
 
+/// A store with these values of `--registry`. It never calls a registry itself that has a mirror.
+fn store_with_endpoints(dir: &Path, flags: impl IntoIterator<Item = String>) -> Arc<ImageStore> {
+    let endpoints = flags.into_iter().map(|flag| flag.parse().expect("an endpoint")).collect();
+    let registries = Registries::default().with_endpoints(endpoints).without_default_endpoints();
+    Arc::new(store(dir).with_registries(registries))
+}
+
+/// A store that follows `registries` to other hosts on loopback.
+fn trusting_store(dir: &Path, registries: &[&server::Registry]) -> Arc<ImageStore> {
+    let hosts = registries.iter().map(|registry| &registry.hosts[0]);
+    store_with_endpoints(dir, hosts.map(|host| format!("{host}=http://{host}")))
+}
+
 #[tokio::test]
 async fn a_registry_on_the_node_must_be_configured() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -161,10 +177,7 @@ async fn a_pull_tries_a_mirror_before_the_registry() {
     let empty = registry(BTreeMap::new(), false).await;
     let mirror = registry(image("hub/library/app"), false).await;
     let endpoints = [format!("docker.io=http://{empty}"), format!("docker.io=http://{mirror}/hub")];
-    let endpoints = endpoints.map(|text| text.parse::<RegistryEndpoint>().expect("an address"));
-    let images = Arc::new(
-        store(dir.path()).with_registries(Registries::default().with_endpoints(endpoints.to_vec())),
-    );
+    let images = store_with_endpoints(dir.path(), endpoints);
     assert_eq!(
         pull(&images, "app:1", None).await.map(|image| image.names).expect("succeeds"),
         vec!["docker.io/library/app:1"]
@@ -220,11 +233,7 @@ async fn only_a_configured_registry_may_refer_to_local_or_plain_http_addresses()
             let error = error.to_string();
             assert!(error.contains(expected) && error.ends_with(&setting), "{error}");
             if url.starts_with("http:") {
-                let endpoints = vec![setting.parse().expect("an endpoint")];
-                let images = Arc::new(
-                    store(dir.path())
-                        .with_registries(Registries::default().with_endpoints(endpoints)),
-                );
+                let images = store_with_endpoints(dir.path(), [setting]);
                 pull(&images, &name, None).await.expect(&response);
             }
         }

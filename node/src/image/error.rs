@@ -15,6 +15,8 @@ pub enum ImageError {
 
     #[error("{image} has no manifest for linux/{architecture}")]
     NoPlatform { image: String, architecture: &'static str },
+    #[error("{image} has more than {limit} indexes within each other")]
+    IndexesTooDeep { image: String, limit: usize },
     #[error("the manifest of {image} cannot be read: {source}")]
     MalformedManifest { image: String, source: serde_json::Error },
     #[error("the image manifest has {manifest} layers, but its configuration lists {config}")]

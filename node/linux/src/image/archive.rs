@@ -1,17 +1,17 @@
 //! Loads images from a tar archive: an OCI image layout or the output of `docker save`. Names and
 //! digests in it are untrusted.
+use super::hasher::Hasher;
 use super::store::ImageStore;
 use super::tar_reader::{Kind, TarReader};
 use super::unpack::{decompressed, normalize};
-use super::{Descriptor, Image, Index};
+use super::{Document, Image, Index};
 use crate::context::Context as _;
+use crate::limits::INDEX_DEPTH_MAX;
 use node::image::ImageError;
-use node::image::digest_text;
 use node::image::reference::Reference;
 use node::system_error::SystemError;
 use serde::Deserialize;
 use serde_json::json;
-use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 use std::io;
 use std::io::{Read, Write as _};
@@ -138,7 +138,7 @@ fn store_file(images: &ImageStore, from: &mut impl Read) -> Result<(String, u64)
     const OPERATION: &str = "copy a file from the archive";
     let temporary = images.temporary_path();
     let mut file = std::fs::File::create(&temporary).cannot(OPERATION)?;
-    let mut digest = Sha256::new();
+    let mut hasher = Hasher::new();
     let mut size = 0_u64;
     let mut buffer = vec![0; 64 * 1024];
     loop {
@@ -147,10 +147,10 @@ fn store_file(images: &ImageStore, from: &mut impl Read) -> Result<(String, u64)
             break;
         }
         size += count as u64;
-        digest.update(&buffer[..count]);
+        hasher.update(&buffer[..count]);
         file.write_all(&buffer[..count]).cannot(OPERATION)?;
     }
-    let digest = digest_text(&digest.finalize());
+    let digest = hasher.digest();
     images.commit_blob(&temporary, &digest)?;
     Ok((digest, size))
 }
@@ -167,24 +167,23 @@ fn load_oci_layout(
             .iter()
             .find_map(|key| descriptor.annotations.get(*key));
         let name = name.or(annotated.map(String::as_str)).ok_or(ArchiveError::NoName)?;
-        let manifest = resolve(images, descriptor)?;
-        loaded.push(images.register(&Reference::parse(name)?, &manifest)?);
+        let reference = Reference::parse(name)?;
+        let manifest = resolve(images, &descriptor.digest, &reference)?;
+        loaded.push(images.register(&reference, &manifest)?);
     }
     if loaded.is_empty() { Err(ArchiveError::NoImage) } else { Ok(loaded) }
 }
 
-/// The digest of the manifest for this platform. Follows at most one index.
-fn resolve(images: &ImageStore, descriptor: &Descriptor) -> Result<String, ArchiveError> {
-    if !descriptor.media_type.contains("index") && !descriptor.media_type.contains("manifest.list")
-    {
-        return Ok(descriptor.digest.clone());
+/// The digest of the manifest for this machine, behind the index or manifest `digest`.
+fn resolve(images: &ImageStore, digest: &str, image: &Reference) -> Result<String, ImageError> {
+    let mut digest = digest.to_owned();
+    for _ in 0..=INDEX_DEPTH_MAX {
+        match Document::parse(&images.read_document(&digest)?, image)? {
+            Document::Manifest(_) => return Ok(digest),
+            Document::Index(index) => digest.clone_from(&index.choose(image)?.digest),
+        }
     }
-    let index: Index = images.read_json(&descriptor.digest)?;
-    let chosen = index.choose().ok_or_else(|| ImageError::NoPlatform {
-        image: "the image".into(),
-        architecture: rt::process::architecture(),
-    })?;
-    Ok(chosen.digest.clone())
+    Err(ImageError::IndexesTooDeep { image: image.to_string(), limit: INDEX_DEPTH_MAX })
 }
 
 fn load_docker_archive(

@@ -3,10 +3,10 @@
 use nix::errno::Errno;
 use nix::fcntl::AT_FDCWD;
 use nix::libc;
-use nix::sys::stat::{UtimensatFlags, utimensat};
+use nix::sys::stat::{UtimensatFlags, futimens, utimensat};
 use nix::sys::time::TimeSpec;
 use std::ffi::{CStr, CString};
-use std::fs::{self, Metadata, Permissions};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -70,6 +70,21 @@ impl Attributes {
             fs::set_permissions(path, Permissions::from_mode(self.mode & 0o7777 | needed))?;
         }
         self.times.map_or(Ok(()), |times| times.apply(path))
+    }
+
+    /// Like `apply`, for a new regular file that gets no extended attributes. Such a file often has
+    /// the right owner and mode already, and asking costs less than a change.
+    pub(super) fn apply_to_new_file(&self, file: &File) -> io::Result<()> {
+        let is_root = nix::unistd::geteuid().is_root();
+        let meta = file.metadata()?;
+        if is_root && (meta.uid() != self.user || meta.gid() != self.group) {
+            std::os::unix::fs::fchown(file, Some(self.user), Some(self.group))?;
+        }
+        let mode = self.mode & 0o7777 | if is_root { 0 } else { 0o400 };
+        if meta.mode() & 0o7777 != mode {
+            file.set_permissions(Permissions::from_mode(mode))?;
+        }
+        self.times.map_or(Ok(()), |times| Ok(futimens(file, &times.accessed, &times.modified)?))
     }
 }
 

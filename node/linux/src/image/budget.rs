@@ -2,6 +2,7 @@
 use crate::limits::PULL_TIME_MAX;
 use node::image::ImageError;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 /// What the download or the unpacking of an image has used.
 pub(super) struct Budget {
@@ -9,11 +10,23 @@ pub(super) struct Budget {
     /// `None` for an image of the operator, which has no limits.
     gibibytes_max: Option<u32>,
     started: rt::Instant,
+    /// The time since then that does not count.
+    excluded: Duration,
 }
 
 impl Budget {
     pub(super) fn new(gibibytes_max: Option<u32>) -> Self {
-        Self { bytes: AtomicU64::new(0), gibibytes_max, started: rt::now() }
+        Self {
+            bytes: AtomicU64::new(0),
+            gibibytes_max,
+            started: rt::now(),
+            excluded: Duration::ZERO,
+        }
+    }
+
+    /// Does not count a time in which the work has waited, for example for a download.
+    pub(super) fn exclude(&mut self, waited: Duration) {
+        self.excluded += waited;
     }
 
     /// Counts `bytes`, and fails if the image has become too large or too slow.
@@ -24,7 +37,7 @@ impl Budget {
         if total > u64::from(gibibytes) << 30 {
             return Err(ImageError::TooLarge { gibibytes });
         }
-        if rt::now().since(self.started) > PULL_TIME_MAX {
+        if rt::now().since(self.started) > PULL_TIME_MAX + self.excluded {
             return Err(ImageError::TooSlow { minutes: PULL_TIME_MAX.as_secs() / 60 });
         }
         Ok(())

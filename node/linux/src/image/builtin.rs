@@ -33,7 +33,7 @@ pub(super) fn image(
     if sizes.layer_state(&layer_dir) != LayerState::Intact {
         let temporary = dir.join("coming").join(format!("{:016x}.builtin", rt::random()));
         fill(&temporary, binary).cannot("create the built-in image")?;
-        let committed = sizes.commit_layer(&temporary, &layer_dir);
+        let committed = sizes.commit_layers(&[(&temporary, &layer_dir)]);
         // It is left if another pull was faster.
         tree::remove_or_warn(&temporary);
         committed?;
@@ -51,7 +51,7 @@ pub(super) fn image(
         config,
         lowers: vec![layer_dir],
         builtin: true,
-        pulled: false,
+        ..Image::default()
     })
 }
 

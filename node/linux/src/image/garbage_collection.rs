@@ -77,7 +77,7 @@ impl ImageStore {
             // What only a damaged record or manifest names is of no use.
             let Ok(image) = serde_json::from_slice::<Image>(&bytes) else { continue };
             layers.extend(image.lowers.iter().filter_map(file_name));
-            let Some((_, digest)) = image.id.split_once('@') else { continue };
+            let digest = image.manifest_digest();
             let manifest = match self.read_json::<Manifest>(digest) {
                 Ok(manifest) => manifest,
                 Err(ImageError::System(error)) if !tree::is_lost(error.kind()) => {
@@ -87,7 +87,8 @@ impl ImageStore {
             };
             let content =
                 manifest.layers.iter().chain([&manifest.config]).map(|blob| blob.digest.as_str());
-            for digest in content.chain([digest]) {
+            let documents = image.documents.iter().map(String::as_str).chain([digest]);
+            for digest in content.chain(documents) {
                 blobs.insert(hex(digest)?.to_owned());
             }
         }

@@ -1,11 +1,11 @@
 //! Notices damaged layers and blobs. The directory `sizes` has the number of files and bytes with
 //! which each layer was unpacked. Reading all their content would delay the start of pods too much.
+use super::hasher::Hasher;
 use crate::context::Context as _;
 use crate::limits::LAYER_CHECK_INTERVAL;
-use node::image::{ImageError, digest_text};
+use node::image::ImageError;
 use parking_lot::Mutex;
 use rt::durable::{self, Readers};
-use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
@@ -49,23 +49,38 @@ impl LayerSizes {
         LayerState::Intact
     }
 
-    /// Moves an unpacked layer into the store, unless another image with this layer was faster.
-    pub(super) fn commit_layer(&self, new: &Path, layer: &Path) -> Result<(), ImageError> {
+    /// Moves unpacked layers into the store, each from the first path to the second, unless another
+    /// image with that layer was faster.
+    pub(super) fn commit_layers(&self, moves: &[(&Path, &Path)]) -> Result<(), ImageError> {
         const OPERATION: &str = "move a layer into the image store";
-        let lock = File::open(&self.dir).cannot(OPERATION)?;
-        lock.lock().cannot(OPERATION)?;
-        if self.layer_state(layer) == LayerState::Intact {
+        if moves.is_empty() {
             return Ok(());
         }
+        let lock = File::open(&self.dir).cannot(OPERATION)?;
+        lock.lock().cannot(OPERATION)?;
+        let mut moves = moves.to_vec();
+        moves.retain(|(_, layer)| self.layer_state(layer) != LayerState::Intact);
 
-        if layer.exists() {
-            // Containers may have mounted it. It is collected together with its replacement.
-            let aside = layer.with_extension(format!("{:016x}", rt::random()));
-            durable::rename(layer, &aside).cannot(OPERATION)?;
+        for (new, layer) in &moves {
+            if layer.exists() {
+                // Containers may have mounted it. It is collected together with its replacement.
+                let aside = layer.with_extension(format!("{:016x}", rt::random()));
+                durable::rename(layer, &aside).cannot(OPERATION)?;
+            }
+            // Nothing reads the size of a layer that does not exist yet.
+            fs::write(self.size_file(layer), size_of_tree(new)).cannot(OPERATION)?;
         }
-        durable::write(&self.size_file(layer), size_of_tree(new).as_bytes(), Readers::All)
-            .cannot(OPERATION)?;
-        Ok(durable::commit(new, layer).cannot(OPERATION)?)
+
+        // The commit of a directory syncs its whole file system, and so all layers and sizes.
+        let Some(((new, layer), others)) = moves.split_first() else { return Ok(()) };
+        durable::commit(new, layer).cannot(OPERATION)?;
+        for (new, layer) in others {
+            durable::rename(new, layer).cannot(OPERATION)?;
+        }
+
+        // They were just measured, so the first container need not do that again.
+        self.checked.lock().extend(moves.iter().map(|(_, layer)| (layer.to_path_buf(), rt::now())));
+        Ok(())
     }
 
     /// Makes `layer` count as damaged if its content differs from that of the fresh copy `new`.
@@ -99,11 +114,11 @@ fn checksum_of_tree(root: &Path) -> u64 {
 
 pub(super) fn digest_of_file(path: &Path) -> io::Result<String> {
     let mut file = BufReader::new(File::open(path)?);
-    let mut digest = Sha256::new();
+    let mut hasher = Hasher::new();
     while let part @ [_, ..] = file.fill_buf()? {
         let length = part.len();
-        digest.update(part);
+        hasher.update(part);
         file.consume(length);
     }
-    Ok(digest_text(&digest.finalize()))
+    Ok(hasher.digest())
 }

@@ -167,7 +167,16 @@ impl PullSource {
     /// The URL of a manifest or a blob, such as `manifests/1.0`. A mirror of several registries
     /// learns from the parameter `ns` which one is meant, as it does from containerd.
     pub(super) fn url(&self, content: &str) -> String {
-        let url = format!("{}/{content}", self.endpoint.url(&self.path));
+        self.with_registry(format!("{}/{content}", self.endpoint.url(&self.path)))
+    }
+
+    /// Names the server that decides who gets this source's content. A mirror passes on the answers
+    /// of several registries, and one of them must not grant the content of another.
+    pub(super) fn grantor(&self) -> String {
+        self.with_registry(self.endpoint.origin.clone())
+    }
+
+    fn with_registry(&self, url: String) -> String {
         if self.endpoint.is_mirror() { format!("{url}?ns={}", self.endpoint.registry) } else { url }
     }
 }

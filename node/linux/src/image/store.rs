@@ -1,11 +1,9 @@
 //! The local image store: blobs by digest, unpacked layers, and image names.
-use super::budget::Budget;
 use super::builtin;
 use super::integrity::{LayerSizes, LayerState, digest_of_file};
-use super::progress::{self, Progress};
+use super::progress::Progress;
 use super::registries::Registries;
-use super::unpack;
-use super::{Image, ImageConfig, Manifest};
+use super::{Image, Manifest};
 use crate::context::Context as _;
 use crate::limits::{MANIFEST_BYTES_MAX, REGISTRY_DOCUMENTS_BYTES_MAX, UNPACKS_MAX};
 use crate::tree;
@@ -25,7 +23,7 @@ use tokio::sync::{OwnedMutexGuard, Semaphore};
 
 /// How layers are unpacked. It is part of each layer's name. A process that may not mount writes
 /// whiteouts that overlayfs ignores, so one that may mount unpacks such an image again.
-fn format() -> u32 {
+pub(super) fn format() -> u32 {
     if crate::privileges::may_mount() { 2 } else { 1 }
 }
 
@@ -44,7 +42,7 @@ pub struct ImageStore {
     naming: Mutex<()>,
     /// Held while an image is unpacked again.
     upgrading: Mutex<()>,
-    sizes: LayerSizes,
+    pub(super) sizes: LayerSizes,
     /// Locks of the images and blobs that are being downloaded.
     pub(super) fetching: KeyedLocks,
     /// The memory for the answers of registries, by the name of the registry.
@@ -56,7 +54,7 @@ pub struct ImageStore {
 
 /// What must be right in a stored layer, so that it is kept.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum LayerCheck {
+pub(super) enum LayerCheck {
     Size,
     Content,
 }
@@ -103,7 +101,32 @@ impl ImageStore {
             progress: Box::new(|_, _, _| ()),
         };
         images.remove_unfinished();
+        for file in tree::names_or_warn(&images.dir.join("names")) {
+            if let Err(error) = images.normalize_name(&images.dir.join("names").join(file)) {
+                tracing::warn!(%error, "cannot rename an image; the next start tries again");
+            }
+        }
         Ok(images)
+    }
+
+    /// Moves a record of `index.docker.io/…`, which earlier versions wrote, to the name at
+    /// `docker.io` that pods now look for. An image that has that name already keeps it.
+    fn normalize_name(&self, file: &Path) -> Result<(), ImageError> {
+        let Some(bytes) = tree::if_present(std::fs::read(file)).at(file)? else { return Ok(()) };
+        // A damaged record is no image.
+        let Ok(Some(mut record)) = self.read(&bytes) else { return Ok(()) };
+        let name = record.image.names.first();
+        let Some(name) = name.filter(|name| name.starts_with("index.docker.io/")) else {
+            return Ok(());
+        };
+
+        let reference = Reference::parse(name)?;
+        if self.record(&reference)?.is_none() {
+            record.image.names = vec![reference.to_string()];
+            let text = serde_json::to_vec(&record).cannot("encode the image's metadata")?;
+            self.write(&file.with_file_name(reference.file()), &text)?;
+        }
+        Ok(durable::remove(file).cannot_on("remove", file)?)
     }
 
     /// Sets the mirrors, credentials and TLS settings for pulls.
@@ -157,7 +180,7 @@ impl ImageStore {
     }
 
     fn has_blobs(&self, image: &Image) -> bool {
-        let manifest = self.read_json::<Manifest>(image.id.rsplit('@').next().unwrap_or_default());
+        let manifest = self.read_json::<Manifest>(image.manifest_digest());
         manifest.is_ok_and(|manifest| {
             let mut blobs = manifest.layers.iter().chain([&manifest.config]);
             blobs.all(|blob| self.blob(&blob.digest).is_ok_and(|path| path.is_file()))
@@ -204,36 +227,25 @@ impl ImageStore {
         self.name(reference, self.unpack(reference, manifest_digest, LayerCheck::Content)?)
     }
 
-    /// Like [`Self::register`], for an image that may be collected.
-    pub(super) fn register_pulled(
-        &self,
-        reference: &Reference,
-        manifest_digest: &str,
-    ) -> Result<Image, ImageError> {
-        self.name(
-            reference,
-            Image { pulled: true, ..self.unpack(reference, manifest_digest, LayerCheck::Size)? },
-        )
+    /// The ID of the image that was last pulled under `reference`, if it still has that name.
+    pub(super) fn pulled_id(&self, reference: &Reference) -> Result<Option<String>, ImageError> {
+        let image = self.record(reference)?.map(|record| record.image);
+        Ok(image.filter(|image| image.pulled).map(|image| image.id))
     }
 
-    fn name(&self, reference: &Reference, image: Image) -> Result<Image, ImageError> {
+    /// Registers an unpacked image under `reference`.
+    pub(super) fn name(&self, reference: &Reference, image: Image) -> Result<Image, ImageError> {
         let _naming = self.naming.lock();
-        self.write_record(reference, &image)?;
+        // The pull policy `Always` mostly finds the same image, which then costs no sync.
+        let is_same = |record: Record| record.format == format() && record.image == image;
+        if !self.record(reference)?.is_some_and(is_same) {
+            self.write_record(reference, &image)?;
+        }
         Ok(image)
     }
 
-    fn unpack(
-        &self,
-        reference: &Reference,
-        manifest_digest: &str,
-        check: LayerCheck,
-    ) -> Result<Image, ImageError> {
-        let unpacked = self.unpack_layers(reference, manifest_digest, check);
-        unpacked.inspect_err(|_| self.remove_damaged_blobs(manifest_digest))
-    }
-
     /// Removes the image's blobs that do not match their digests, so that a pull downloads them.
-    fn remove_damaged_blobs(&self, manifest_digest: &str) {
+    pub(super) fn remove_damaged_blobs(&self, manifest_digest: &str) {
         let manifest = self.read_json::<Manifest>(manifest_digest);
         let content = manifest.iter().flat_map(|one| one.layers.iter().chain([&one.config]));
         let digests: std::collections::BTreeSet<&str> = content.map(|blob| &*blob.digest).collect();
@@ -247,72 +259,6 @@ impl ImageStore {
         }
     }
 
-    fn unpack_layers(
-        &self,
-        reference: &Reference,
-        manifest_digest: &str,
-        check: LayerCheck,
-    ) -> Result<Image, ImageError> {
-        let manifest: Manifest = self.read_json(manifest_digest)?;
-        manifest.check_layer_count()?;
-        let config: ConfigFile = self.read_json(&manifest.config.digest)?;
-        if config.rootfs.diff_ids.len() != manifest.layers.len() {
-            return Err(ImageError::LayerCount {
-                manifest: manifest.layers.len(),
-                config: config.rootfs.diff_ids.len(),
-            });
-        }
-
-        let budget = Budget::new(self.gibibytes_max);
-        let mut lowers = Vec::new();
-        for (layer, diff) in manifest.layers.iter().zip(&config.rootfs.diff_ids) {
-            let step = format!("unpacking layer {} of {}", lowers.len() + 1, manifest.layers.len());
-            let layer_dir = self.layer_dir(&layer.digest, diff, &lowers)?;
-            let seems_intact = self.sizes.layer_state(&layer_dir) == LayerState::Intact;
-            if !seems_intact || check == LayerCheck::Content {
-                let temporary = TemporaryPath(self.temporary_path());
-                let layers = [std::slice::from_ref(&temporary.0), &lowers].concat();
-                let found = progress::open(&self.blob(&layer.digest)?, &step, &self.progress)
-                    .and_then(|blob| unpack::layer(blob, &layers, &budget))
-                    .map_err(|source| ImageError::Unpack { step: step.clone(), source })?;
-                if found != *diff {
-                    return Err(ImageError::LayerDigest { found, expected: diff.clone() });
-                }
-                if seems_intact {
-                    self.sizes.compare(&temporary.0, &layer_dir)?;
-                }
-                self.sizes.commit_layer(&temporary.0, &layer_dir)?;
-            }
-            lowers.insert(0, layer_dir);
-        }
-        // overlayfs needs a lower directory.
-        if lowers.is_empty() {
-            let temporary = TemporaryPath(self.temporary_path());
-            unpack::create_directory(&temporary.0).at(&temporary.0)?;
-            lowers.push(self.dir.join("layers/empty"));
-            self.sizes.commit_layer(&temporary.0, &lowers[0])?;
-        }
-
-        Ok(Image {
-            id: format!("{}@{manifest_digest}", reference.repository()),
-            names: vec![reference.to_string()],
-            bytes: manifest.bytes(),
-            config: config.config,
-            lowers,
-            builtin: false,
-            pulled: false,
-        })
-    }
-
-    /// The directory of the layer `diff` on top of `lowers`. An unpacked layer depends on those
-    /// below it, so its name covers theirs, as a ChainID does. It also covers the `blob`, so that
-    /// an image cannot get a private layer by naming its `diff`.
-    fn layer_dir(&self, blob: &str, diff: &str, lowers: &[PathBuf]) -> Result<PathBuf, ImageError> {
-        let below = lowers.first().and_then(|lower| lower.file_name()).unwrap_or_default();
-        let chain = format!("{} {} {} {}", format(), below.display(), hex(diff)?, hex(blob)?);
-        Ok(self.dir.join("layers").join(hex(&digest_of(chain.as_bytes()))?))
-    }
-
     /// Unpacks a damaged image, or one of an earlier format, from its blobs. Without them, the
     /// damaged one is removed, and the other keeps its layers until it is pulled or loaded again.
     fn unpack_again(&self, reference: &Reference) -> Result<(), ImageError> {
@@ -322,8 +268,7 @@ impl ImageStore {
         let Some(old) = current()? else { return Ok(()) };
         let is_damaged = self.is_damaged(&old);
         tracing::warn!(image = %reference, is_damaged, "unpacking an image again");
-        let unpacked =
-            self.unpack(reference, old.id.rsplit('@').next().unwrap_or_default(), LayerCheck::Size);
+        let unpacked = self.unpack(reference, old.manifest_digest(), LayerCheck::Size);
 
         // A pull may have moved the name meanwhile.
         let _naming = self.naming.lock();
@@ -331,7 +276,10 @@ impl ImageStore {
             return Ok(());
         }
         match unpacked {
-            Ok(image) => self.write_record(reference, &Image { pulled: old.pulled, ..image }),
+            Ok(image) => self.write_record(
+                reference,
+                &Image { lowers: image.lowers, config: image.config, ..old },
+            ),
             // The disk may be full.
             Err(error) if is_damaged && self.has_blobs(&old) => Err(error),
             Err(error) if is_damaged => {
@@ -449,6 +397,18 @@ impl ImageStore {
         &self,
         digest: &str,
     ) -> Result<T, ImageError> {
+        let bytes = self.read_document(digest)?;
+        Ok(serde_json::from_slice(&bytes).cannot(format_args!("parse blob {digest}"))?)
+    }
+
+    /// The text of an index or a manifest. `None` if it cannot be read or does not match its
+    /// digest, so that a pull downloads it again.
+    pub(super) fn intact_document(&self, digest: &str) -> Option<Vec<u8>> {
+        self.read_document(digest).ok().filter(|bytes| digest_of(bytes) == digest)
+    }
+
+    /// The text of an index, a manifest or a configuration.
+    pub(super) fn read_document(&self, digest: &str) -> Result<Vec<u8>, ImageError> {
         let mut bytes = Vec::new();
         std::fs::File::open(self.blob(digest)?)
             .and_then(|file| file.take(MANIFEST_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
@@ -457,7 +417,7 @@ impl ImageStore {
             let digest = digest.to_owned();
             return Err(ImageError::DocumentTooLarge { digest, limit: MANIFEST_BYTES_MAX });
         }
-        Ok(serde_json::from_slice(&bytes).cannot(format_args!("parse blob {digest}"))?)
+        Ok(bytes)
     }
 
     fn write(&self, path: &Path, bytes: &[u8]) -> Result<(), ImageError> {
@@ -484,19 +444,6 @@ struct Record {
     image: Image,
     #[serde(default)]
     format: u32,
-}
-
-#[derive(Deserialize)]
-struct ConfigFile {
-    #[serde(default, deserialize_with = "super::nullable")]
-    config: ImageConfig,
-    rootfs: RootFs,
-}
-
-#[derive(Deserialize)]
-struct RootFs {
-    #[serde(default, deserialize_with = "super::nullable")]
-    diff_ids: Vec<String>,
 }
 
 #[cfg(test)]
@@ -569,6 +516,21 @@ mod tests {
         tree::remove(&new.lowers[0]).expect("removes");
         tree::remove(&images.blob(&diff).expect("a digest")).expect("removes");
         assert_eq!(find_old(), Some(old.clone()));
+    }
+
+    #[test]
+    fn an_image_that_was_stored_for_index_docker_io_is_found_at_docker_io() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let open = || ImageStore::open(dir.path(), Path::new("/none")).expect("opens");
+        let name = "index.docker.io/a:1";
+        let old = Image { names: vec![name.into()], ..load(&open()) };
+        open().remove("localhost/a:1").expect("removes");
+        let file = dir.path().join("names").join(hex(&digest_of(name.as_bytes())).expect("hex"));
+        std::fs::write(file, serde_json::to_vec(&old).expect("encodes")).expect("writes");
+
+        let renamed = Image { names: vec!["docker.io/library/a:1".into()], ..old };
+        assert_eq!(open().all().expect("lists"), [renamed.info()]);
+        assert_eq!(open().find(name).expect("reads"), Some(renamed));
     }
 
     #[test]

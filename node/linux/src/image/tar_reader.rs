@@ -7,7 +7,7 @@ use nix::sys::stat::{SFlag, makedev};
 use nix::sys::time::TimeSpec;
 use std::ffi::{CString, OsStr};
 use std::fs::File;
-use std::io::{self, ErrorKind, Read, Seek as _, SeekFrom};
+use std::io::{self, BufRead, ErrorKind, Read, Seek as _, SeekFrom, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 
@@ -191,6 +191,18 @@ impl<R: Read> TarReader<R> {
             }
         }
         Err(header_too_large())
+    }
+}
+
+impl<R: BufRead> TarReader<R> {
+    /// Writes the content of the current entry to `file`, straight from the source's buffer.
+    pub(super) fn write_content(&mut self, file: &mut File) -> io::Result<()> {
+        while let part @ [_, ..] = self.content.fill_buf()? {
+            let length = part.len();
+            file.write_all(part)?;
+            self.content.consume(length);
+        }
+        Ok(())
     }
 }
 

@@ -3,19 +3,19 @@
 //! Every path is resolved within the layer, so a hostile layer cannot write anywhere else.
 use super::attributes::{Attributes, Times};
 use super::budget::Budget;
+use super::hasher::Hasher;
 use super::layers::{self, Follow, Layers, OPAQUE_MARKER, Resolved, WHITEOUT_PREFIX};
 use super::tar_reader::{Entry, Kind, TarReader};
 use crate::limits::IMAGE_FILE_COST_BYTES;
 use crate::tree;
-use flate2::read::MultiGzDecoder;
+use flate2::bufread::MultiGzDecoder;
 use nix::errno::Errno;
 use nix::sys::stat::{Mode, SFlag, mknod};
-use sha2::{Digest as _, Sha256};
 use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Component, Path, PathBuf};
 
 /// Bytes that are decompressed at once.
@@ -27,10 +27,10 @@ const PATH_SHOWN: usize = 200;
 /// first. Returns the digest of the uncompressed archive (the DiffID).
 pub(super) fn layer(blob: impl BufRead, layers: &[PathBuf], budget: &Budget) -> io::Result<String> {
     let inner = decompressed(blob)?;
-    let mut measured = MeasuredReader { inner, digest: Sha256::new(), budget };
+    let mut measured = MeasuredReader { inner, hasher: Hasher::new(), budget };
 
     create_directory(&layers[0])?;
-    let unpacker = Unpacker { layers, budget };
+    let mut unpacker = Unpacker { layers, budget, parent: None };
     let mut archive = TarReader::new(BufReader::with_capacity(BUFFER_BYTES, &mut measured));
     while let Some(entry) = archive.next_entry()? {
         unpacker.add(&entry, &mut archive).map_err(|error| {
@@ -38,10 +38,11 @@ pub(super) fn layer(blob: impl BufRead, layers: &[PathBuf], budget: &Budget) -> 
             io::Error::new(error.kind(), format!("{path:?}: {error}"))
         })?;
     }
+    unpacker.leave_parent()?;
 
     // The digest also covers bytes after the end of the archive.
     io::copy(&mut measured, &mut io::sink())?;
-    Ok(node::image::digest_text(&measured.digest.finalize()))
+    Ok(measured.hasher.digest())
 }
 
 /// Reads a tar archive that is plain, or compressed with gzip or zstd.
@@ -60,7 +61,7 @@ pub(super) fn decompressed<'a>(mut blob: impl BufRead + 'a) -> io::Result<Box<dy
 /// Counts and hashes the decompressed bytes.
 struct MeasuredReader<'a, R> {
     inner: R,
-    digest: Sha256,
+    hasher: Hasher,
     budget: &'a Budget,
 }
 
@@ -68,7 +69,7 @@ impl<R: Read> Read for MeasuredReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         self.budget.spend(count as u64).map_err(io::Error::other)?;
-        self.digest.update(&buffer[..count]);
+        self.hasher.update(&buffer[..count]);
         Ok(count)
     }
 }
@@ -77,22 +78,61 @@ struct Unpacker<'a> {
     /// The new layer, then those below it.
     layers: &'a [PathBuf],
     budget: &'a Budget,
+    /// The directory of the last entry, if that was a new regular file. Most entries follow a
+    /// sibling, and such a file cannot change where a path leads.
+    parent: Option<Parent>,
+}
+
+/// A directory that gets new entries.
+struct Parent {
+    /// As the archive names it.
+    path: PathBuf,
+    location: PathBuf,
+    /// Its times before these entries.
+    times: Times,
 }
 
 impl Unpacker<'_> {
-    fn add(&self, entry: &Entry, content: &mut TarReader<impl Read>) -> io::Result<()> {
+    fn add(&mut self, entry: &Entry, content: &mut TarReader<impl BufRead>) -> io::Result<()> {
         self.spend(IMAGE_FILE_COST_BYTES)?;
         let path = normalize(&entry.path);
         // An entry for the root has no effect.
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
 
-        let parent = self.directory(parent)?;
-        keeping_times(&parent, || match name.as_bytes().strip_prefix(WHITEOUT_PREFIX.as_bytes()) {
-            Some(_) if name == OPAQUE_MARKER => layers::write_opaque(&parent),
-            Some(b"" | b"." | b"..") => Err(io::Error::other("the whiteout names no file")),
-            Some(hidden) => self.whiteout(&parent.join(OsStr::from_bytes(hidden))),
-            None => self.create(&parent.join(name), entry, content),
-        })
+        let parent = self.enter_parent(parent)?;
+        match name.as_bytes().strip_prefix(WHITEOUT_PREFIX.as_bytes()) {
+            Some(_) if name == OPAQUE_MARKER => layers::write_opaque(&parent)?,
+            Some(b"" | b"." | b"..") => return Err(io::Error::other("the whiteout names no file")),
+            Some(hidden) => self.whiteout(&parent.join(OsStr::from_bytes(hidden)))?,
+            None => {
+                let location = parent.join(name);
+                if create_plain_file(&location, entry, content)? {
+                    return Ok(());
+                }
+                self.create(&location, entry, content)?;
+            }
+        }
+        self.leave_parent()
+    }
+
+    /// Returns the location of the directory `path`, and remembers its times for `leave_parent`.
+    fn enter_parent(&mut self, path: &Path) -> io::Result<PathBuf> {
+        if let Some(parent) = &self.parent
+            && parent.path.as_os_str() == path.as_os_str()
+        {
+            return Ok(parent.location.clone());
+        }
+
+        self.leave_parent()?;
+        let location = self.directory(path)?;
+        let times = Times::of(&fs::symlink_metadata(&location)?);
+        self.parent = Some(Parent { path: path.to_owned(), location: location.clone(), times });
+        Ok(location)
+    }
+
+    /// Gives the directory of the last entries its times back.
+    fn leave_parent(&mut self) -> io::Result<()> {
+        self.parent.take().map_or(Ok(()), |parent| parent.times.apply(&parent.location))
     }
 
     fn whiteout(&self, location: &Path) -> io::Result<()> {
@@ -112,7 +152,7 @@ impl Unpacker<'_> {
         &self,
         location: &Path,
         entry: &Entry,
-        content: &mut TarReader<impl Read>,
+        content: &mut TarReader<impl BufRead>,
     ) -> io::Result<()> {
         match layers::metadata(location)? {
             Some(meta) if meta.is_dir() && entry.kind == Kind::Directory => {
@@ -124,7 +164,7 @@ impl Unpacker<'_> {
 
         match &entry.kind {
             Kind::Directory => fs::create_dir(location)?,
-            Kind::File => drop(io::copy(content, &mut File::create_new(location)?)?),
+            Kind::File => content.write_content(&mut File::create_new(location)?)?,
             Kind::SparseFile { size, extents } => {
                 self.spend(*size)?;
                 let mut file = File::create_new(location)?;
@@ -211,6 +251,26 @@ impl Unpacker<'_> {
     fn spend(&self, bytes: u64) -> io::Result<()> {
         self.budget.spend(bytes).map_err(io::Error::other)
     }
+}
+
+/// Creates a regular file without extended attributes, with fewer system calls than other entries
+/// need. Returns false, and does nothing, for another entry or if the name is taken.
+fn create_plain_file(
+    location: &Path,
+    entry: &Entry,
+    content: &mut TarReader<impl BufRead>,
+) -> io::Result<bool> {
+    if entry.kind != Kind::File || !entry.attributes.extended.is_empty() {
+        return Ok(false);
+    }
+    let mode = entry.attributes.mode & 0o777;
+    let mut file = match File::options().write(true).create_new(true).mode(mode).open(location) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(false),
+        opened => opened?,
+    };
+    content.write_content(&mut file)?;
+    entry.attributes.apply_to_new_file(&file)?;
+    Ok(true)
 }
 
 /// Creates a directory with mode 0755, whatever the umask is.
