@@ -4,7 +4,7 @@
 //! The session has no client certificate: the token authenticates the machine, and the token's pin
 //! authenticates the cluster. A new member gets the CA key later, after the cluster has added it.
 use crate::error::LinkError;
-use crate::limits::CONNECT_MAX;
+use crate::limits::{CONNECT_MAX, JOIN_RETRY, JOIN_WAIT};
 use crate::quic::Endpoint;
 use crate::session::Session;
 use model::ip_family::IpFamilies;
@@ -74,7 +74,7 @@ pub struct Joined {
 /// caller that got no answer can retry with the same key.
 ///
 /// # Errors
-/// If a member rejects the token (no further member is tried), or no address answers.
+/// If a member rejects the token (no further member is tried), or no address answers in time.
 pub async fn join(
     addresses: &[String],
     token: &Token,
@@ -91,6 +91,26 @@ pub async fn join(
         ))));
     }
     let endpoint = Endpoint::join(token.pin)?;
+    let started = rt::now();
+    loop {
+        match join_first(&endpoint, addresses, token, name, key).await {
+            Err(error @ LinkError::Unreachable { .. }) if rt::now().since(started) < JOIN_WAIT => {
+                tracing::warn!(%error, "cannot join yet; will retry");
+                rt::sleep(JOIN_RETRY).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Tries each address once, until a member decides.
+async fn join_first(
+    endpoint: &Endpoint,
+    addresses: &[String],
+    token: &Token,
+    name: &str,
+    key: &Key,
+) -> Result<Joined, LinkError> {
     let mut last =
         LinkError::Address { address: String::new(), why: "no member's address was given".into() };
     for address in addresses {

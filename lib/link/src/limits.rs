@@ -1,6 +1,10 @@
 //! Limits and timeouts of sessions.
 use std::time::Duration;
 
+/// How long a joining machine begins new attempts, and the pause between them. A member opens its
+/// firewall only when a token exists, which takes a busy firewalld several seconds.
+pub const JOIN_WAIT: Duration = Duration::from_secs(15);
+pub const JOIN_RETRY: Duration = Duration::from_millis(500);
 /// Bytes of a frame from a peer without a certificate. A join request is short.
 pub const JOIN_FRAME_BYTES_MAX: usize = 16 * 1024;
 /// Bytes of a node's frame, unless its reader allows more: a hello, a request or a reply.

@@ -33,6 +33,21 @@ pub(super) fn rules(machine: &Machine<'_>, plan: &RoutePlan, filter: &ForwardFil
     .concat()
 }
 
+/// The sets and chains for a node whose pods another program routes. Only that program knows which
+/// packets are legitimate. But no node sends a packet for a cluster IP, because each translates
+/// those itself, so such a packet on the uplink is a stranger's.
+pub(super) fn cluster_ip_rules(family: IpFamily, uplink: &str, filter: &ForwardFilter) -> String {
+    let machine = Machine { family, vni: None, uplink: Some(uplink), bridge: None };
+    let rule = Vec::from_iter(cluster_ip_rule(&machine));
+    [
+        set(family, "services", &filter.services),
+        set(family, "routed", &filter.routed),
+        chain("forward", "forward priority filter", &rule),
+        chain("input", "input priority filter", &rule),
+    ]
+    .concat()
+}
+
 /// A pod's address must come from where that pod is. Direct routes may be asymmetric.
 fn source_rules(machine: &Machine<'_>, plan: &RoutePlan, filter: &ForwardFilter) -> Vec<String> {
     let ip = nft::keyword(machine.family);

@@ -257,8 +257,13 @@ impl KernelRoutes {
         let filter = match mode {
             RoutingMode::Vxlan => forward_filter::rules(&machine(Some(*vni)), plan, filter),
             RoutingMode::Direct => forward_filter::rules(&machine(None), plan, filter),
-            // Another program routes the pods, so only it knows which packets are legitimate.
-            RoutingMode::None => String::new(),
+            RoutingMode::None => match (uplink, &self.bridge) {
+                (Some(uplink), Some(_)) => {
+                    forward_filter::cluster_ip_rules(self.family, uplink, filter)
+                }
+                // CNI plug-ins may attach pods to the uplink itself.
+                _ => String::new(),
+            },
         };
         format!(
             "add table {ip} {table}
