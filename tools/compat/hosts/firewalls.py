@@ -47,6 +47,16 @@ def rules(host):
     return found | set(others.splitlines())
 
 
+def rules_before_rutter(host):
+    """The rules to which a purge must return. Both firewalls create some chains at their first use
+    and keep them, so this uses them first."""
+    if host.succeeds("grep -x ENABLED=yes /etc/ufw/ufw.conf"):
+        host.run("ufw reload")
+    if host.is_running("firewalld"):
+        host.run("for verb in add remove; do firewall-cmd --zone trusted --$verb-interface x; done")
+    return rules(host)
+
+
 def require_rules(host, before):
     now = rules(host)
     assert now == before, f"added: {sorted(now - before)}\nlost: {sorted(before - now)}"
@@ -91,8 +101,21 @@ def require_closed_to_pods(host, address, port):
     assert host.run(call) != "0\n", f"a pod reaches {address}:{port}"
 
 
-def serves(client, host, port):
-    return client.succeeds(f"timeout 3 busybox wget -qO- {host.address}:{port} | grep ^web-")
+def answer(client, host, port):
+    """The name of the pod that answers at a port of the host, or None."""
+    page = f"timeout 3 busybox wget -qO- {host.address}:{port}"
+    return client.run(f"{page} | grep ^web-", check=False)
+
+
+def require_all_pods_answer(client, host, port, count):
+    names = set()
+
+    def have_all_answered():
+        names.add(answer(client, host, port))
+        assert len(names - {None}) == count, f"only {names} answer at {host.address}:{port}"
+        return True
+
+    wait("all pods answer", have_all_answered)
 
 
 def opening_command(host, port):
@@ -108,17 +131,17 @@ def opening_command(host, port):
 def require_command_opens(stranger, host, port):
     """A newly published port is closed, and the command of `rutter status` opens it."""
     host.run(PUBLISHED[port])
-    wait(f"the host itself reaches port {port}", lambda: serves(host, host, port))
+    wait(f"the host itself reaches port {port}", lambda: answer(host, host, port))
     command = wait(f"a command for port {port}", lambda: opening_command(host, port))
-    assert not serves(stranger, host, port), f"port {port} is open, and status prints `{command}`"
+    assert not answer(stranger, host, port), f"port {port} is open, and status prints `{command}`"
 
     host.run(command.replace("sudo ", ""))
-    wait(f"`{command}` opens port {port}", lambda: serves(stranger, host, port))
+    wait(f"`{command}` opens port {port}", lambda: answer(stranger, host, port))
     wait(f"status stops printing `{command}`", lambda: not opening_command(host, port))
 
 
 def require_open(stranger, host, port):
     """A newly published port is open, and `rutter status` does not say otherwise."""
     host.run(PUBLISHED[port])
-    wait(f"a stranger reaches port {port}", lambda: serves(stranger, host, port))
+    wait(f"a stranger reaches port {port}", lambda: answer(stranger, host, port))
     wait(f"status prints no command for port {port}", lambda: not opening_command(host, port))

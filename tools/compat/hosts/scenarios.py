@@ -1,5 +1,6 @@
 """One function for each kind of host. Each gets a Network of its own."""
 
+import concurrent.futures
 import contextlib
 import json
 import time
@@ -11,10 +12,10 @@ import systems
 import tap
 from cluster import PATHS
 from forgery import arriving_forgeries
-from network import GATEWAY, wait
+from network import GATEWAY, PATIENCE, wait
 from tap import equal, step
 
-# Long enough for several rounds of a node's checks of its paths.
+# A node tries its paths every 10 seconds, and the one to the API every 30.
 ROUNDS_SECONDS = 35
 DUAL_STACK = "--cluster-cidr 10.42.0.0/16,fd00:42::/56 --service-cidr 10.43.0.0/16,fd00:43::/112"
 
@@ -80,7 +81,7 @@ def docker(network):
         systems.start_docker(host)
         systems.start_container(host)
         host.run("iptables -S FORWARD | grep -e '-P FORWARD DROP'")
-        rules = firewalls.rules(host)
+        rules = firewalls.rules_before_rutter(host)
 
     start_application(host, flags="")
     require_application(host)
@@ -114,7 +115,7 @@ def docker_legacy(network):
         systems.start_docker(host)
         systems.start_container(host)
         host.run("iptables-legacy -S FORWARD | grep -e '-P FORWARD DROP'")
-        rules = firewalls.rules(host)
+        rules = firewalls.rules_before_rutter(host)
 
     start_application(host, "--members 1 --nodes 2")
     require_application(host)
@@ -126,11 +127,14 @@ def docker_legacy(network):
 def ufw(network):
     """As on Ubuntu: ufw and systemd-resolved."""
     host = network.add_host()
+    flush = "/lib/ufw/ufw-init flush-all; /lib/ufw/ufw-init start"
     with required("ufw and systemd-resolved start"):
         systems.start_resolved(host)
         systems.start_ufw(host)
+        # The first flush creates empty tables, which must not count as those of Rutter.
+        host.run(flush)
         host.run("grep -x 'search \\.' /etc/resolv.conf")
-        rules = firewalls.rules(host)
+        rules = firewalls.rules_before_rutter(host)
 
     start_application(host)
     with step("a pod gets neither the stub's address nor its `search .`"):
@@ -138,7 +142,7 @@ def ufw(network):
         assert "." not in words and "127.0.0.53" not in words, words
     require_application(host)
     keeps_strangers_out(network, host)
-    survives(host, "/lib/ufw/ufw-init flush-all; /lib/ufw/ufw-init start")
+    survives(host, flush)
     survives(host, "ufw reload")
     purge_restores(host, rules)
 
@@ -177,7 +181,7 @@ def firewalld(network):
         systems.remove_iptables(host)
         systems.start_resolved(host)
         systems.start_firewalld(host)
-        rules = firewalls.rules(host)
+        rules = firewalls.rules_before_rutter(host)
 
     start_application(host)
     require_application(host)
@@ -221,7 +225,7 @@ def machines(network):
         systems.use_legacy_iptables(third)
         systems.start_docker(third)
         systems.start_ufw(third)
-        rules = [firewalls.rules(host) for host in hosts]
+        rules = [firewalls.rules_before_rutter(host) for host in hosts]
 
     with required("a member joins through ufw"):
         cluster.start_member(first, "m1", "--found")
@@ -249,7 +253,23 @@ def machines(network):
         third.run("ufw reload")
         cluster.check(first, PATHS)
         cluster.require_health(first)
-    with step("`rutter purge` leaves the rules from before"):
+    with step("a node port that ufw allows leads to the pods of all machines"):
+        third.run("ufw allow 30080/tcp")
+        first.run(firewalls.PUBLISHED[30080])
+        for host in (second, third):
+            firewalls.require_all_pods_answer(network.outside, host, 30080, count=len(hosts))
+        assert not firewalls.answer(network.outside, first, 30080), "the first machine is open too"
+        third.run("ufw delete allow 30080/tcp")
+    with step("the members find each other after both have restarted"):
+        for host in (first, second):
+            host.stop_daemon("member")
+        # Neither member has a majority alone.
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            list(pool.map(cluster.start_member, (first, second), ("m1", "m2")))
+        cluster.check(first, PATHS)
+        cluster.require_health(first)
+    with step("`rutter purge` leaves the rules from before, also after kill -9"):
+        first.run("kill -KILL $(cat member.pid node.pid)")
         for host in hosts:
             cluster.purge(host, "node", "node")
         for host in (first, second):
@@ -363,6 +383,25 @@ def foreign_table(network):
         cluster.check(host, PATHS)
 
 
+def require_silence(host):
+    """Waits until neither the revision nor the node's output has changed for ROUNDS_SECONDS. The
+    start of the application may still cause a write, but one that recurs fails this."""
+    last, since = None, None
+
+    def is_silent():
+        nonlocal last, since
+        revision = json.loads(host.run("kubectl get --raw /api/v1/nodes"))["metadata"]
+        if (now := (revision, host.log("node"))) != last:
+            last, since = now, time.monotonic()
+        return time.monotonic() - since >= ROUNDS_SECONDS
+
+    try:
+        tap.eventually("silence", is_silent, ROUNDS_SECONDS + PATIENCE, pause=3)
+    except AssertionError as error:
+        writes = host.output("rutter log --all -A --limit 8; tail -n 8 node.log")
+        raise AssertionError(f"the last writes:\n{writes}") from error
+
+
 def quiet(network):
     """A node's checks leave no trace while all is well, or while only the API is down."""
     host = network.add_host()
@@ -375,17 +414,12 @@ def quiet(network):
         cluster.deploy(host)
     require_application(host, PATHS)
 
-    def traces():
-        return json.loads(host.run("kubectl get --raw /api/v1/nodes"))["metadata"], host.log("node")
-
     def transitions():
         found = cluster.conditions(host)
         return {kind: (found[kind]["status"], found[kind]["lastTransitionTime"]) for kind in found}
 
     with step("an idle node writes neither to the cluster's log nor to its own"):
-        before = traces()
-        time.sleep(ROUNDS_SECONDS)
-        equal(traces(), before)
+        require_silence(host)
     with step("the Node's conditions are the same after an outage of the API"):
         before = transitions()
         host.stop_daemon("member")

@@ -91,11 +91,9 @@ def start_container(host):
 
 
 def start_ufw(host):
-    """Enables ufw. Its first reload adds rules, which must not look like those of Rutter."""
     host.run("""
         cp --no-clobber /usr/share/ufw/{*.rules,ufw.conf} /etc/ufw/ || true
-        ufw --force enable
-        ufw reload""")
+        ufw --force enable""")
 
 
 def start_dbus(host):
