@@ -192,7 +192,7 @@ grpc::protobuf_messages! {
         #[3, int64] cpu_shares: i64,
         #[4, int64] memory_limit_in_bytes: i64,
         #[5, int64] oom_score_adj: i64,
-        #[8, btree_map = "string, string"] unified: BTreeMap<String, String>,
+        #[9, btree_map = "string, string"] unified: BTreeMap<String, String>,
     }
 
     struct ContainerSecurity {
