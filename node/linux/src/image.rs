@@ -196,9 +196,6 @@ pub struct Descriptor {
     pub size: u64,
     #[serde(default)]
     platform: Option<Platform>,
-    /// Other places than the registry that have the content.
-    #[serde(default, deserialize_with = "nullable")]
-    urls: Vec<String>,
     #[serde(default, deserialize_with = "nullable")]
     pub annotations: BTreeMap<String, String>,
 }

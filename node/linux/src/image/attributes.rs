@@ -11,6 +11,10 @@ use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
+use std::sync::LazyLock;
+
+/// Saves a system call for each file.
+static IS_ROOT: LazyLock<bool> = LazyLock::new(|| nix::unistd::geteuid().is_root());
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Attributes {
@@ -43,7 +47,7 @@ impl Attributes {
     /// Gives the attributes to a file. Without root, the file keeps its owner and stays readable,
     /// and a directory stays writable.
     pub(super) fn apply(&self, path: &Path) -> io::Result<()> {
-        let is_root = nix::unistd::geteuid().is_root();
+        let is_root = *IS_ROOT;
         // A new owner clears the setuid bit and the capabilities, so it comes first.
         if is_root {
             std::os::unix::fs::lchown(path, Some(self.user), Some(self.group))?;
@@ -75,7 +79,7 @@ impl Attributes {
     /// Like `apply`, for a new regular file that gets no extended attributes. Such a file often has
     /// the right owner and mode already, and asking costs less than a change.
     pub(super) fn apply_to_new_file(&self, file: &File) -> io::Result<()> {
-        let is_root = nix::unistd::geteuid().is_root();
+        let is_root = *IS_ROOT;
         let meta = file.metadata()?;
         if is_root && (meta.uid() != self.user || meta.gid() != self.group) {
             std::os::unix::fs::fchown(file, Some(self.user), Some(self.group))?;

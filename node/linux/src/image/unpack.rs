@@ -30,7 +30,7 @@ pub(super) fn layer(blob: impl BufRead, layers: &[PathBuf], budget: &Budget) -> 
     let mut measured = MeasuredReader { inner, hasher: Hasher::new(), budget };
 
     create_directory(&layers[0])?;
-    let mut unpacker = Unpacker { layers, budget, parent: None };
+    let mut unpacker = Unpacker { layers, budget, parent: None, real: PathBuf::new() };
     let mut archive = TarReader::new(BufReader::with_capacity(BUFFER_BYTES, &mut measured));
     while let Some(entry) = archive.next_entry()? {
         unpacker.add(&entry, &mut archive).map_err(|error| {
@@ -81,6 +81,10 @@ struct Unpacker<'a> {
     /// The directory of the last entry, if that was a new regular file. Most entries follow a
     /// sibling, and such a file cannot change where a path leads.
     parent: Option<Parent>,
+    /// A path in the new layer of which each part is known to be a directory: that of the last
+    /// entry or its parent. No entry can replace its own parents, and the next one is mostly below
+    /// a part of this path, which then needs no lookup.
+    real: PathBuf,
 }
 
 /// A directory that gets new entries.
@@ -110,6 +114,9 @@ impl Unpacker<'_> {
                     return Ok(());
                 }
                 self.create(&location, entry, content)?;
+                if entry.kind == Kind::Directory {
+                    self.real.push(name);
+                }
             }
         }
         self.leave_parent()
@@ -124,7 +131,8 @@ impl Unpacker<'_> {
         }
 
         self.leave_parent()?;
-        let location = self.directory(path)?;
+        self.real = self.directory(path)?;
+        let location = self.layers[0].join(&self.real);
         let times = Times::of(&fs::symlink_metadata(&location)?);
         self.parent = Some(Parent { path: path.to_owned(), location: location.clone(), times });
         Ok(location)
@@ -196,18 +204,21 @@ impl Unpacker<'_> {
             self.spend(IMAGE_FILE_COST_BYTES + file.meta.len())?;
             let original = self.layers[file.layer].join(&path);
             let copy = || layers::copy_file(&original, &file.meta, &location);
-            keeping_times(&self.directory(parent)?, copy)?;
+            keeping_times(&self.layers[0].join(self.directory(parent)?), copy)?;
         }
         Ok(location)
     }
 
-    /// Returns the location of a directory, and creates it if the layer has not listed it. Only
-    /// the symlinks of this layer are followed: a directory hides a symlink of a lower one.
+    /// Returns the path without symlinks of a directory, and creates it if the layer has not listed
+    /// it. Only the symlinks of this layer are followed: a directory hides one of a lower layer.
     fn directory(&self, path: &Path) -> io::Result<PathBuf> {
+        if self.real.starts_with(path) {
+            return Ok(path.to_owned());
+        }
         let root = &self.layers[0];
         let Resolved { path, node } = Layers(&self.layers[..1]).resolve(path, Follow::All)?;
         if node.is_some_and(|node| node.meta.is_dir()) {
-            return Ok(root.join(path));
+            return Ok(path);
         }
 
         let mut created = PathBuf::new();
@@ -220,7 +231,7 @@ impl Unpacker<'_> {
                 None => keeping_times(&parent, || self.create_unlisted(&created))?,
             }
         }
-        Ok(root.join(path))
+        Ok(path)
     }
 
     /// Creates a directory with the attributes that it has in the nearest lower layer. overlayfs

@@ -358,7 +358,7 @@ fn layers() -> Vec<Row> {
         row("a missing layer")
             .answers(|_, request| when(request.target == Target::Layer, Reply::new(404, "")))
             .refused("not found"),
-        row("a foreign layer")
+        row("a foreign layer that only another server has")
             .content(|content, other| {
                 let mut layer = content.layer();
                 let digest = layer["digest"].as_str().expect("a digest");
@@ -368,7 +368,10 @@ fn layers() -> Vec<Row> {
             })
             .answers(|_, request| {
                 when(request.target == Target::Layer && request.host == 0, Reply::new(404, ""))
-            }),
+            })
+            .refused("not found")
+            .check(|registry| registry.count(|request| request.host == 1) == 0)
+            .unlike_containerd("calls that server"),
     ]
 }
 

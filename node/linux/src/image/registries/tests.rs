@@ -85,7 +85,7 @@ fn the_wildcard_covers_only_registries_without_an_entry() {
 fn another_name_of_docker_hub_does_not_bypass_its_mirror() {
     let registries = Registries::parse("mirrors: {docker.io: {endpoint: [m]}}").expect("parses");
     let found = attempts(&registries.without_default_endpoints(), "index.docker.io/a/b", None);
-    assert_eq!(found, ["https://m/v2/a/b/x?ns=index.docker.io"]);
+    assert_eq!(found, ["https://m/v2/a/b/x?ns=docker.io"]);
 }
 
 #[test]

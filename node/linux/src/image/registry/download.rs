@@ -71,7 +71,8 @@ pub(super) async fn blob(
 }
 
 /// Asks for the blob from `offset`. It begins at the registry each time, because the URL of an
-/// earlier redirect may have expired.
+/// earlier redirect may have expired. It never follows the `urls` of a foreign layer: the author of
+/// an image chooses them, even at a registry that the operator trusts.
 async fn open(
     client: &RegistryClient<'_>,
     descriptor: &Descriptor,
@@ -80,13 +81,7 @@ async fn open(
 ) -> Result<Response, RuntimeError> {
     let call = if offset == 0 { Call::Get } else { Call::Resume(offset) };
     let address = client.source.url(&format!("blobs/{}", descriptor.digest));
-    let mut response = client.request(call, &address, retries).await?;
-    // A registry need not have a foreign layer, whose descriptor has the URLs of other servers.
-    for foreign in &descriptor.urls {
-        if response.status() == StatusCode::NOT_FOUND {
-            response = client.request(call, foreign, retries).await?;
-        }
-    }
+    let response = client.request(call, &address, retries).await?;
     match response.status() {
         StatusCode::OK | StatusCode::PARTIAL_CONTENT => Ok(response),
         _ => Err(client.refusal(response).await),
