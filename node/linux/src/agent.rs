@@ -40,7 +40,6 @@ use crate::volume::Directory;
 use crate::volume::layout::Layout;
 use crate::volume::local::LocalDriver;
 use engine::{ChosenEngine, Processes};
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use link::quic::Endpoint;
 use model::ip_family::IpFamilies;
@@ -58,6 +57,7 @@ use node::runtime::{PidLimit, Runtime, RuntimeInfo};
 use node::service_proxy::ServiceProxy;
 use node::state_file::StateFile;
 use node::volume::driver::VolumeDriver;
+use rt::IgnoreError as _;
 use std::collections::BTreeMap;
 use std::fs::TryLockError;
 use std::net::{IpAddr, SocketAddr};
@@ -176,10 +176,10 @@ pub struct LinuxAgent {
 
 /// The machine's work beside the agent.
 struct Background {
-    /// Serves the kubelet port, follows the machine's address and checks the network. It never ends.
+    /// Serves the kubelet port and follows the machine's address. It never ends.
     running: BoxFuture<'static, ()>,
-    /// The bridge of the probe pods, if the node has those.
-    bridge: Option<Arc<Bridge>>,
+    /// `None` without a pod network.
+    monitor: Option<NetworkMonitor>,
 }
 
 impl LinuxAgent {
@@ -210,11 +210,15 @@ impl LinuxAgent {
                 std::future::pending().await
             }
         };
+        // The monitor has a task of its own, so that its frequent timer does not poll the agent.
+        let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+        let start =
+            |monitor: NetworkMonitor| rt::spawn("network monitor", monitor.run_until(stopped));
+        let monitoring = background.monitor.map(start);
         rt::race(stopping, rt::race(agent.with_shutdown(shutdown).run(), background.running)).await;
-        if let Some(bridge) = background.bridge
-            && let Err(error) = bridge.remove_if_unused().await
-        {
-            tracing::warn!(%error, "the unused bridge stays until `rutter purge`");
+        drop(stop);
+        if let Some(monitoring) = monitoring {
+            monitoring.await.ignore_error("a task that has panicked has already ended");
         }
     }
 }
@@ -277,7 +281,7 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<(Agent, Background), 
             cluster: identity.cluster.clone(),
             families: identity.families,
             routing: config.pod_routes,
-            bridge: bridge.clone(),
+            bridge,
             kubelet_port: machine.kubelet_port,
         };
         NetworkMonitor::new(settings, &mut parts)
@@ -314,11 +318,11 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<(Agent, Background), 
     let renewal = Renewal::new(files, Arc::new(endpoint), identity, config.token.clone());
     let agent = agent.with_renewal(renewal).with_kubelet_port(served.port);
     let agent = agent.with_moves(served.moves);
-    let Some((monitor, checks)) = monitor else {
-        return Ok((agent, Background { running: served.running, bridge }));
+    let (agent, monitor) = match monitor {
+        Some((monitor, checks)) => (agent.with_network_checks(checks), Some(monitor)),
+        None => (agent, None),
     };
-    let running = Box::pin(futures::future::join(served.running, monitor.run()).map(drop));
-    Ok((agent.with_network_checks(checks), Background { running, bridge }))
+    Ok((agent, Background { running: served.running, monitor }))
 }
 
 /// Checks the address that the operator has chosen for the node.

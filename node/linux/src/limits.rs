@@ -231,16 +231,17 @@ pub const FIREWALL_PORTS_SHOWN_MAX: usize = 20;
 pub const FIREWALL_SUSPECTS_MAX: usize = 4;
 /// The rules of a firewall's chain, with those that it calls, that a node examines.
 pub const IPTABLES_CLAUSES_MAX: usize = 100_000;
-/// How often a node tries the paths of its pods, and among them that to the API.
-pub const PATHS_EVERY: Duration = Duration::from_secs(10);
-pub const PATHS_API_EVERY: Duration = Duration::from_secs(30);
+/// How often a node tries the paths of its pods while the kernel's rules stay the same.
+pub const PATHS_EVERY: Duration = Duration::from_secs(30);
 /// The pause between tries while the kernel's rules change, and after a first failure.
 pub const PATHS_SETTLE: Duration = Duration::from_secs(3);
 pub const PATHS_RETRY: Duration = Duration::from_millis(500);
 /// How long one call of a probe pod may take. It allows for one lost SYN, which the kernel repeats
 /// after a second.
 pub const PATH_WAIT: Duration = Duration::from_millis(1_500);
-/// How long a path must have failed before the node is NotReady.
+/// How long a path must have failed before the node is NotReady, and how long all must then have
+/// worked before it is Ready again.
 pub const PATHS_BROKEN_AFTER: Duration = Duration::from_secs(5);
+pub const PATHS_WORKING_AFTER: Duration = Duration::from_secs(10);
 /// How long a new node's readiness waits for the first updates of its routes and its DNS.
 pub const PATHS_FIRST_WAIT: Duration = Duration::from_secs(20);

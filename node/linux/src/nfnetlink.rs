@@ -83,6 +83,11 @@ pub(crate) fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     bytes
 }
 
+/// An attribute with a string of C.
+pub(crate) fn name_attribute(kind: u16, name: &str) -> Vec<u8> {
+    attribute(kind, format!("{name}\0").as_bytes())
+}
+
 pub(crate) fn nested(kind: u16, attributes: &[u8]) -> Vec<u8> {
     attribute(kind | NLA_F_NESTED, attributes)
 }

@@ -1,5 +1,7 @@
 //! Runs `nft -f -`: one process for each transaction.
+use crate::nfnetlink::{self, name_attribute};
 use model::ip_family::IpFamily;
+use nix::libc;
 use node::network::nft::NftError;
 use std::net::IpAddr;
 use std::process::Stdio;
@@ -8,6 +10,13 @@ use tokio::io::AsyncWriteExt as _;
 
 /// Marks a connection's first packet for masquerading, with the same bit as kube-proxy.
 pub(crate) const MARK: &str = "meta mark set meta mark or 0x4000";
+
+// The numbers of `linux/netfilter/nf_tables.h`, in the subsystem 10.
+const NFT_MSG_GETTABLE: u16 = 0xa01;
+const NFT_MSG_GETCHAIN: u16 = 0xa04;
+/// The table's name in a request for a table, a chain or rules.
+pub(crate) const NFTA_TABLE: u16 = 1;
+const NFTA_CHAIN_NAME: u16 = 3;
 
 /// How long one transaction may take, and that long again for each `SCRIPT_BYTES_PER_TIMEOUT`.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -122,20 +131,32 @@ pub(crate) fn is_unavailable(error: &NftError) -> bool {
     }
 }
 
-/// Whether the table exists. Returns true if nft fails: the next write reports that error.
-pub(crate) async fn table_exists(family: &str, table: &str) -> bool {
-    // `nft list tables` reads the elements of all sets, which takes seconds in a large cluster.
-    has_all_that_is_named(&format!("add chain {family} {table} probe\n")).await
+/// Whether the table exists. Returns true if the kernel cannot say: the next write reports that.
+pub(crate) fn table_exists(family: &str, table: &str) -> bool {
+    exists(family, NFT_MSG_GETTABLE, &name_attribute(NFTA_TABLE, table))
 }
 
 /// Like `table_exists`, for one chain of the table.
-pub(crate) async fn chain_exists(family: &str, table: &str, chain: &str) -> bool {
-    has_all_that_is_named(&format!("flush chain {family} {table} {chain}\n")).await
+pub(crate) fn chain_exists(family: &str, table: &str, chain: &str) -> bool {
+    let names = [name_attribute(NFTA_TABLE, table), name_attribute(NFTA_CHAIN_NAME, chain)];
+    exists(family, NFT_MSG_GETCHAIN, &names.concat())
 }
 
-async fn has_all_that_is_named(script: &str) -> bool {
-    let probe = check(script).await;
-    !matches!(probe, Err(NftError::Rejected { output }) if output.contains("No such file"))
+/// Asks the kernel itself, because an idle node repeats this, and each run of nft takes some
+/// milliseconds.
+fn exists(family: &str, request: u16, names: &[u8]) -> bool {
+    let family = match family {
+        "ip" => libc::NFPROTO_IPV4,
+        "ip6" => libc::NFPROTO_IPV6,
+        "bridge" => libc::NFPROTO_BRIDGE,
+        "netdev" => libc::NFPROTO_NETDEV,
+        _ => unreachable!("no table of the family {family} is checked"),
+    };
+    let answer = nfnetlink::open().and_then(|socket| {
+        nfnetlink::send(&socket, family, request, libc::NLM_F_ACK, names)?;
+        nfnetlink::receive(&socket, &mut [0; 4_096], |_| {})
+    });
+    !answer.is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
 }
 
 /// The output of a command that lists something; `None` if it fails.

@@ -16,8 +16,8 @@ mod applied;
 
 use crate::firewall::{Firewall, Openings, PodOpenings, Port, PublicPort};
 use crate::limits::{
-    FIREWALL_POLL, PATHS_API_EVERY, PATHS_BROKEN_AFTER, PATHS_EVERY, PATHS_FIRST_WAIT, PATHS_RETRY,
-    PATHS_SETTLE,
+    FIREWALL_POLL, PATHS_BROKEN_AFTER, PATHS_EVERY, PATHS_FIRST_WAIT, PATHS_RETRY, PATHS_SETTLE,
+    PATHS_WORKING_AFTER,
 };
 use crate::network::bridge::Bridge;
 use crate::network::bridge::probe_pods::ProbePods;
@@ -25,6 +25,7 @@ use crate::network::kernel::{RoutingMode, tunnel_name};
 use crate::network::paths::{self, Destinations, Path};
 use crate::nft;
 use applied::{Applied, AppliedDns, AppliedRoutes, Noted, NotedRoutes};
+use futures::FutureExt as _;
 use ipnet::IpNet;
 use model::ip_family::{IpFamilies, IpFamily};
 use node::dns::ClusterDns;
@@ -90,6 +91,7 @@ struct PathChecks {
     tried_at: Option<rt::Instant>,
     api_tried_at: Option<rt::Instant>,
     failing_since: Option<rt::Instant>,
+    working_since: Option<rt::Instant>,
     /// Whether the kernel's rules have changed since the last try.
     is_outdated: bool,
     /// The probe pods for which the probe Service was written.
@@ -132,8 +134,18 @@ impl NetworkMonitor {
         (monitor, receiver)
     }
 
-    /// Runs until the agent ends.
-    pub(super) async fn run(mut self) {
+    /// Works until `stopped` ends, and then removes the probe pods.
+    pub(super) async fn run_until(mut self, stopped: impl Future) {
+        rt::race(stopped.map(drop), self.run()).await;
+        if let Some(bridge) = &self.settings.bridge
+            && let Err(error) = bridge.remove_if_unused().await
+        {
+            tracing::warn!(%error, "the unused bridge stays until `rutter purge`");
+        }
+    }
+
+    /// Ends only after the agent has.
+    async fn run(&mut self) {
         if self.settings.bridge.is_none() {
             self.report(None);
         }
@@ -205,6 +217,7 @@ impl NetworkMonitor {
             PathChecks { failing_since: Some(_), .. } if !self.is_reported_broken() => PATHS_RETRY,
             // In a busy cluster, the agent's own updates change the rules all the time.
             PathChecks { is_outdated: true, .. } => PATHS_SETTLE,
+            _ if self.is_reported_broken() => PATHS_SETTLE,
             _ => PATHS_EVERY,
         };
         self.paths.tried_at.is_none_or(|at| rt::now().since(at) >= pause)
@@ -218,8 +231,14 @@ impl NetworkMonitor {
         self.paths.tried_at = Some(rt::now());
         let Err(failure) = result else {
             self.paths.failing_since = None;
-            return self.report(None);
+            // A network that fails now and then must not get pods again and again.
+            let since = *self.paths.working_since.get_or_insert(began);
+            if !self.is_reported_broken() || began.since(since) >= PATHS_WORKING_AFTER {
+                self.report(None);
+            }
+            return;
         };
+        self.paths.working_since = None;
 
         // Another program may have deleted rules, or changed them without a new fingerprint.
         self.firewall.forget();
@@ -245,9 +264,10 @@ impl NetworkMonitor {
             self.paths.served = Arc::downgrade(&pods);
         }
 
-        // All nodes share the members, so a working node calls them less often.
-        let is_recent = |at| rt::now().since(at) < PATHS_API_EVERY;
-        if self.paths.failing_since.is_none() && self.paths.api_tried_at.is_some_and(is_recent) {
+        // All nodes share the members, so frequent changes of the rules must not multiply the calls.
+        let is_recent = |at| rt::now().since(at) < PATHS_EVERY;
+        let is_healthy = self.paths.failing_since.is_none() && !self.is_reported_broken();
+        if is_healthy && self.paths.api_tried_at.is_some_and(is_recent) {
             destinations.api = None;
         } else {
             self.paths.api_tried_at = Some(rt::now());

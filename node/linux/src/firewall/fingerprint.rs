@@ -10,7 +10,6 @@ use std::os::fd::AsRawFd as _;
 const NFT_MSG_GETRULE: u16 = 0xa07;
 const NFT_MSG_GETGEN: u16 = 0xa10;
 const NFTA_GEN_ID: u16 = 1;
-const NFTA_RULE_TABLE: u16 = 1;
 /// `IPT_SO_GET_INFO` and `IP6T_SO_GET_INFO`, and the size of their `struct ipt_getinfo`.
 const GET_INFO: libc::c_int = 64;
 const INFO_BYTES: usize = 84;
@@ -40,7 +39,7 @@ impl Fingerprint {
 /// A hash of the rules in a table of the family `inet`; `None` if it has none.
 pub(super) fn of_table(name: &str) -> io::Result<Option<u64>> {
     let socket = nfnetlink::open()?;
-    let table = nfnetlink::attribute(NFTA_RULE_TABLE, format!("{name}\0").as_bytes());
+    let table = nfnetlink::name_attribute(crate::nft::NFTA_TABLE, name);
     nfnetlink::send(&socket, libc::NFPROTO_INET, NFT_MSG_GETRULE, libc::NLM_F_DUMP, &table)?;
     let mut hasher: Option<std::hash::DefaultHasher> = None;
     let visit = |rule: &[u8]| hasher.get_or_insert_default().write(rule);

@@ -227,7 +227,7 @@ impl Bridge {
         let mut is_complete = true;
         for family in self.families.iter() {
             // A pod that was attached since the deletion has created the table, but not this chain.
-            is_complete &= nft::chain_exists(nft::keyword(family), &self.table, "post").await;
+            is_complete &= nft::chain_exists(nft::keyword(family), &self.table, "post");
         }
         if !is_complete {
             tracing::warn!(
@@ -244,7 +244,7 @@ impl Bridge {
         }
 
         let has_checks = state.checked.as_ref().is_some_and(|blocks| !blocks.is_empty());
-        if has_checks && !nft::table_exists(FrameHook::detect().await.family(), &self.table).await {
+        if has_checks && !nft::table_exists(FrameHook::detect().await.family(), &self.table) {
             state.checked = None;
         }
         // The next call after the node has got its range writes the rest.

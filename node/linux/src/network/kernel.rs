@@ -137,7 +137,7 @@ impl KernelRoutes {
         let uplink = ip.filter(|ip| !ip.is_loopback()).and_then(|ip| table.link_name(ip));
         let rules = self.rules(&plan, &desired.filter, uplink);
         if before.rules.as_ref() != Some(&rules)
-            || !nft::table_exists(nft::keyword(self.family), &self.table).await
+            || !nft::table_exists(nft::keyword(self.family), &self.table)
         {
             nft::apply(&rules).await?;
         }

@@ -36,13 +36,8 @@ impl NftablesPolicies {
         Self { families, ..self }
     }
 
-    async fn tables_exist(&self) -> bool {
-        for family in self.families.iter() {
-            if !nft::table_exists(nft::keyword(family), &self.table).await {
-                return false;
-            }
-        }
-        true
+    fn tables_exist(&self) -> bool {
+        self.families.iter().all(|family| nft::table_exists(nft::keyword(family), &self.table))
     }
 
     async fn write(&self, table: &PolicyTable) -> Result<(), NetworkError> {
@@ -59,7 +54,7 @@ impl NftablesPolicies {
             self.families.iter().map(|family| render::render(table, family)).collect();
         let is_current = match before {
             None => false,
-            Some(before) if before == rulesets => self.tables_exist().await,
+            Some(before) if before == rulesets => self.tables_exist(),
             // If the difference fails, the replacement below repairs the table or reports why.
             Some(before) => {
                 let pairs = rulesets.iter().zip(&before);

@@ -117,7 +117,7 @@ impl PacketFilter for NftTable {
     }
 
     fn is_installed(&self) -> ProxyFuture<'_, bool> {
-        Box::pin(async { Ok(nft::table_exists(nft::keyword(self.family), &self.name).await) })
+        Box::pin(async { Ok(nft::table_exists(nft::keyword(self.family), &self.name)) })
     }
 
     fn remove(&self) -> ProxyFuture<'_> {
