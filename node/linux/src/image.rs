@@ -129,12 +129,12 @@ impl Image {
 }
 
 /// What a tag or an entry of an index stands for.
-enum Document {
+enum IndexOrManifest {
     Index(Index),
     Manifest(Manifest),
 }
 
-impl Document {
+impl IndexOrManifest {
     /// The fields decide the kind, because registries send wrong media types.
     fn parse(bytes: &[u8], image: &Reference) -> Result<Self, ImageError> {
         #[derive(Deserialize)]

@@ -4,7 +4,7 @@ use super::hasher::Hasher;
 use super::store::ImageStore;
 use super::tar_reader::{Kind, TarReader};
 use super::unpack::{decompressed, normalize};
-use super::{Document, Image, Index};
+use super::{Image, Index, IndexOrManifest};
 use crate::context::Context as _;
 use crate::limits::INDEX_DEPTH_MAX;
 use node::image::ImageError;
@@ -178,9 +178,9 @@ fn load_oci_layout(
 fn resolve(images: &ImageStore, digest: &str, image: &Reference) -> Result<String, ImageError> {
     let mut digest = digest.to_owned();
     for _ in 0..=INDEX_DEPTH_MAX {
-        match Document::parse(&images.read_document(&digest)?, image)? {
-            Document::Manifest(_) => return Ok(digest),
-            Document::Index(index) => digest.clone_from(&index.choose(image)?.digest),
+        match IndexOrManifest::parse(&images.read_document(&digest)?, image)? {
+            IndexOrManifest::Manifest(_) => return Ok(digest),
+            IndexOrManifest::Index(index) => digest.clone_from(&index.choose(image)?.digest),
         }
     }
     Err(ImageError::IndexesTooDeep { image: image.to_string(), limit: INDEX_DEPTH_MAX })

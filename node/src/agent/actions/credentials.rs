@@ -111,13 +111,13 @@ fn go_field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
 
 /// The login of one entry; `None` if it has none that can be read.
 fn login(entry: &Value) -> Option<Credentials> {
-    let field = |name: &str| go_field(entry, name).and_then(Value::as_str).unwrap_or_default();
-    // This field has `username:password`, and overrules the other two. Go's decoder skips line
+    let [auth, user, password] = ["auth", "username", "password"]
+        .map(|name| go_field(entry, name).and_then(Value::as_str).unwrap_or_default());
+    // `auth` has `username:password`, and overrules the other two. Go's decoder skips line
     // breaks, which the command `base64` writes into a long value.
-    let auth = field("auth").trim().replace(['\r', '\n'], "");
+    let auth = auth.trim().replace(['\r', '\n'], "");
     if auth.is_empty() {
-        let login =
-            Credentials { user: field("username").into(), password: field("password").into() };
+        let login = Credentials { user: user.into(), password: password.into() };
         return (!login.user.is_empty()).then_some(login);
     }
 

@@ -1,12 +1,18 @@
 //! Reads the header `WWW-Authenticate` (RFC 9110, section 11.6.1). Pure.
-use std::collections::BTreeMap;
 
-/// The parameters of a challenge, by their names in lower case.
-pub(super) type Parameters = BTreeMap<String, String>;
+/// The parameters of a challenge for a token.
+#[derive(Default)]
+pub(super) struct Challenge {
+    /// The URL of the token service.
+    pub(super) realm: Option<String>,
+    pub(super) service: Option<String>,
+    /// Separated by spaces.
+    pub(super) scopes: String,
+}
 
 /// Finds the challenge for a token in one header, which may have several challenges.
-pub(super) fn bearer(header: &str) -> Option<Parameters> {
-    let mut found: Option<Parameters> = None;
+pub(super) fn bearer(header: &str) -> Option<Challenge> {
+    let mut found: Option<Challenge> = None;
     let mut rest = header;
     loop {
         rest = rest.trim_start_matches([' ', '\t', ',', '=']);
@@ -19,14 +25,17 @@ pub(super) fn bearer(header: &str) -> Option<Parameters> {
         if let Some(after) = rest.strip_prefix('=') {
             rest = after.trim_start();
             let value = take_value(&mut rest);
-            if let Some(parameters) = &mut found {
-                parameters.insert(word.to_ascii_lowercase(), value);
+            match (&mut found, word.to_ascii_lowercase().as_str()) {
+                (Some(challenge), "realm") => challenge.realm = Some(value),
+                (Some(challenge), "service") => challenge.service = Some(value),
+                (Some(challenge), "scope") => challenge.scopes = value,
+                _ => {}
             }
         } else if found.is_some() {
             // A word without a value begins the next challenge.
             return found;
         } else if word.eq_ignore_ascii_case("bearer") {
-            found = Some(Parameters::new());
+            found = Some(Challenge::default());
         }
     }
 }
@@ -69,7 +78,7 @@ mod tests {
             ("", None),
         ] {
             let found = bearer(header);
-            assert_eq!(found.as_ref().map(|found| found["realm"].as_str()), expected, "{header}");
+            assert_eq!(found.and_then(|found| found.realm).as_deref(), expected, "{header}");
         }
     }
 }

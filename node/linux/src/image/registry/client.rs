@@ -8,7 +8,7 @@
 //! - A token goes only to the server whose challenge it answers.
 //! - A tenant chooses the registry, so a registry cannot send the node to the services that only
 //!   the node reaches.
-use super::challenge::{self, Parameters};
+use super::challenge::{self, Challenge};
 use super::url::{self, has_local_address, is_same_server, origin_of, without_query};
 use crate::image::endpoint::RegistryEndpoint;
 use crate::image::registries::PullSource;
@@ -62,7 +62,7 @@ pub(super) struct RegistryClient<'a> {
 
 /// What a request asks for, at whichever address.
 #[derive(Clone, Copy)]
-pub(super) enum Call<'a> {
+pub(super) enum RequestKind<'a> {
     Head,
     Get,
     /// A GET for the content from this offset.
@@ -95,13 +95,13 @@ impl<'a> RegistryClient<'a> {
     /// whatever its status is.
     pub(super) async fn request(
         &self,
-        call: Call<'_>,
+        kind: RequestKind<'_>,
         address: &str,
         retries: &mut Retries,
     ) -> Result<Response, RuntimeError> {
         let mut address = address.to_owned();
         for _ in 0..=REDIRECTS_MAX {
-            let response = self.send_authorized(call, &address, retries).await?;
+            let response = self.send_authorized(kind, &address, retries).await?;
             if !response.status().is_redirection() {
                 self.has_served.fetch_or(response.status().is_success(), Ordering::Relaxed);
                 return Ok(response);
@@ -115,7 +115,7 @@ impl<'a> RegistryClient<'a> {
     pub(super) async fn get_document(&self, address: &str) -> Result<Bytes, RuntimeError> {
         let mut retries = Retries::new(REGISTRY_RETRIES);
         loop {
-            let response = self.request(Call::Get, address, &mut retries).await?;
+            let response = self.request(RequestKind::Get, address, &mut retries).await?;
             if response.status() != StatusCode::OK {
                 return Err(self.refusal(response).await);
             }
@@ -171,13 +171,13 @@ impl<'a> RegistryClient<'a> {
     /// Sends a request with the token of its server, and gets a new one if that is refused.
     async fn send_authorized(
         &self,
-        call: Call<'_>,
+        kind: RequestKind<'_>,
         address: &str,
         retries: &mut Retries,
     ) -> Result<Response, RuntimeError> {
         let origin = origin_of(address);
         let mut sent = self.authorizations.lock().await.get(&origin).cloned();
-        let mut response = self.send(call, address, sent.as_deref(), retries).await?;
+        let mut response = self.send(kind, address, sent.as_deref(), retries).await?;
         for _ in 0..REGISTRY_CHALLENGES_MAX {
             if response.status() != StatusCode::UNAUTHORIZED {
                 break;
@@ -187,8 +187,8 @@ impl<'a> RegistryClient<'a> {
             // The download of another layer may have renewed the token meanwhile.
             if known.get(&origin) == sent.as_ref() {
                 let headers = response.headers().get_all(WWW_AUTHENTICATE).iter();
-                let bearer = headers.filter_map(|header| header.to_str().ok());
-                let bearer = bearer.filter_map(challenge::bearer).next();
+                let mut texts = headers.map(|header| String::from_utf8_lossy(header.as_bytes()));
+                let bearer = texts.find_map(|text| challenge::bearer(&text));
                 let answer = self.answer_challenge(&origin, bearer).await?;
                 if sent.as_ref() == Some(&answer) {
                     break;
@@ -197,7 +197,7 @@ impl<'a> RegistryClient<'a> {
             }
             sent = known.get(&origin).cloned();
             drop(known);
-            response = self.send(call, address, sent.as_deref(), retries).await?;
+            response = self.send(kind, address, sent.as_deref(), retries).await?;
         }
         Ok(response)
     }
@@ -207,12 +207,12 @@ impl<'a> RegistryClient<'a> {
     async fn answer_challenge(
         &self,
         origin: &str,
-        bearer: Option<Parameters>,
+        bearer: Option<Challenge>,
     ) -> Result<String, RuntimeError> {
         let is_endpoint = is_same_server(&self.source.endpoint.origin, origin);
         let login = if is_endpoint { self.source.credentials.as_ref() } else { None };
         match (bearer, login) {
-            (Some(parameters), _) => self.fetch_token(&parameters, login).await,
+            (Some(challenge), _) => self.fetch_token(&challenge, login).await,
             (None, Some(login)) => Ok(basic(login)),
             (None, None) if is_endpoint => Err(RuntimeError::Pull(format!(
                 "{} requires a user name and a password; add an imagePullSecret",
@@ -228,16 +228,16 @@ impl<'a> RegistryClient<'a> {
     /// Gets a token (distribution: "Token Authentication Specification"), and returns its header.
     async fn fetch_token(
         &self,
-        challenge: &Parameters,
+        challenge: &Challenge,
         login: Option<&Credentials>,
     ) -> Result<String, RuntimeError> {
-        let realm = challenge.get("realm").ok_or_else(|| {
+        let realm = challenge.realm.as_ref().ok_or_else(|| {
             RuntimeError::Pull("the registry's authentication challenge has no realm".into())
         })?;
         let own = format!("repository:{}:pull", self.source.endpoint.repository(&self.source.path));
-        let asked = challenge.get("scope").map_or("", String::as_str).split_whitespace();
+        let asked = challenge.scopes.split_whitespace();
         let scopes: BTreeSet<&str> = asked.chain([own.as_str()]).collect();
-        let service = challenge.get("service").map(|service| ("service", service.as_str()));
+        let service = challenge.service.as_ref().map(|service| ("service", service.as_str()));
 
         let mut parameters: Vec<_> = scopes.iter().map(|scope| ("scope", *scope)).collect();
         parameters.extend(service);
@@ -259,7 +259,8 @@ impl<'a> RegistryClient<'a> {
             ];
             form.extend(service);
             let mut retries = Retries::new(REGISTRY_RETRIES);
-            response = self.send(Call::Post(&url::query(&form)), realm, None, &mut retries).await?;
+            response =
+                self.send(RequestKind::Post(&url::query(&form)), realm, None, &mut retries).await?;
         }
 
         let realm = without_query(realm);
@@ -291,8 +292,9 @@ impl<'a> RegistryClient<'a> {
             if !is_same_server(first_address, &address) {
                 authorization = None;
             }
-            let response =
-                self.send(Call::Get, &address, authorization.as_deref(), &mut retries).await?;
+            let response = self
+                .send(RequestKind::Get, &address, authorization.as_deref(), &mut retries)
+                .await?;
             if !response.status().is_redirection() {
                 return Ok(response);
             }
@@ -304,7 +306,7 @@ impl<'a> RegistryClient<'a> {
     /// Sends a request to one address, and repeats it after a transient fault.
     async fn send(
         &self,
-        call: Call<'_>,
+        kind: RequestKind<'_>,
         address: &str,
         authorization: Option<&str>,
         retries: &mut Retries,
@@ -317,7 +319,7 @@ impl<'a> RegistryClient<'a> {
         // A mirror that is down must not delay the next endpoint.
         let is_patient = self.fallback == Fallback::None || self.has_served.load(Ordering::Relaxed);
         loop {
-            let request = build(call, uri.clone(), authorization)?;
+            let request = build(kind, uri.clone(), authorization)?;
             let result = self.send_once(request, without_query(address)).await;
             let pause = match &result {
                 Ok(response) => match response.status().as_u16() {
@@ -443,7 +445,7 @@ struct TokenResponse {
 }
 
 fn build(
-    call: Call<'_>,
+    kind: RequestKind<'_>,
     uri: Uri,
     authorization: Option<&str>,
 ) -> Result<Request<Full<Bytes>>, RuntimeError> {
@@ -453,13 +455,13 @@ fn build(
     if let Some(authorization) = authorization {
         request = request.header(AUTHORIZATION, authorization);
     }
-    let built = match call {
-        Call::Head => request.method(Method::HEAD).body(Full::default()),
-        Call::Get => request.body(Full::default()),
-        Call::Resume(offset) => {
+    let built = match kind {
+        RequestKind::Head => request.method(Method::HEAD).body(Full::default()),
+        RequestKind::Get => request.body(Full::default()),
+        RequestKind::Resume(offset) => {
             request.header(RANGE, format!("bytes={offset}-")).body(Full::default())
         }
-        Call::Post(form) => request
+        RequestKind::Post(form) => request
             .method(Method::POST)
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(Full::from(form.to_owned())),

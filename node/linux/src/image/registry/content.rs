@@ -5,12 +5,12 @@
 //! Anybody can name a digest. So content that was downloaded with credentials counts as present
 //! only if the same endpoint grants it to this pull. Any other endpoint must send it, which shows
 //! that it has the content.
-use super::client::{Call, RegistryClient};
+use super::client::{RegistryClient, RequestKind};
 use super::download::{self, Count};
 use crate::image::budget::Budget;
 use crate::image::platform::Platform;
 use crate::image::store::{ImageStore, TemporaryPath};
-use crate::image::{Descriptor, Document, Manifest, no_platform};
+use crate::image::{Descriptor, IndexOrManifest, Manifest, no_platform};
 use crate::limits::{INDEX_DEPTH_MAX, LAYER_DOWNLOADS_MAX, MANIFEST_BYTES_MAX, REGISTRY_RETRIES};
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::mpsc::UnboundedSender;
 
 /// An image whose manifest and configuration are in the store.
-pub(super) struct Resolved<'a> {
+pub(super) struct ResolvedImage<'a> {
     /// As in `Image::documents`.
     pub(super) documents: Vec<String>,
     manifest: Manifest,
@@ -36,7 +36,7 @@ pub(super) struct Resolved<'a> {
 pub(super) async fn resolve<'a>(
     images: &'a Arc<ImageStore>,
     client: &'a RegistryClient<'a>,
-) -> Result<Resolved<'a>, RuntimeError> {
+) -> Result<ResolvedImage<'a>, RuntimeError> {
     let reference = client.reference;
     let announced = announced_digest(client).await?;
     let pulled = images.pulled_id(reference).map_err(RuntimeError::ImageStore)?;
@@ -50,10 +50,11 @@ pub(super) async fn resolve<'a>(
     let mut has_platform = true;
     let manifest = loop {
         let (_, bytes) = documents.last().expect("the list begins with one document");
-        let index = match Document::parse(bytes, reference).map_err(RuntimeError::InvalidImage)? {
-            Document::Manifest(manifest) => break manifest,
-            Document::Index(index) => index,
-        };
+        let index =
+            match IndexOrManifest::parse(bytes, reference).map_err(RuntimeError::InvalidImage)? {
+                IndexOrManifest::Manifest(manifest) => break manifest,
+                IndexOrManifest::Index(index) => index,
+            };
         if documents.len() > INDEX_DEPTH_MAX {
             let image = reference.to_string();
             let error = ImageError::IndexesTooDeep { image, limit: INDEX_DEPTH_MAX };
@@ -74,10 +75,10 @@ pub(super) async fn resolve<'a>(
     if !has_platform {
         fetcher.check_platform(&manifest.config)?;
     }
-    Ok(Resolved { documents: digests, manifest, fetcher })
+    Ok(ResolvedImage { documents: digests, manifest, fetcher })
 }
 
-impl Resolved<'_> {
+impl ResolvedImage<'_> {
     /// Downloads the layers side by side, lowest first, and sends the digest of each blob that this
     /// pull may now use. It ends early if the receiver is gone.
     pub(super) async fn download_layers(
@@ -111,7 +112,7 @@ impl Resolved<'_> {
 async fn announced_digest(client: &RegistryClient<'_>) -> Result<Option<String>, RuntimeError> {
     let address = client.source.url(&format!("manifests/{}", client.reference.version()));
     let response =
-        client.request(Call::Head, &address, &mut Retries::new(REGISTRY_RETRIES)).await?;
+        client.request(RequestKind::Head, &address, &mut Retries::new(REGISTRY_RETRIES)).await?;
     match response.status().as_u16() {
         200 => {
             let header = response.headers().get("docker-content-digest");
@@ -267,7 +268,8 @@ impl Fetcher<'_> {
             Some(_) => {
                 let address = self.client.source.url(&format!("{kind}/{digest}"));
                 let mut retries = Retries::new(REGISTRY_RETRIES);
-                let response = self.client.request(Call::Head, &address, &mut retries).await?;
+                let response =
+                    self.client.request(RequestKind::Head, &address, &mut retries).await?;
                 // After any other answer, a download either succeeds or has the reason.
                 Ok(response.status() == StatusCode::OK)
             }

@@ -1,6 +1,6 @@
 //! Downloads a blob into a file, and resumes it where a response has broken off (containerd:
 //! `httpreadseeker.go`). Each byte is hashed once, as it arrives.
-use super::client::{Call, RegistryClient, Response};
+use super::client::{RegistryClient, RequestKind, Response};
 use crate::context::Context as _;
 use crate::image::Descriptor;
 use crate::image::hasher::Hasher;
@@ -79,9 +79,9 @@ async fn open(
     offset: u64,
     retries: &mut Retries,
 ) -> Result<Response, RuntimeError> {
-    let call = if offset == 0 { Call::Get } else { Call::Resume(offset) };
+    let kind = if offset == 0 { RequestKind::Get } else { RequestKind::Resume(offset) };
     let address = client.source.url(&format!("blobs/{}", descriptor.digest));
-    let response = client.request(call, &address, retries).await?;
+    let response = client.request(kind, &address, retries).await?;
     match response.status() {
         StatusCode::OK | StatusCode::PARTIAL_CONTENT => Ok(response),
         _ => Err(client.refusal(response).await),
