@@ -230,7 +230,9 @@ mod tests {
     fn the_remedy_of_a_node_that_explains_itself_is_its_message_on_one_line() {
         let node = serde_json::json!({
             "apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"},
-            "status": {"conditions": [{"type": "Ready", "status": "False", "message": "run\n `x`"}]},
+            "status": {"conditions": [
+                {"type": "Ready", "status": "False", "message": "run\n `x`"},
+            ]},
         });
         let mut builder = ViewBuilder::default();
         builder.apply(Millis(1), vec![api::writes::create(Node::RESOURCE, &node).expect("valid")]);

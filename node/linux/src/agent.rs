@@ -35,6 +35,7 @@ use crate::runtime::shim_program;
 use crate::service_proxy::choice::ProxyChoice;
 use crate::service_proxy::presence;
 use crate::shim::protocol::Engine;
+use crate::short_hash;
 use crate::state_file::DiskStateFile;
 use crate::volume::Directory;
 use crate::volume::layout::Layout;
@@ -69,8 +70,8 @@ use trial::Trial;
 /// The host's resolver configuration.
 const RESOLVER: &str = "/etc/resolv.conf";
 
-/// The file in the agent's directory that says what the embedded runtime's pods lack on this machine,
-/// and why. The agent writes it before it connects.
+/// The file in the agent's directory that says what the embedded runtime's pods lack on this
+/// machine, and why. The agent writes it before it connects.
 pub const LIMITATIONS_FILE: &str = "limitations.txt";
 
 /// Which runtime runs the pods.
@@ -380,8 +381,7 @@ fn lock_dir(dir: &Path) -> Result<std::fs::File, AgentError> {
 /// A short id for the names of this agent's bridges, links and nftables tables. Several agents may
 /// share a host.
 fn agent_id(node: &str, dir: &Path) -> String {
-    let digest = node::image::digest_of(format!("{node} {}", dir.display()).as_bytes());
-    digest["sha256:".len()..][..8].to_owned()
+    short_hash::hex_digits(&format!("{node} {}", dir.display()), 8)
 }
 
 fn pod_network(identity: &NodeIdentity, dir: &Path) -> Bridge {

@@ -1,4 +1,4 @@
-//! Makes room for Rutter in the machine's firewall.
+//! Opens the machine's firewall for pods and for the cluster's other machines.
 //!
 //! # How it works
 //!
@@ -18,34 +18,21 @@ mod fingerprint;
 mod firewalld;
 mod iptables;
 mod openings;
+mod program;
 mod suspects;
 
 pub use openings::{Openings, Port};
 pub(crate) use openings::{PodOpenings, PublicPort};
+pub use program::FirewallError;
 
-use crate::command;
 use crate::context::Context as _;
-use crate::limits::{FIREWALL_EVERY, FIREWALL_PORTS_SHOWN_MAX, FIREWALL_WAIT};
+use crate::limits::{FIREWALL_EVERY, FIREWALL_PORTS_SHOWN_MAX};
 use fingerprint::Fingerprint;
 use firewalld::Firewalld;
 use iptables::Iptables;
 use model::ip_family::IpFamily;
-use node::system_error::SystemError;
 use std::collections::BTreeSet;
 use std::path::Path;
-
-/// Why a firewall cannot be read or changed.
-#[derive(Debug, thiserror::Error)]
-pub enum FirewallError {
-    #[error("cannot run {program} ({source}); check that it is installed and on the PATH")]
-    NotRun { program: String, source: std::io::Error },
-    #[error("{program} has failed: {output}")]
-    Failed { program: String, output: String },
-    #[error("firewalld has not accepted {0}; see its log")]
-    Refused(String),
-    #[error(transparent)]
-    System(#[from] SystemError),
-}
 
 /// The rules that one node or member has in the machine's firewalls.
 pub struct Firewall {
@@ -74,10 +61,10 @@ impl Firewall {
     /// If the directory does not exist.
     pub fn of_member(dir: &Path) -> Result<Self, FirewallError> {
         let dir = dir.canonicalize().at(dir)?;
-        let digest = node::image::digest_of(format!("member {}", dir.display()).as_bytes());
+        let id = crate::short_hash::hex_digits(&format!("member {}", dir.display()), 8);
         // Without this directory the kernel has no IPv6, and ip6tables fails.
         let ipv6 = Path::new("/proc/sys/net/ipv6").exists().then_some(IpFamily::Ipv6);
-        Ok(Self::new(&digest["sha256:".len()..][..8], [IpFamily::Ipv4].into_iter().chain(ipv6)))
+        Ok(Self::new(&id, [IpFamily::Ipv4].into_iter().chain(ipv6)))
     }
 
     /// Makes the firewalls admit these packets, and no others of this process. Idempotent. Returns
@@ -163,21 +150,5 @@ impl Firewall {
         let mut found: Vec<_> = iptables.chain(self.firewalld.suspect()).collect();
         found.extend(suspects::in_nftables(bridge).await);
         suspects::explain(&found)
-    }
-}
-
-/// Runs a firewall's program, and returns its standard output.
-async fn run(program: &str, arguments: &[&str], input: &str) -> Result<String, FirewallError> {
-    let output = command::output(program, arguments, input, FIREWALL_WAIT).await;
-    let program = program.to_owned();
-    match output {
-        Err(source) => Err(FirewallError::NotRun { program, source }),
-        Ok(output) if output.status.success() => {
-            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-        }
-        Ok(output) => {
-            let output = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            Err(FirewallError::Failed { program, output })
-        }
     }
 }

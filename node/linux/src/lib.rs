@@ -31,6 +31,7 @@ pub mod privileges;
 pub mod runtime;
 pub mod service_proxy;
 pub mod shim;
+mod short_hash;
 pub mod state_file;
 pub mod tree;
 mod user_namespace;

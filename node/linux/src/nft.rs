@@ -59,7 +59,7 @@ pub(crate) fn bridge_sysctl(family: IpFamily) -> String {
     format!("/proc/sys/net/bridge/bridge-nf-call-{}tables", keyword(family))
 }
 
-/// Whether the family's bridged packets pass netfilter. Without br_netfilter, the sysctl is missing.
+/// Whether the family's bridged packets pass netfilter. The sysctl needs br_netfilter.
 pub(crate) fn filters_bridges(family: IpFamily) -> bool {
     std::fs::read_to_string(bridge_sysctl(family)).is_ok_and(|value| value.trim() == "1")
 }

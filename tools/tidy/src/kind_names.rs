@@ -157,6 +157,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "every node receives these kinds"),
     ("lib/feed/src/shared/texts.rs", "Node", "other nodes receive a Node as a route"),
     ("lib/reconciler/src/cluster_model.rs", "Pod", "the model's nodes watch pods"),
+    ("node/linux/src/firewall/firewalld/entries.rs", "Service", "a key of firewalld's zones"),
     ("node/src/agent/sync_loop.rs", "Node Pod", "dispatches the objects that the node receives"),
     ("node/src/agent/network_worker.rs", "ConfigMap EndpointSlice Node Pod Service ServiceCIDR",
         "the agent stores these kinds"),

@@ -264,7 +264,7 @@ impl NetworkMonitor {
             self.paths.served = Arc::downgrade(&pods);
         }
 
-        // All nodes share the members, so frequent changes of the rules must not multiply the calls.
+        // All nodes share the members, so changes of the rules must not multiply the calls.
         let is_recent = |at| rt::now().since(at) < PATHS_EVERY;
         let is_healthy = self.paths.failing_since.is_none() && !self.is_reported_broken();
         if is_healthy && self.paths.api_tried_at.is_some_and(is_recent) {

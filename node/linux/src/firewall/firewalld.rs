@@ -5,19 +5,18 @@
 //! file lasts until the machine restarts.
 mod entries;
 
+use super::fingerprint;
 use super::openings::{Openings, PublicPort};
-use super::suspects::Suspect;
-use super::{FirewallError, fingerprint, run};
+use super::program::{FirewallError, run};
+use super::suspects::{FIREWALLD_TABLE, Suspect};
 use crate::context::Context as _;
 use crate::shim::protocol;
 use crate::tree;
-use entries::{Entry, EntryKind, Zones};
+use entries::{EntryKind, ZoneEntry, Zones};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 const PROGRAM: &str = "firewall-cmd";
-/// firewalld's table, in the family `inet`.
-pub(super) const TABLE: &str = "firewalld";
 const RECORDS: &str = "/run/rutter/firewalld";
 const SETTINGS: &str = "/etc/firewalld/firewalld.conf";
 
@@ -37,7 +36,7 @@ impl Firewalld {
 
     pub(super) async fn open(&mut self, openings: &Openings) -> Result<(), FirewallError> {
         // A kernel that cannot list rules has no nftables, and firewalld then uses iptables.
-        let Ok(Some(rules)) = fingerprint::of_table(TABLE) else {
+        let Ok(Some(rules)) = fingerprint::of_table(FIREWALLD_TABLE) else {
             self.zones = None;
             self.settled = None;
             return self.save(&BTreeSet::new());
@@ -46,7 +45,8 @@ impl Firewalld {
         if self.settled.as_ref().is_some_and(|(hash, last)| *hash == rules && last == openings) {
             return Ok(());
         }
-        let mut added: BTreeSet<Entry> = protocol::read_record(&self.record)?.unwrap_or_default();
+        let mut added: BTreeSet<ZoneEntry> =
+            protocol::read_record(&self.record)?.unwrap_or_default();
         if added.is_empty() && *openings == Openings::default() {
             return Ok(());
         }
@@ -54,9 +54,9 @@ impl Firewalld {
         let zones = self.zones.insert(read_zones().await?);
         let wanted = zones.entries_for(openings);
         added.retain(|entry| zones.has(entry));
-        let missing: BTreeSet<Entry> =
+        let missing: BTreeSet<ZoneEntry> =
             wanted.iter().filter(|entry| !zones.has(entry)).cloned().collect();
-        let unused: BTreeSet<Entry> = added.difference(&wanted).cloned().collect();
+        let unused: BTreeSet<ZoneEntry> = added.difference(&wanted).cloned().collect();
         if missing.is_empty() && unused.is_empty() {
             self.settled = Some((rules, openings.clone()));
             return self.save(&added);
@@ -77,7 +77,7 @@ impl Firewalld {
 
         // The program succeeds if firewalld has accepted only some entries of a call. If it has
         // accepted any, the rules differ, and the next call tries the others again.
-        if fingerprint::of_table(TABLE).is_ok_and(|now| now == Some(rules))
+        if fingerprint::of_table(FIREWALLD_TABLE).is_ok_and(|now| now == Some(rules))
             && let Some(entry) = missing.first()
         {
             return Err(FirewallError::Refused(entry.value.clone()));
@@ -111,7 +111,7 @@ impl Firewalld {
         })
     }
 
-    fn save(&self, added: &BTreeSet<Entry>) -> Result<(), FirewallError> {
+    fn save(&self, added: &BTreeSet<ZoneEntry>) -> Result<(), FirewallError> {
         if added.is_empty() {
             return Ok(tree::remove(&self.record).cannot_on("remove", &self.record)?);
         }
@@ -136,9 +136,9 @@ async fn change(arguments: &[String]) -> Result<(), FirewallError> {
 
 /// The arguments of each call, with the rich rules first. One call takes entries of only one kind
 /// and one zone.
-fn batches(verb: &str, entries: &BTreeSet<Entry>) -> Vec<Vec<String>> {
+fn batches(verb: &str, entries: &BTreeSet<ZoneEntry>) -> Vec<Vec<String>> {
     let mut calls = BTreeMap::<(EntryKind, &str), Vec<String>>::new();
-    for Entry { kind, zone, value } in entries {
+    for ZoneEntry { kind, zone, value } in entries {
         let call = calls.entry((*kind, zone)).or_insert_with(|| vec![format!("--zone={zone}")]);
         call.push(format!("--{verb}-{}={value}", kind.option()));
     }

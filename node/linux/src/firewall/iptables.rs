@@ -7,15 +7,12 @@ mod tests;
 
 use super::fingerprint::has_legacy_table;
 use super::openings::{Openings, PodOpenings, PublicPort};
+use super::program::{FirewallError, run};
 use super::suspects::Suspect;
-use super::{FirewallError, run};
 use model::ip_family::IpFamily;
 use node::service_proxy::table::Protocol;
-use saved::{FORWARD, INPUT, SavedTable};
+use saved::{CHAIN_PREFIX, FORWARD, INPUT, SavedTable};
 use std::io::ErrorKind;
-
-/// Begins the name of each chain of any process of Rutter.
-const CHAIN_PREFIX: &str = "RUTTER-";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Backend {
@@ -88,7 +85,7 @@ impl Iptables {
         })
     }
 
-    /// The built-in chains in which a rule drops the packets of pods before Rutter's rules see them.
+    /// The built-in chains in which a rule drops the packets of pods before Rutter's rules.
     pub(super) fn suspects(&self, bridge: &str, pods: &[PodOpenings]) -> Vec<Suspect> {
         let Some(pods) = pods.iter().find(|pods| pods.range.family() == self.family) else {
             return Vec::new();

@@ -1,12 +1,14 @@
 //! Finds the rules that may drop the packets of pods, and the commands that let those pass. Rutter
 //! changes no table that an administrator has written for nftables, because its next reload would
 //! not expect that.
-use super::firewalld;
 use crate::limits::FIREWALL_SUSPECTS_MAX;
 use crate::nft;
 use api::format::shell::Command;
 use serde::Deserialize;
 use std::collections::BTreeMap;
+
+/// firewalld's table, in the family `inet`.
+pub(super) const FIREWALLD_TABLE: &str = "firewalld";
 
 /// Rules that may drop packets.
 #[derive(Debug, PartialEq, Eq)]
@@ -24,12 +26,12 @@ struct Listing {
 
 #[derive(Deserialize)]
 struct Item {
-    chain: Option<Chain>,
-    rule: Option<Rule>,
+    chain: Option<ListedChain>,
+    rule: Option<ListedRule>,
 }
 
 #[derive(Deserialize)]
-struct Chain {
+struct ListedChain {
     family: String,
     table: String,
     name: String,
@@ -38,7 +40,7 @@ struct Chain {
 }
 
 #[derive(Deserialize)]
-struct Rule {
+struct ListedRule {
     chain: String,
     expr: serde_json::Value,
 }
@@ -64,7 +66,7 @@ pub(super) fn explain(suspects: &[Suspect]) -> String {
 /// The base chains of other programs that can drop a packet. If nft fails, there are none to name.
 pub(super) async fn in_nftables(bridge: &str) -> Vec<Suspect> {
     let chains = list(&["chains"]).await.nftables.into_iter().filter_map(|item| item.chain);
-    let mut tables = BTreeMap::<(String, String), Vec<Chain>>::new();
+    let mut tables = BTreeMap::<(String, String), Vec<ListedChain>>::new();
     for chain in chains.filter(|chain| chain.hook.is_some() && !is_handled(chain)) {
         tables.entry((chain.family.clone(), chain.table.clone())).or_default().push(chain);
     }
@@ -72,7 +74,8 @@ pub(super) async fn in_nftables(bridge: &str) -> Vec<Suspect> {
     let mut suspects = Vec::new();
     for ((family, table), chains) in tables {
         let listing = list(&["table", &family, &table]).await;
-        let rules: Vec<Rule> = listing.nftables.into_iter().filter_map(|item| item.rule).collect();
+        let rules: Vec<ListedRule> =
+            listing.nftables.into_iter().filter_map(|item| item.rule).collect();
         let dropping = chains.iter().filter(|chain| may_drop(chain, &rules));
         suspects.extend(dropping.filter_map(|chain| suspect(chain, bridge)));
     }
@@ -85,25 +88,33 @@ async fn list(what: &[&str]) -> Listing {
 }
 
 /// Whether the chain is Rutter's, or belongs to a firewall to which Rutter adds its rules.
-fn is_handled(chain: &Chain) -> bool {
+fn is_handled(chain: &ListedChain) -> bool {
     let is_of_iptables = matches!(&*chain.family, "ip" | "ip6")
         && chain.table == "filter"
         && matches!(&*chain.name, "INPUT" | "FORWARD" | "OUTPUT");
-    is_of_iptables || chain.table == firewalld::TABLE || chain.table.starts_with("rutter_")
+    is_of_iptables || chain.table == FIREWALLD_TABLE || chain.table.starts_with("rutter_")
 }
 
-fn may_drop(chain: &Chain, table: &[Rule]) -> bool {
-    let has = |rule: &Rule, keys: [&str; 2]| {
-        let text = rule.expr.to_string();
-        keys.iter().any(|key| text.contains(&format!("{{\"{key}\":")))
-    };
-    let drops = |rule: &Rule| has(rule, ["drop", "reject"]);
-    let mut own = table.iter().filter(|rule| rule.chain == chain.name);
-    chain.policy.as_deref() == Some("drop")
-        || own.any(|rule| drops(rule) || (has(rule, ["jump", "goto"]) && table.iter().any(drops)))
+impl ListedRule {
+    /// Whether the rule has one of these statements, also within a map of verdicts.
+    fn has_any(&self, statements: &[&str]) -> bool {
+        let text = self.expr.to_string();
+        statements.iter().any(|name| text.contains(&format!("{{\"{name}\":")))
+    }
 }
 
-fn suspect(chain: &Chain, bridge: &str) -> Option<Suspect> {
+fn may_drop(chain: &ListedChain, table: &[ListedRule]) -> bool {
+    const DROPS: &[&str] = &["drop", "reject"];
+    const JUMPS: &[&str] = &["jump", "goto"];
+    let own = || table.iter().filter(|rule| rule.chain == chain.name);
+    if chain.policy.as_deref() == Some("drop") || own().any(|rule| rule.has_any(DROPS)) {
+        return true;
+    }
+    // The chain that it calls may be any of the table.
+    own().any(|rule| rule.has_any(JUMPS)) && table.iter().any(|rule| rule.has_any(DROPS))
+}
+
+fn suspect(chain: &ListedChain, bridge: &str) -> Option<Suspect> {
     // In the family `bridge`, the links are the pods' own.
     let link = match &*chain.family {
         "ip" | "ip6" | "inet" => bridge,
@@ -118,7 +129,7 @@ fn suspect(chain: &Chain, bridge: &str) -> Option<Suspect> {
         }
         _ => vec![format!("oifname \"{link}\" accept")],
     };
-    let Chain { family, table, name, .. } = chain;
+    let ListedChain { family, table, name, .. } = chain;
     let command = |rule| {
         String::from(Command::new("nft insert rule").word(family).word(table).word(name).word(rule))
     };

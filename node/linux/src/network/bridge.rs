@@ -570,7 +570,7 @@ async fn delete_flows_of(family: IpFamily, rules: &str, change: PortRules) -> bo
 
 /// Ten hex digits of a hash, because link names have at most 15 characters.
 pub(super) fn short_hash(id: &str) -> String {
-    node::image::digest_of(id.as_bytes())["sha256:".len()..][..10].to_owned()
+    crate::short_hash::hex_digits(id, 10)
 }
 
 /// The chains of a pod's host ports.

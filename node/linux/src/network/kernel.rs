@@ -410,8 +410,7 @@ fn gateway(machine: IpAddr, device: Option<u32>) -> IpAddr {
 }
 
 fn short_hash(text: &str) -> u32 {
-    let digest = node::image::digest_of(text.as_bytes());
-    u32::from_str_radix(&digest["sha256:".len()..][..8], 16).unwrap_or_default()
+    u32::from_str_radix(&crate::short_hash::hex_digits(text, 8), 16).unwrap_or_default()
 }
 
 /// Sets what a node needs to pass on the traffic of Services, even while it has no pods.

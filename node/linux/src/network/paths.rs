@@ -59,7 +59,7 @@ pub(crate) struct ApiAddresses {
 
 /// One exchange with a server.
 #[derive(Clone)]
-enum Call {
+enum ProbeCall {
     Connect(SocketAddr),
     /// A query for the SOA record of this domain, which the server answers itself.
     Query(SocketAddr, String),
@@ -102,13 +102,14 @@ pub(crate) async fn find_broken(
 ) -> Result<BTreeSet<Path>, NetworkError> {
     let mut calls = Vec::new();
     for (_, server) in address_pairs(pods) {
-        calls.push((Path::Pod, Call::Connect((server, PROBE_PORT).into())));
+        calls.push((Path::Pod, ProbeCall::Connect((server, PROBE_PORT).into())));
         let service = probe_service(server, &destinations.service_ranges);
-        calls.extend(service.map(|ip| (Path::Service, Call::Connect((ip, PROBE_PORT).into()))));
+        calls
+            .extend(service.map(|ip| (Path::Service, ProbeCall::Connect((ip, PROBE_PORT).into()))));
     }
-    let query = destinations.dns.clone().map(|(server, domain)| Call::Query(server, domain));
+    let query = destinations.dns.clone().map(|(server, domain)| ProbeCall::Query(server, domain));
     calls.extend(query.clone().map(|query| (Path::Dns, query)));
-    calls.extend(destinations.api.iter().map(|api| (Path::Api, Call::Connect(api.service))));
+    calls.extend(destinations.api.iter().map(|api| (Path::Api, ProbeCall::Connect(api.service))));
 
     let answers = from_pod(pods, calls.iter().map(|(_, call)| call.clone()).collect()).await?;
     let failed = calls.iter().zip(answers).filter(|(_, is_answered)| !is_answered);
@@ -129,8 +130,8 @@ pub(crate) async fn find_broken(
     let api = async {
         match &destinations.api {
             Some(ApiAddresses { service, members }) if broken.contains(&Path::Api) => {
-                let members = members.iter().copied().map(Call::Connect).collect();
-                is_cut_off(pods, members, Call::Connect(*service)).await
+                let members = members.iter().copied().map(ProbeCall::Connect).collect();
+                is_cut_off(pods, members, ProbeCall::Connect(*service)).await
             }
             _ => Ok(false),
         }
@@ -148,8 +149,8 @@ pub(crate) async fn find_broken(
 /// still fails. If one is down, that explains the failure.
 async fn is_cut_off(
     pods: &ProbePods,
-    servers: Vec<Call>,
-    call: Call,
+    servers: Vec<ProbeCall>,
+    call: ProbeCall,
 ) -> Result<bool, NetworkError> {
     if servers.is_empty() || make_all(servers).await.contains(&false) {
         return Ok(false);
@@ -168,22 +169,22 @@ fn probe_service(server: IpAddr, ranges: &[Cidr]) -> Option<IpAddr> {
     ranges.iter().find(|range| range.family().has(server)).map(|range| range.network())
 }
 
-async fn from_pod(pods: &ProbePods, calls: Vec<Call>) -> Result<Vec<bool>, NetworkError> {
+async fn from_pod(pods: &ProbePods, calls: Vec<ProbeCall>) -> Result<Vec<bool>, NetworkError> {
     netns::inside(Some(&pods.client.namespace()), || async { Ok(make_all(calls).await) }).await
 }
 
 /// Returns for each call whether it was answered in time. Each has a new socket, because a firewall
 /// lets the packets of a known connection pass.
-async fn make_all(calls: Vec<Call>) -> Vec<bool> {
+async fn make_all(calls: Vec<ProbeCall>) -> Vec<bool> {
     let answers = join_all(calls.into_iter().map(|call| rt::timeout(PATH_WAIT, make(call)))).await;
     answers.iter().map(|answer| matches!(answer, Some(Ok(())))).collect()
 }
 
-async fn make(call: Call) -> io::Result<()> {
+async fn make(call: ProbeCall) -> io::Result<()> {
     match call {
         // A reset frees the connection's entry in the kernel's table soonest.
-        Call::Connect(server) => TcpStream::connect(server).await?.set_zero_linger(),
-        Call::Query(server, domain) => {
+        ProbeCall::Connect(server) => TcpStream::connect(server).await?.set_zero_linger(),
+        ProbeCall::Query(server, domain) => {
             let mut query = Packet::new_query(0);
             let name = Name::new_unchecked(&domain);
             query.questions.push(Question::new(name, TYPE::SOA.into(), CLASS::IN.into(), false));

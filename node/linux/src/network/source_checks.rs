@@ -63,8 +63,8 @@ pub(super) fn block(ip: IpAddr, range: Cidr) -> Cidr {
 }
 
 /// Replaces the table. `running` has the MAC addresses of the existing pods, which an earlier
-/// version chose at random. `blocks` must not be empty. `links` are the host's ends of the pods' veth
-/// pairs.
+/// version chose at random. `blocks` must not be empty. `links` are the host's ends of the pods'
+/// veth pairs.
 pub(super) fn rules(
     hook: FrameHook,
     table: &str,

@@ -18,7 +18,7 @@ const TRUSTED: &str = "trusted";
 
 /// A setting of a zone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Entry {
+pub(super) struct ZoneEntry {
     pub(super) kind: EntryKind,
     pub(super) zone: String,
     pub(super) value: String,
@@ -88,7 +88,7 @@ impl Zones {
     }
 
     /// An interface or a source can be in only one zone, so the administrator's choice counts too.
-    pub(super) fn has(&self, Entry { kind, zone, value }: &Entry) -> bool {
+    pub(super) fn has(&self, ZoneEntry { kind, zone, value }: &ZoneEntry) -> bool {
         match kind {
             EntryKind::RichRule => {
                 self.all.get(zone).is_some_and(|zone| zone.rich_rules.contains(value))
@@ -98,10 +98,10 @@ impl Zones {
         }
     }
 
-    pub(super) fn entries_for(&self, openings: &Openings) -> BTreeSet<Entry> {
+    pub(super) fn entries_for(&self, openings: &Openings) -> BTreeSet<ZoneEntry> {
         let mut entries = BTreeSet::new();
         let mut add =
-            |kind, zone: &str, value| entries.insert(Entry { kind, zone: zone.into(), value });
+            |kind, zone: &str, value| entries.insert(ZoneEntry { kind, zone: zone.into(), value });
         for pods in &openings.pods {
             match &pods.bridge {
                 Some(bridge) => add(EntryKind::Interface, TRUSTED, bridge.clone()),
@@ -236,7 +236,8 @@ mod tests {
     const ZONES: &str = "block\n  target: %%REJECT%%\n  interfaces: \n\n\
         home (active)\n  target: default\n  interfaces: eth1 rub1\n  ports: 8000-8080/tcp\n\n\
         public (default, active)\n  target: default\n  interfaces: \n  services: http ssh\n  \
-        ports: 5432/tcp\n  rich rules: \n\trule family=\"ipv4\" port port=\"1\" protocol=\"tcp\" drop\n\n\
+        ports: 5432/tcp\n  rich rules: \n\
+        \trule family=\"ipv4\" port port=\"1\" protocol=\"tcp\" drop\n\n\
         trusted\n  target: ACCEPT\n  interfaces: \n";
 
     fn pods() -> Openings {

@@ -4,7 +4,6 @@
 //! [`SavedTable::clauses`] flattens a chain with all that it calls into one list. It leaves out the
 //! rules that have a match which it does not know, such as `-m set`. So it can err towards a closed
 //! port, and can miss a list of blocked addresses, but never opens a port that no rule names.
-use super::CHAIN_PREFIX;
 use crate::limits::IPTABLES_CLAUSES_MAX;
 use api::pod_range::Cidr;
 use node::service_proxy::table::Protocol;
@@ -13,6 +12,8 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
+/// Begins the name of each chain of any process of Rutter.
+pub(super) const CHAIN_PREFIX: &str = "RUTTER-";
 pub(super) const INPUT: &str = "INPUT";
 pub(super) const FORWARD: &str = "FORWARD";
 pub(super) const OUTPUT: &str = "OUTPUT";
@@ -20,11 +21,11 @@ pub(super) const OUTPUT: &str = "OUTPUT";
 /// The table `filter`.
 #[derive(Debug, Default)]
 pub(super) struct SavedTable {
-    chains: BTreeMap<String, Chain>,
+    chains: BTreeMap<String, SavedChain>,
 }
 
 #[derive(Debug, Default)]
-struct Chain {
+struct SavedChain {
     drops_by_default: bool,
     /// The text of each rule, after `-A CHAIN `.
     rules: Vec<String>,
@@ -65,7 +66,7 @@ pub(super) struct Selector {
 }
 
 /// A rule whose matches are all known, and can hold for the first packet of a connection.
-struct Rule<'a> {
+struct SavedRule<'a> {
     conditions: Conditions,
     target: &'a str,
     /// With `-g`, the packet does not return to the rule's chain.
@@ -74,7 +75,7 @@ struct Rule<'a> {
 
 impl SavedTable {
     pub(super) fn parse(text: &str) -> Self {
-        let mut chains = BTreeMap::<String, Chain>::new();
+        let mut chains = BTreeMap::<String, SavedChain>::new();
         for line in text.lines() {
             if let Some((name, policy)) =
                 line.strip_prefix(':').and_then(|rest| rest.split_once(' '))
@@ -202,7 +203,7 @@ impl SavedTable {
             if clauses.len() >= IPTABLES_CLAUSES_MAX {
                 return;
             }
-            let Some(rule) = Rule::parse(text) else { continue };
+            let Some(rule) = SavedRule::parse(text) else { continue };
             let Some(conditions) = outer.and(&rule.conditions) else { continue };
             let is_for_all = conditions == *outer;
             let position = position.unwrap_or(index);
@@ -254,7 +255,7 @@ impl Conditions {
     }
 }
 
-impl<'a> Rule<'a> {
+impl<'a> SavedRule<'a> {
     fn parse(text: &'a str) -> Option<Self> {
         static WORD: LazyLock<Regex> =
             LazyLock::new(|| Regex::new(r#""(?:\\.|[^"\\])*"|\S+"#).expect("the pattern is valid"));

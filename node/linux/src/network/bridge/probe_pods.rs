@@ -40,8 +40,8 @@ impl ProbePod {
 }
 
 impl Bridge {
-    /// Attaches the probe pods, unless they are attached. Returns `None` if the range has no room
-    /// for them.
+    /// Attaches the probe pods, unless they are attached. Returns `None` if the range has no two
+    /// free addresses.
     ///
     /// # Errors
     /// If a real pod could not be attached either.
@@ -154,7 +154,7 @@ mod tests {
         let scenario = move || async move {
             // This range has five addresses for pods.
             bridge.set_pod_cidr("10.244.0.0/29")?;
-            let pods = bridge.probe_pods().await?.expect("the range has room");
+            let pods = bridge.probe_pods().await?.expect("addresses are free");
             assert_eq!(paths::find_broken(&pods, &Destinations::default()).await?, [].into());
             for id in ["a", "b", "c", "d", "e"] {
                 bridge.attach(id, &SandboxSpec::default()).await?;

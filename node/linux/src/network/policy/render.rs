@@ -143,7 +143,7 @@ fn policy_chain(direction: Direction, policy: &str) -> String {
 
 /// 128 bits, so that a tenant cannot find a text with the digest of another.
 fn digest(text: &str) -> String {
-    node::image::digest_of(text.as_bytes())["sha256:".len()..][..32].to_owned()
+    crate::short_hash::hex_digits(text, 32)
 }
 
 fn name(direction: Direction) -> &'static str {

@@ -202,7 +202,7 @@ impl ChainBuilder<'_> {
 
 /// A unique name of 16 characters.
 fn name(kind: char, id: &str) -> String {
-    format!("{kind}{}", &node::image::digest_of(id.as_bytes())["sha256:".len()..][..15])
+    format!("{kind}{}", crate::short_hash::hex_digits(id, 15))
 }
 
 fn comment(service: &str) -> String {
