@@ -13,7 +13,7 @@ export CARGO_TARGET_DIR := $(TARGET)
 
 .PHONY: help build release up quick test-build test test-all compat check docs bench simulate
 .PHONY: test-part scheduler-equality fuzz cgroup2 install uninstall package package-test dist clean
-.PHONY: simulate-score dist-test arm64-test upgrade-test
+.PHONY: simulate-score systemd-test dist-test arm64-test upgrade-test
 
 help:          ## list the targets
 	@grep -E '^[a-z0-9-]+: .*##' $(MAKEFILE_LIST) | \
@@ -54,7 +54,7 @@ test-all:      ## run `make test`, then the slow tests and those with servers th
 	@$(MAKE) test
 	@$(if $(T),,tools/scripts/test --slow)
 
-test-part: test-build ## run a quarter of the slow tests and suites, as CI does: PART=1, 2, 3 or 4
+test-part: test-build ## run one part of the slow tests and suites, as CI does: PART=1 to 7
 	@tools/scripts/install test-all
 	@tools/scripts/install compat
 	@tools/scripts/parts check
@@ -123,6 +123,10 @@ package-test: release ## test the package, the OOM killer and a shutdown in a VM
 	@tools/scripts/install package-test
 	@tools/scripts/package-test
 	@tools/scripts/package-test node
+
+systemd-test: build ## run pods in a VM with systemd, also with containerd; needs root
+	@tools/scripts/install systemd-test
+	@tools/scripts/systemd-test $(VARIANT)
 
 dist:          ## write a release's files to dist/; options: PLATFORMS=linux-amd64 URL=https://…
 	@tools/scripts/install dist

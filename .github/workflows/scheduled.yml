@@ -13,7 +13,7 @@ jobs:
   parts:
     uses: ./.github/workflows/ci.yml
     with:
-      parts: 1 2 3 4
+      parts: 1 2 3 4 5 6 7
 
   others:
     name: ${{ matrix.name }}
@@ -21,8 +21,8 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - name: cgroup v2 and NFS
-            command: make cgroup2
+          - name: no memory cgroup
+            command: make systemd-test VARIANT=no-memory
           - name: Debian package
             command: make package-test
           - name: fuzzers

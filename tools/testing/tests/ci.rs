@@ -67,18 +67,18 @@ fn each_commit_chooses_one_part_and_its_message_can_add_others() {
     }
     let project = Project::new("chosen-part");
     let mut chosen = BTreeSet::new();
-    for _ in 0..24 {
+    for _ in 0..48 {
         project.commit("Change");
         let part = project.parts("choose").expect("a part");
         assert_eq!(project.parts("choose").as_ref(), Ok(&part), "the choice is repeatable");
         chosen.insert(part);
     }
-    assert_eq!(Vec::from_iter(chosen), ["1\n", "2\n", "3\n", "4\n"]);
+    assert_eq!(Vec::from_iter(chosen), Vec::from_iter((1..=7).map(|part| format!("{part}\n"))));
 
-    project.commit("Change\n\nA reason.\nTest-part: 1 2 always\nTest-part: 3 4");
-    assert_eq!(project.parts("choose").as_deref(), Ok("1\n2\n3\n4\n"));
-    project.commit("Change\n\nTest-part: 5");
-    assert!(project.parts("choose").expect_err("it is refused").contains("no part '5'"));
+    project.commit("Change\n\nA reason.\nTest-part: 1 2 always\nTest-part: 3 4 5 6 7");
+    assert_eq!(project.parts("choose").as_deref(), Ok("1\n2\n3\n4\n5\n6\n7\n"));
+    project.commit("Change\n\nTest-part: 9");
+    assert!(project.parts("choose").expect_err("it is refused").contains("no part '9'"));
 }
 
 #[test]
@@ -96,6 +96,15 @@ fn a_failed_or_killed_part_is_chosen_until_it_passes() {
         project.parts("run always").expect("another part passes");
         assert_eq!(project.parts("choose 1").as_deref(), Ok("1\n3\n"), "{tests}, {suites}");
     }
+}
+
+#[test]
+fn a_part_without_suites_runs_none() {
+    let project = Project::new("no-suites");
+    project.write_script("test", "echo part $2");
+    project.write_script("compat", "false");
+    assert!(project.parts("run 7").expect("the part passes").contains("\npart 7\n"));
+    project.parts("run 7 always").expect_err("the other part has a suite");
 }
 
 #[test]
