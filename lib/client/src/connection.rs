@@ -119,7 +119,7 @@ impl ApiConnector {
         let origin = self.origin().parse().map_err(io::Error::other)?;
         let proxy = match &self.config.proxy {
             ProxyChoice::Direct => None,
-            ProxyChoice::Environment => Proxy::from_env(&origin),
+            ProxyChoice::Environment => https::proxy_from_env(&origin),
             ProxyChoice::Url(proxy) => Some(proxy.clone()),
         };
         let is_http1 = matches!(self.protocol, Protocol::Http1);

@@ -2,7 +2,7 @@
 //! time and size.
 use crate::connection::{Stream, dial, host_of, port_of};
 use crate::limits::{IDLE_CONNECTIONS_MAX, IDLE_TIMEOUT};
-use crate::proxy::ProxyRules;
+use crate::proxy_rules::ProxyRules;
 use crate::tls::Tls;
 use bytes::Bytes;
 use futures::future::BoxFuture;

@@ -12,6 +12,7 @@ mod ecdsa;
 mod limits;
 mod machine;
 mod proxy;
+mod proxy_rules;
 pub mod retry;
 pub mod spdy;
 #[cfg(test)]
@@ -25,4 +26,5 @@ pub use connection::{Protocol, Sender, Stream, connect, dial};
 pub use dialer::{DialError, dial_addresses};
 pub use ecdsa::{PROVIDER, ring_provider};
 pub use proxy::Proxy;
+pub use proxy_rules::proxy_from_env;
 pub use tls::{Identity, Tls, TlsError, Trust};

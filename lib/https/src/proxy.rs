@@ -2,10 +2,6 @@
 //!
 //! An HTTP proxy gets `CONNECT` for HTTPS. It gets a request of plain HTTP itself, with the whole
 //! URL, because proxies often allow `CONNECT` only to port 443.
-mod environment;
-
-pub(crate) use environment::ProxyRules;
-
 use crate::connection::{Protocol, Sender, Stream, connect, dial, host_of, port_of};
 use crate::tls::Tls;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -77,12 +73,6 @@ impl Proxy {
 
         let url = format!("{scheme}://{host}:{port}").parse().ok()?;
         Some(Self { url, credentials, tls: None })
-    }
-
-    /// The proxy for `server` by `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, with Go's rules.
-    #[must_use]
-    pub fn from_env(server: &Uri) -> Option<Self> {
-        ProxyRules::from_env().proxy_for(server).cloned()
     }
 
     pub(crate) fn with_tls(self, tls: Tls) -> Self {

@@ -1,6 +1,6 @@
 //! Tests against a real TLS server on the loopback interface.
 #![expect(clippy::disallowed_methods, reason = "the test reads its own bodies")]
-use crate::proxy::ProxyRules;
+use crate::proxy_rules::ProxyRules;
 use crate::retry::is_broken_connection;
 use crate::{Client, Proxy, Tls, Trust, machine, root_cause};
 use bytes::Bytes;

@@ -2,12 +2,18 @@
 //!
 //! Operators write these variables for containerd and kubectl, so Go's rules hold and not curl's:
 //! the upper-case name wins, `ALL_PROXY` has no effect, and loopback addresses have no proxy.
-use super::Proxy;
 use crate::connection::{host_of, port_of};
+use crate::proxy::Proxy;
 use hyper::Uri;
 use ipnet::IpNet;
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
+
+/// The proxy for `server` by the variables of this process.
+#[must_use]
+pub fn proxy_from_env(server: &Uri) -> Option<Proxy> {
+    ProxyRules::from_env().proxy_for(server).cloned()
+}
 
 #[derive(Default)]
 pub(crate) struct ProxyRules {
