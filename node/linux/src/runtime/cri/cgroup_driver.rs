@@ -3,7 +3,9 @@ use super::client::CriClient;
 use super::messages as cri;
 use crate::runtime::cgroup::{Driver, slice};
 use node::runtime::RuntimeError;
+use serde::Deserialize;
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// Returns the driver. `status` is the runtime's verbose status.
 ///
@@ -40,15 +42,32 @@ async fn ask(client: &CriClient, status: &cri::StatusResponse) -> Result<Driver,
 /// containerd has `RuntimeConfig` only from version 2.0 on, but each version reports its settings.
 fn of_containerd(config: &str) -> Driver {
     // Another runtime may put any text here, which then names no driver.
-    let config: Value = serde_json::from_str(config).unwrap_or_default();
-    let containerd = &config["containerd"];
-    let default_handler = containerd["defaultRuntimeName"].as_str().unwrap_or("runc");
-    let options = containerd["runtimes"][default_handler]["options"].as_object();
+    let CriSettings { containerd } = serde_json::from_str(config).unwrap_or_default();
+    let handler = containerd.runtimes.get(&containerd.default_runtime_name);
+    let options = handler.and_then(|handler| handler.options.as_ref());
     // containerd's parser of TOML also accepts the key in other cases.
     let is_systemd = options.into_iter().flatten().any(|(key, value)| {
         key.eq_ignore_ascii_case("SystemdCgroup") && value.as_bool() == Some(true)
     });
     if is_systemd { Driver::Systemd } else { Driver::Cgroupfs }
+}
+
+/// The settings of containerd's CRI plug-in.
+#[derive(Default, Deserialize)]
+struct CriSettings {
+    containerd: Handlers,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Handlers {
+    default_runtime_name: String,
+    runtimes: BTreeMap<String, Handler>,
+}
+
+#[derive(Deserialize)]
+struct Handler {
+    options: Option<BTreeMap<String, Value>>,
 }
 
 #[cfg(test)]
