@@ -54,7 +54,7 @@ test-all:      ## run `make test`, then the slow tests and those with servers th
 	@$(MAKE) test
 	@$(if $(T),,tools/scripts/test --slow)
 
-test-part: test-build ## run one part of the slow tests and suites, as CI does: PART=1 to 7
+test-part: test-build ## run one part of the slow tests and suites, as CI does: PART=1 to 8
 	@tools/scripts/install test-all
 	@tools/scripts/install compat
 	@tools/scripts/parts check

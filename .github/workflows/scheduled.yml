@@ -13,7 +13,7 @@ jobs:
   parts:
     uses: ./.github/workflows/ci.yml
     with:
-      parts: 1 2 3 4 5 6 7
+      parts: 1 2 3 4 5 6 7 8
 
   others:
     name: ${{ matrix.name }}

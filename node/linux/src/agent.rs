@@ -54,7 +54,7 @@ use node::network::PodNetwork;
 use node::network::policy::{PolicyFilter, PolicyTable};
 use node::network::routes::{NoRoutes, Routes};
 use node::pod::sysctl::SysctlPattern;
-use node::runtime::{PidLimit, Runtime, RuntimeInfo};
+use node::runtime::{PidLimit, Runtime, RuntimeError, RuntimeInfo};
 use node::service_proxy::ServiceProxy;
 use node::state_file::StateFile;
 use node::volume::driver::VolumeDriver;
@@ -580,9 +580,11 @@ async fn open_cri(
     pods: PodNetworks,
     log_file_bytes: Option<u64>,
 ) -> Result<OpenedRuntime, AgentError> {
-    let opened = Cri::open(socket, log_file_bytes)
-        .await
-        .map_err(|source| AgentError::CriUnreachable { socket: socket.to_owned(), source })?;
+    let opened = Cri::open(socket, log_file_bytes).await.map_err(|source| match source {
+        // The runtime has answered, and this error names the remedy.
+        RuntimeError::Config(_) => AgentError::from(source),
+        _ => AgentError::CriUnreachable { socket: socket.to_owned(), source },
+    })?;
     Ok(OpenedRuntime {
         cni: Some(CniCaller::Runtime(opened.cni.clone())),
         runtime: Arc::new(opened),

@@ -73,10 +73,10 @@ fn each_commit_chooses_one_part_and_its_message_can_add_others() {
         assert_eq!(project.parts("choose").as_ref(), Ok(&part), "the choice is repeatable");
         chosen.insert(part);
     }
-    assert_eq!(Vec::from_iter(chosen), Vec::from_iter((1..=7).map(|part| format!("{part}\n"))));
+    assert_eq!(Vec::from_iter(chosen), Vec::from_iter((1..=8).map(|part| format!("{part}\n"))));
 
-    project.commit("Change\n\nA reason.\nTest-part: 1 2 always\nTest-part: 3 4 5 6 7");
-    assert_eq!(project.parts("choose").as_deref(), Ok("1\n2\n3\n4\n5\n6\n7\n"));
+    project.commit("Change\n\nA reason.\nTest-part: 1 2 always\nTest-part: 3 4 5 6 7 8");
+    assert_eq!(project.parts("choose").as_deref(), Ok("1\n2\n3\n4\n5\n6\n7\n8\n"));
     project.commit("Change\n\nTest-part: 9");
     assert!(project.parts("choose").expect_err("it is refused").contains("no part '9'"));
 }
@@ -103,8 +103,8 @@ fn a_part_without_suites_runs_none() {
     let project = Project::new("no-suites");
     project.write_script("test", "echo part $2");
     project.write_script("compat", "false");
-    assert!(project.parts("run 7").expect("the part passes").contains("\npart 7\n"));
-    project.parts("run 7 always").expect_err("the other part has a suite");
+    assert!(project.parts("run 8").expect("the part passes").contains("\npart 8\n"));
+    project.parts("run 8 always").expect_err("the other part has a suite");
 }
 
 #[test]

@@ -20,9 +20,9 @@ use crate::limits::{
     PATHS_WORKING_AFTER,
 };
 use crate::network::bridge::Bridge;
-use crate::network::bridge::probe_pods::ProbePods;
 use crate::network::kernel::{RoutingMode, tunnel_name};
 use crate::network::paths::{self, Destinations, Path};
+use crate::network::probe_pods::ProbePods;
 use crate::nft;
 use applied::{Applied, AppliedDns, AppliedRoutes, Noted, NotedRoutes};
 use futures::FutureExt as _;

@@ -1,9 +1,10 @@
 //! The pod network on a Linux bridge: a network namespace and a veth pair for each pod, with an
 //! address from the pod CIDR. Allocations are on disk and survive a restart of the agent.
-pub(crate) mod probe_pods;
+mod probing;
 
 use super::frame_hook::{self, FrameHook};
 use super::host_ports::{self, UdpPorts};
+use super::probe_pods::ProbePods;
 use super::{links, netns, source_checks};
 use crate::context::Context as _;
 use crate::tree;
@@ -16,7 +17,6 @@ use node::network::{Attachment, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
 use node::system_error::SystemError;
 use parking_lot::Mutex;
-use probe_pods::ProbePods;
 use rt::IgnoreError as _;
 use rt::durable::{self, Readers};
 use std::collections::{BTreeMap, BTreeSet};

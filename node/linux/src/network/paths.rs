@@ -3,8 +3,8 @@
 //! The DNS server and the members can be down while the network works. So such a path counts as
 //! broken only if the machine itself reaches the server, and the probe pod fails both before and
 //! after that. An outage of the API therefore never makes a node unready.
-use super::bridge::probe_pods::{PROBE_PORT, ProbePods};
 use super::netns;
+use super::probe_pods::{PROBE_PORT, ProbePods};
 use crate::limits::PATH_WAIT;
 use crate::nft;
 use api::pod_range::Cidr;

@@ -1,43 +1,14 @@
-//! Two network namespaces on the bridge, which stand for pods in the node's checks.
-//!
-//! They run no process, and only the agent's open files keep them, so they end with the agent. They
-//! have the last addresses of the range, and give those up when a pod needs them.
+//! Attaches the probe pods to the bridge. They have the last addresses of the range, and give those
+//! up when a real pod needs them.
 use super::{Bridge, veth_names};
 use crate::context::Context as _;
+use crate::network::probe_pods::{PROBE_PORT, ProbePod, ProbePods};
 use crate::network::{links, netns};
 use api::pod_range::Cidrs;
 use node::network::NetworkError;
 use std::fs::File;
 use std::net::{IpAddr, TcpListener};
-use std::os::fd::AsRawFd as _;
-use std::path::PathBuf;
 use std::sync::Arc;
-
-/// The port on which the server listens.
-pub(crate) const PROBE_PORT: u16 = 7;
-
-pub(crate) struct ProbePods {
-    pub(crate) ranges: Cidrs,
-    pub(crate) client: ProbePod,
-    pub(crate) server: ProbePod,
-    /// One for each address of the server. They do not block.
-    pub(crate) listeners: Vec<TcpListener>,
-}
-
-pub(crate) struct ProbePod {
-    /// The primary address.
-    pub(crate) ip: IpAddr,
-    /// The host's end of the veth pair.
-    pub(super) link: String,
-    namespace: File,
-}
-
-impl ProbePod {
-    /// A path of the network namespace, for as long as this value lives.
-    pub(crate) fn namespace(&self) -> PathBuf {
-        format!("/proc/self/fd/{}", self.namespace.as_raw_fd()).into()
-    }
-}
 
 impl Bridge {
     /// Attaches the probe pods, unless they are attached. Returns `None` if the range has no two
