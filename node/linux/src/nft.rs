@@ -133,18 +133,18 @@ pub(crate) fn is_unavailable(error: &NftError) -> bool {
 
 /// Whether the table exists. Returns true if the kernel cannot say: the next write reports that.
 pub(crate) fn table_exists(family: &str, table: &str) -> bool {
-    exists(family, NFT_MSG_GETTABLE, &name_attribute(NFTA_TABLE, table))
+    kernel_has(family, NFT_MSG_GETTABLE, &name_attribute(NFTA_TABLE, table))
 }
 
 /// Like `table_exists`, for one chain of the table.
 pub(crate) fn chain_exists(family: &str, table: &str, chain: &str) -> bool {
     let names = [name_attribute(NFTA_TABLE, table), name_attribute(NFTA_CHAIN_NAME, chain)];
-    exists(family, NFT_MSG_GETCHAIN, &names.concat())
+    kernel_has(family, NFT_MSG_GETCHAIN, &names.concat())
 }
 
 /// Asks the kernel itself, because an idle node repeats this, and each run of nft takes some
 /// milliseconds.
-fn exists(family: &str, request: u16, names: &[u8]) -> bool {
+fn kernel_has(family: &str, request: u16, names: &[u8]) -> bool {
     let family = match family {
         "ip" => libc::NFPROTO_IPV4,
         "ip6" => libc::NFPROTO_IPV6,

@@ -335,7 +335,7 @@ impl Bridge {
                     }
                 }
             }
-            ports.retain(|link| links::exists(link));
+            ports.retain(|link| links::has_link(link));
             let rules = source_checks::rules(hook, &self.table, range, &blocks, &running, &ports);
             nft::apply(&rules).await.map_err(NetworkError::SourceChecks)?;
         }

@@ -50,7 +50,7 @@ pub(super) async fn index(handle: &Handle, name: &str) -> Result<Option<u32>, Sy
 }
 
 /// Whether a link has the name. It costs less than a request over netlink.
-pub(super) fn exists(name: &str) -> bool {
+pub(super) fn has_link(name: &str) -> bool {
     nix::net::if_::if_nametoindex(name).is_ok()
 }
 

@@ -8,8 +8,9 @@ pub(super) mod slice;
 
 use crate::context::Context as _;
 use crate::tree;
-pub(super) use layout::Driver;
-pub(crate) use layout::{find_container, find_pod};
+pub(crate) use layout::unified;
+pub(crate) use layout::{CGROUPS, find_container, find_pod};
+pub(super) use layout::{Driver, ROOT};
 pub(super) use limit::check_usage;
 pub use limit::limit;
 pub use missing::missing_controllers;
@@ -23,10 +24,6 @@ use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-/// The parent of all container cgroups.
-pub(super) const ROOT: &str = "rutter";
-/// The cgroup mount point on the host and in containers.
-pub(crate) const CGROUPS: &str = "/sys/fs/cgroup";
 /// On v1, beside the bundle: a directory for each hierarchy, on which the container's own cgroup of
 /// that hierarchy is mounted.
 const VIEW: &str = "cgroup";
@@ -47,11 +44,6 @@ const V1: [&str; 12] = [
     "perf_event",
     "pids",
 ];
-
-/// True if all controllers are in one hierarchy, that of cgroup v2.
-pub(crate) fn unified() -> bool {
-    Path::new(CGROUPS).join("cgroup.controllers").exists()
-}
 
 /// Whether cgroups can limit swap. The root of version 2 has no such file, but its children do.
 pub(super) fn can_limit_swap() -> Result<bool, SystemError> {

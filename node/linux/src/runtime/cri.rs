@@ -23,6 +23,7 @@ use super::{forward, oci, stats};
 use crate::context::Context as _;
 use crate::limits::{CRI_EXEC_MAX, CRI_NETWORK_TRIES, CRI_NETWORK_WAIT, CRI_PULL_WAIT, CRI_WAIT};
 use crate::network::cni::CniPaths;
+use cgroup_driver::blocking;
 use client::CriClient;
 use messages as cri;
 use node::image::ImageError;
@@ -487,14 +488,6 @@ fn container_stats(stats: cri::CriContainerStats) -> Option<ContainerStats> {
     };
     let counters = Counters { cpu_nanos, memory_bytes };
     Some(ContainerStats { id, pod_uid, name: metadata?.name, counters })
-}
-
-/// Runs work that may wait for systemd.
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, RuntimeError> {
-    let done = rt::blocking("cgroups", work).await;
-    done.map_err(|_| RuntimeError::Failed("the task that changes cgroups was aborted".into()))
 }
 
 fn missing(id: &str) -> RuntimeError {

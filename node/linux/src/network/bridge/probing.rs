@@ -21,7 +21,7 @@ impl Bridge {
         let mut state = self.state.lock().await;
         if let Some(pods) = self.probe_pods.lock().clone()
             && pods.ranges == ranges
-            && [&pods.client, &pods.server].iter().all(|pod| links::exists(&pod.link))
+            && [&pods.client, &pods.server].iter().all(|pod| links::has_link(&pod.link))
         {
             return Ok(Some(pods));
         }

@@ -7,8 +7,17 @@
 //!
 //! Code that creates a cgroup knows the driver. Code that measures one finds it in the file system,
 //! because each runtime has its own names for containers, and a pod may be older than the driver.
-use super::ROOT;
 use std::path::Path;
+
+/// The parent of all container cgroups.
+pub(in crate::runtime) const ROOT: &str = "rutter";
+/// The cgroup mount point on the host and in containers.
+pub(crate) const CGROUPS: &str = "/sys/fs/cgroup";
+
+/// True if all controllers are in one hierarchy, that of cgroup v2.
+pub(crate) fn unified() -> bool {
+    Path::new(CGROUPS).join("cgroup.controllers").exists()
+}
 
 /// What creates the cgroups of a runtime (CRI: `CgroupDriver`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,13 +55,13 @@ impl Driver {
 pub(crate) fn find_pod(root: &Path, uid: &str) -> String {
     let path = |driver: Driver| driver.pod(&format!("pod{uid}")).expect("the name is not empty");
     let slice = path(Driver::Systemd);
-    if exists(root, &slice) { slice } else { path(Driver::Cgroupfs) }
+    if has_cgroup(root, &slice) { slice } else { path(Driver::Cgroupfs) }
 }
 
 /// Like [`find_pod`], for a container of the pod whose cgroup is at `pod`.
 pub(crate) fn find_container(root: &Path, pod: &str, id: &str) -> String {
     let plain = format!("{pod}/{id}");
-    if exists(root, &plain) {
+    if has_cgroup(root, &plain) {
         return plain;
     }
     let others = [
@@ -60,11 +69,11 @@ pub(crate) fn find_container(root: &Path, pod: &str, id: &str) -> String {
         format!("{pod}/crio-{id}.scope"),
         format!("{pod}/crio-{id}"),
     ];
-    others.into_iter().find(|path| exists(root, path)).unwrap_or(plain)
+    others.into_iter().find(|path| has_cgroup(root, path)).unwrap_or(plain)
 }
 
 /// Looks in cgroup v2, and in the hierarchy of v1 that counts CPU time.
-pub(super) fn exists(root: &Path, path: &str) -> bool {
+pub(super) fn has_cgroup(root: &Path, path: &str) -> bool {
     let relative = path.trim_start_matches('/');
     root.join(relative).is_dir() || root.join("cpuacct").join(relative).is_dir()
 }

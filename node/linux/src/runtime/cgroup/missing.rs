@@ -1,6 +1,6 @@
 //! Finds the controllers that the machine lacks, as Raspberry Pi OS lacks that of memory. Pods run
 //! without them, but a container never runs without a limit that it asks for.
-use super::CGROUPS;
+use super::layout::CGROUPS;
 use node::pod::resources::Limits;
 use node::runtime::{PidLimit, RuntimeError};
 use std::path::Path;

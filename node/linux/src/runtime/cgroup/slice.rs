@@ -3,8 +3,8 @@
 //!
 //! systemd writes its own values into the files of a slice, for example at `daemon-reload`, so a
 //! limit lasts only if systemd knows it. The slices are transient, so a stop removes all of them.
+use super::layout::{self, CGROUPS, unified};
 use super::limit::{PERIOD_MICROS, weight};
-use super::{CGROUPS, layout, unified};
 use crate::context::Context as _;
 use crate::limits::SYSTEMD_WAIT;
 use node::pod::resources::Limits;
@@ -32,7 +32,7 @@ pub(in crate::runtime) fn check_systemd() -> Result<(), SystemError> {
 pub(super) fn limit(path: &str, limits: Limits) -> Result<(), SystemError> {
     let name = unit_name(path);
     let properties = properties(limits, unified());
-    if !layout::exists(Path::new(CGROUPS), path) {
+    if !layout::has_cgroup(Path::new(CGROUPS), path) {
         let no_further_units = ["0".to_owned()];
         let rest = [&properties[..], &no_further_units].concat();
         match call("StartTransientUnit", &["ssa(sv)a(sa(sv))", name, "replace"], &rest) {
@@ -46,7 +46,7 @@ pub(super) fn limit(path: &str, limits: Limits) -> Result<(), SystemError> {
 
 /// Stops the slice at `path` with all its processes, if it exists.
 pub(in crate::runtime) fn stop(path: &str) -> Result<(), SystemError> {
-    if !layout::exists(Path::new(CGROUPS), path) {
+    if !layout::has_cgroup(Path::new(CGROUPS), path) {
         return Ok(());
     }
     call("StopUnit", &["ss", unit_name(path), "replace"], &[])

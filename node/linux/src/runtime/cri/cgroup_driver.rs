@@ -17,7 +17,7 @@ pub(super) async fn detect(
 ) -> Result<Driver, RuntimeError> {
     let driver = ask(client, status).await?;
     if driver == Driver::Systemd
-        && let Err(error) = super::blocking(slice::check_systemd).await?
+        && let Err(error) = blocking(slice::check_systemd).await?
     {
         return Err(RuntimeError::Config(format!(
             "the runtime uses the systemd cgroup driver, but systemd does not answer ({error}): \
@@ -26,6 +26,14 @@ pub(super) async fn detect(
         )));
     }
     Ok(driver)
+}
+
+/// Runs work that may wait for systemd.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, RuntimeError> {
+    let done = rt::blocking("cgroups", work).await;
+    done.map_err(|_| RuntimeError::Failed("the task that changes cgroups was aborted".into()))
 }
 
 async fn ask(client: &CriClient, status: &cri::StatusResponse) -> Result<Driver, RuntimeError> {
@@ -62,11 +70,11 @@ struct CriSettings {
 #[serde(rename_all = "camelCase")]
 struct Handlers {
     default_runtime_name: String,
-    runtimes: BTreeMap<String, Handler>,
+    runtimes: BTreeMap<String, HandlerSettings>,
 }
 
 #[derive(Deserialize)]
-struct Handler {
+struct HandlerSettings {
     options: Option<BTreeMap<String, Value>>,
 }
 
@@ -90,7 +98,7 @@ mod tests {
             let dir = tempfile::tempdir().expect("a directory");
             let socket = dir.path().join("socket");
             let listener = tokio::net::UnixListener::bind(&socket).expect("listens");
-            let handler: grpc::Handler =
+            let handler: grpc::HandlerSettings =
                 Arc::new(move |_, _| Box::pin(std::future::ready(answer.clone())));
             rt::spawn("runtime", grpc::serve(handler, listener));
 
