@@ -9,7 +9,7 @@ use crate::flags::retention::{Limit, parse_age, parse_bytes};
 use crate::flags::scope::valid_name;
 use crate::{child, kubeconfig, local_time, output, program, replay};
 use api::format::shell::Command;
-use client::{ApiConnector, ApiError, Kubeconfig, KubeconfigFiles};
+use client::{ApiConnector, ApiError, ConfigError, Kubeconfig, KubeconfigFiles, PluginError};
 use control::config::RetentionPolicy;
 use control::single::offline::{self, Member};
 use futures::FutureExt as _;
@@ -80,7 +80,7 @@ pub(crate) async fn run(flags: &RecordFlags, output: Output) -> Result<(), Failu
         return export::run(flags, output).await;
     }
     let dir = flags.to.as_deref().expect("the flag is required without a subcommand");
-    let source = source(flags)?;
+    let source = source(flags).await?;
     source.check().await?;
     claim_directory(dir)?;
     let keep = RetentionPolicy {
@@ -193,7 +193,7 @@ async fn print_warnings(member: Member, mut printed: Vec<String>) {
     }
 }
 
-fn source(flags: &RecordFlags) -> Result<Source, Failure> {
+async fn source(flags: &RecordFlags) -> Result<Source, Failure> {
     let named =
         flags.kubeconfig.clone().map(KubeconfigFiles::named).or_else(kubeconfig::from_environment);
     let own =
@@ -202,7 +202,7 @@ fn source(flags: &RecordFlags) -> Result<Source, Failure> {
     let (config, context) = match (&files, client::service_address()) {
         (Some(files), _) => {
             let context = flags.context.as_deref();
-            (Kubeconfig::log_in(files, context)?, Some(files.select(context)?.name))
+            (log_in(files, context).await?, Some(files.select(context)?.name))
         }
         (None, Some(address)) => {
             let config = Kubeconfig::in_pod(&address, Path::new(client::SERVICE_ACCOUNT_DIR))?;
@@ -223,6 +223,22 @@ fn source(flags: &RecordFlags) -> Result<Source, Failure> {
         rules: Rules { omit: flags.omit.clone(), conceal: flags.conceal.clone() },
         log_lines: flags.container_logs,
     })
+}
+
+/// Gets the first credential. kubectl's discovery runs a failing plug-in five times too.
+async fn log_in(files: &KubeconfigFiles, context: Option<&str>) -> Result<Kubeconfig, ConfigError> {
+    const ATTEMPTS: u32 = 5;
+    const PAUSE: Duration = Duration::from_millis(500);
+    for _ in 1..ATTEMPTS {
+        match Kubeconfig::log_in(files, context) {
+            Err(error @ ConfigError::Plugin { source: PluginError::Exit(_), .. }) => {
+                tracing::warn!(%error, "cannot log in; will retry");
+                rt::sleep(PAUSE).await;
+            }
+            result => return result,
+        }
+    }
+    Kubeconfig::log_in(files, context)
 }
 
 /// Returns the absolute path of the kubeconfig, if it is one file and not `~/.kube/config`.

@@ -78,10 +78,18 @@ impl Iptables {
         let number = port.number;
         let protocol = port.protocol.text();
         // ufw does not know SCTP.
-        Some(if self.table.is_of_ufw() && port.protocol != Protocol::Sctp {
-            format!("ufw allow {number}/{protocol}")
+        if !self.table.is_of_ufw() || port.protocol == Protocol::Sctp {
+            return Some(format!(
+                "{} -I INPUT -p {protocol} --dport {number} -j ACCEPT",
+                self.program
+            ));
+        }
+        let rule = format!("{number}/{protocol}");
+        Some(if self.table.denies(INPUT, port.protocol, number) {
+            // `prepend` skips a rule that differs from an existing one only in its action.
+            format!("ufw delete deny {rule} && ufw prepend allow {rule}")
         } else {
-            format!("{} -I INPUT -p {protocol} --dport {number} -j ACCEPT", self.program)
+            format!("ufw allow {rule}")
         })
     }
 

@@ -134,10 +134,7 @@ impl Bridge {
     async fn attach_pod(&self, id: &str, spec: &SandboxSpec) -> Result<Attachment, NetworkError> {
         let range = self.range()?;
         let mut state = self.state.lock().await;
-        if state.ready != Some(range) {
-            self.prepare(range).await?;
-            state.ready = Some(range);
-        }
+        self.ensure_prepared(&mut state, range).await?;
         let ip = match self.allocate(id, range.pool(), spec.address) {
             Err(NetworkError::NoFreeAddress { .. }) => {
                 self.detach_probe_pods().await?;
@@ -369,6 +366,25 @@ impl Bridge {
         nft::remove_or_warn(&FrameHook::detect().await.delete_table(&self.table)).await;
         *self.state.lock().await = State::default();
         tree::remove_or_warn(&self.dir);
+    }
+
+    /// Sets the bridge up unless it is. If somebody has deleted it, its pods join the new one.
+    async fn ensure_prepared(&self, state: &mut State, range: Cidrs) -> Result<(), NetworkError> {
+        if state.ready == Some(range) && links::has_link(&self.bridge) {
+            return Ok(());
+        }
+        state.ready = None;
+        self.prepare(range).await?;
+        let pods = self.allocations()?.into_iter().map(|(_, id)| veth_names(&id).0);
+        for link in pods.chain(self.probe_links().into_iter().map(|(_, link)| link)) {
+            match links::rejoin(&self.bridge, &link).await {
+                // The pod is being detached, or has not survived a reboot.
+                Err(_) if !links::has_link(&link) => {}
+                result => result?,
+            }
+        }
+        state.ready = Some(range);
+        Ok(())
     }
 
     async fn prepare(&self, range: Cidrs) -> Result<(), NetworkError> {

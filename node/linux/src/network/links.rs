@@ -138,11 +138,25 @@ pub(super) async fn join(
         .execute()
         .await
         .cannot("attach the veth to the bridge")?;
-    // Lets a pod reach itself through a Service.
-    let hairpin = LinkBridgePort::new(outer).hairpin(true).build();
-    handle.link().set_port(hairpin).execute().await.cannot("enable hairpin mode")?;
+    enable_hairpin(&handle, outer).await?;
     let name = inside.to_owned();
     netns::inside(Some(netns), move || async move { configure(&name, pod).await }).await
+}
+
+/// Makes the host's end of a running pod's veth pair a port of the bridge. Idempotent.
+pub(super) async fn rejoin(bridge: &str, host: &str) -> Result<(), NetworkError> {
+    let handle = open()?;
+    let outer = require_index(&handle, host).await?;
+    let port =
+        LinkUnspec::new_with_ifindex(outer).controller(require_index(&handle, bridge).await?);
+    handle.link().set(port.build()).execute().await.cannot("attach the veth to the bridge")?;
+    Ok(enable_hairpin(&handle, outer).await?)
+}
+
+/// Lets a pod reach itself through a Service.
+async fn enable_hairpin(handle: &Handle, port: u32) -> Result<(), SystemError> {
+    let hairpin = LinkBridgePort::new(port).hairpin(true).build();
+    handle.link().set_port(hairpin).execute().await.cannot("enable hairpin mode")
 }
 
 fn with_mtu(

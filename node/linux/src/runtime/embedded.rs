@@ -707,7 +707,13 @@ impl Runtime for Embedded {
         credentials: Option<Credentials>,
     ) -> RuntimeFuture<'a, ImageInfo> {
         Box::pin(async move {
-            let pulled = registry::pull(&self.images, name, credentials).await?;
+            node::image::reference::Reference::parse(name).map_err(RuntimeError::InvalidImage)?;
+            let pulled = registry::pull(&self.images, name, credentials).await;
+            // The name is valid, and the registry may send other content next time.
+            let pulled = pulled.map_err(|error| match error {
+                RuntimeError::InvalidImage(error) => RuntimeError::Pull(error.to_string()),
+                error => error,
+            })?;
             self.start_layer_removal();
             Ok(pulled.info())
         })

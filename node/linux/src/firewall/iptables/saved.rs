@@ -158,6 +158,14 @@ impl SavedTable {
         false
     }
 
+    /// Whether a rule that names the port drops it, so that a later rule cannot open it.
+    pub(super) fn denies(&self, chain: &str, protocol: Protocol, port: u16) -> bool {
+        self.clauses(chain).iter().any(|Clause { conditions, verdict, .. }| {
+            let names_port = conditions.ports.is_some() && conditions.has_port(protocol, port);
+            *verdict == Verdict::Drop && names_port
+        })
+    }
+
     /// Whether a rule, other than the chain's default, drops packets of the pods on `bridge`.
     pub(super) fn has_rule_against(&self, chain: &str, bridge: &str, pods: Cidr) -> bool {
         let names_pods = |selector: &Selector| {

@@ -121,6 +121,9 @@ fn a_port_counts_as_open_if_a_rule_names_it() {
         assert_eq!(table.admits(INPUT, protocol, port), is_open, "{protocol:?} {port}");
     }
     assert!(SavedTable::parse(DOCKER).admits(INPUT, Protocol::Tcp, 1));
+
+    let range = SavedTable::parse("-A INPUT -p tcp -m multiport --dports 80:90 -j DROP\n");
+    assert_eq!([85, 91].map(|port| range.denies(INPUT, Protocol::Tcp, port)), [true, false]);
 }
 
 #[test]

@@ -35,8 +35,24 @@ pub(super) fn redirect_target(address: &str, location: &str) -> String {
         "" if location.starts_with("//") => format!("{scheme}{location}"),
         "" if location.starts_with('?') => format!("{path}{location}"),
         "" => format!("{}{location}", origin_of(address)),
-        _ => format!("{}/{location}", path.rsplit_once('/').map_or(path, |(parent, _)| parent)),
+        _ => resolve_relative(path, location),
     }
+}
+
+/// Replaces the last segment of `base`, and one more for each `../` with which `location` begins.
+fn resolve_relative(base: &str, mut location: &str) -> String {
+    let origin = origin_of(base);
+    // The first three parts are the scheme, an empty text and the host.
+    let mut segments: Vec<&str> = base.split('/').skip(3).collect();
+    segments.pop();
+    while let Some((first @ ("." | ".."), rest)) = location.split_once('/') {
+        if first == ".." {
+            segments.pop();
+        }
+        location = rest;
+    }
+    segments.push(location);
+    format!("{origin}/{}", segments.join("/"))
 }
 
 /// Scheme and host of an address in lower case, and its port unless that is the default.
@@ -76,6 +92,7 @@ mod tests {
             ("http://b/c", "http://b/c"),
             ("//b/c", "https://b/c"),
             ("/c", "https://a/c"),
+            ("./../../c/d", "https://a/c/d"),
             ("c?d=e://f", "https://a/x/c?d=e://f"),
         ] {
             assert_eq!(redirect_target("https://a/x/y?z=/", location), expected);

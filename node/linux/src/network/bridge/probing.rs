@@ -19,6 +19,7 @@ impl Bridge {
     pub(crate) async fn probe_pods(&self) -> Result<Option<Arc<ProbePods>>, NetworkError> {
         let ranges = self.range()?;
         let mut state = self.state.lock().await;
+        self.ensure_prepared(&mut state, ranges).await?;
         if let Some(pods) = self.probe_pods.lock().clone()
             && pods.ranges == ranges
             && [&pods.client, &pods.server].iter().all(|pod| links::has_link(&pod.link))
@@ -33,10 +34,6 @@ impl Bridge {
         let mut free = positions.map(|at| pool.address(at)).filter(|ip| pool.is_free(*ip, &used));
         let (Some(client), Some(server)) = (free.next(), free.next()) else { return Ok(None) };
 
-        if state.ready != Some(ranges) {
-            self.prepare(ranges).await?;
-            state.ready = Some(ranges);
-        }
         let client = self.attach_probe_pod("client", client, ranges).await?;
         let server = self.attach_probe_pod("server", server, ranges).await?;
         let addresses = ranges.pod_addresses(server.ip);
@@ -114,6 +111,7 @@ mod tests {
     use crate::network::paths::{self, Destinations};
     use node::network::PodNetwork as _;
     use node::runtime::SandboxSpec;
+    use rtnetlink::packet_route::link::LinkAttribute;
 
     #[tokio::test]
     async fn the_probe_pods_give_their_addresses_to_real_pods() {
@@ -135,6 +133,14 @@ mod tests {
             bridge.detach("a").await?;
             bridge.detach("b").await?;
             assert!(bridge.probe_pods().await?.is_some());
+
+            // A new bridge takes over the links of all pods.
+            links::remove("rubtest").await?;
+            let pods = bridge.probe_pods().await?.expect("they have kept their addresses");
+            assert_eq!(paths::find_broken(&pods, &Destinations::default()).await?, [].into());
+            let link = links::find(&links::open()?, &veth_names("c").0).await?.expect("a link");
+            let is_port = |attribute| matches!(attribute, LinkAttribute::Controller(_));
+            assert!(link.attributes.into_iter().any(is_port));
             bridge.purge().await;
             Ok(())
         };

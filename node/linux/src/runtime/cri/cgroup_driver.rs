@@ -98,7 +98,7 @@ mod tests {
             let dir = tempfile::tempdir().expect("a directory");
             let socket = dir.path().join("socket");
             let listener = tokio::net::UnixListener::bind(&socket).expect("listens");
-            let handler: grpc::HandlerSettings =
+            let handler: grpc::Handler =
                 Arc::new(move |_, _| Box::pin(std::future::ready(answer.clone())));
             rt::spawn("runtime", grpc::serve(handler, listener));
 
