@@ -240,8 +240,9 @@ impl NetworkMonitor {
         };
         self.paths.working_since = None;
 
-        // Another program may have deleted rules, or changed them without a new fingerprint.
+        // Another program may have changed the bridge, or rules without a new fingerprint.
         self.firewall.forget();
+        bridge.forget_setup().await;
         self.paths.served = Weak::new();
         let since = *self.paths.failing_since.get_or_insert(began);
         if since == began {
@@ -282,13 +283,9 @@ impl NetworkMonitor {
             PathFailure::NotSetUp(error) => return format!("pods get no network: {error}"),
             PathFailure::Broken(broken) => broken,
         };
-        let name = bridge.name();
-        let cause = if !bridge.is_up() {
-            format!("their bridge is down; on that machine, run `ip link set {name} up`")
-        } else if let Some(error) = &self.firewall_error {
-            format!("the firewall cannot be opened for them: {error}")
-        } else {
-            self.firewall.explain_drops(name, &self.needs.openings.pods).await
+        let cause = match &self.firewall_error {
+            Some(error) => format!("the firewall cannot be opened for them: {error}"),
+            None => self.firewall.explain_drops(bridge.name(), &self.needs.openings.pods).await,
         };
         let mut nouns: Vec<&str> = broken.iter().map(|path| path.noun()).collect();
         let last = nouns.pop().expect("a failure has a broken path");

@@ -88,11 +88,9 @@ impl Bridge {
         &self.table
     }
 
-    /// False if somebody has taken the bridge down. If the links cannot be listed, nothing says so.
-    pub(crate) fn is_up(&self) -> bool {
-        let links = nix::ifaddrs::getifaddrs().into_iter().flatten();
-        let mut own = links.filter(|link| link.interface_name == self.bridge);
-        own.all(|link| link.flags.contains(nix::net::if_::InterfaceFlags::IFF_UP))
+    /// Makes the next attachment set the bridge up again, with its addresses, ports and rules.
+    pub(crate) async fn forget_setup(&self) {
+        self.state.lock().await.ready = None;
     }
 
     /// The last setting of [`PodNetwork::set_source_checks`].

@@ -184,7 +184,7 @@ fn to_pods(pods: &PodOpenings) -> String {
 fn repeat_input(input: &[Clause]) -> Vec<String> {
     let mut rules = Vec::new();
     for Clause { conditions, verdict, .. } in input {
-        let Conditions { source, link, destination, protocol, ports } = conditions;
+        let Conditions { source, link, destination, senders, protocol, ports } = conditions;
         let target = match verdict {
             Verdict::Accept => "ACCEPT",
             Verdict::Drop => "RETURN",
@@ -197,6 +197,7 @@ fn repeat_input(input: &[Clause]) -> Vec<String> {
 
         let mut matches = option(source, "", "-s") + &option(link, "", "-i");
         matches.extend(protocol.iter().map(|name| format!("-p {name} ")));
+        matches.extend(senders.iter().map(|sender| format!("{sender} ")));
         matches += &option(destination, "-m conntrack ", "--ctorigdst");
         let Some(ports) = ports else {
             rules.push(format!("{matches}-j {target}"));

@@ -1,9 +1,9 @@
 //! Reads the output of `iptables-save`, and finds out what the machine's own rules do with the
 //! first packet of a connection. Pure.
 //!
-//! [`SavedTable::clauses`] flattens a chain with all that it calls into one list. It leaves out the
-//! rules that have a match which it does not know, such as `-m set`. So it can err towards a closed
-//! port, and can miss a list of blocked addresses, but never opens a port that no rule names.
+//! [`SavedTable::clauses`] flattens a chain with all that it calls into one list. It knows the
+//! matches for addresses, links and ports, also those with which lists of addresses are blocked. It
+//! leaves out a rule with any other match, such as the rate limit `-m recent`.
 use crate::limits::IPTABLES_CLAUSES_MAX;
 use api::pod_range::Cidr;
 use node::service_proxy::table::Protocol;
@@ -54,6 +54,8 @@ pub(super) struct Conditions {
     /// The link from which the packet arrives.
     pub(super) link: Option<Selector>,
     pub(super) destination: Option<Selector>,
+    /// The matches of modules that test only the sender, as iptables has printed them.
+    pub(super) senders: Vec<String>,
     pub(super) protocol: Option<String>,
     pub(super) ports: Option<Vec<RangeInclusive<u16>>>,
 }
@@ -146,8 +148,9 @@ impl SavedTable {
     /// Whether strangers can reach the port, or the administrator has opened it for some of them.
     pub(super) fn admits(&self, chain: &str, protocol: Protocol, port: u16) -> bool {
         for Clause { conditions, verdict, .. } in self.clauses(chain) {
-            let Conditions { source, link, destination, ports, .. } = &conditions;
-            let is_for_some = source.is_some() || link.is_some() || destination.is_some();
+            let Conditions { source, link, destination, senders, ports, .. } = &conditions;
+            let is_for_some =
+                source.is_some() || link.is_some() || destination.is_some() || !senders.is_empty();
             match verdict {
                 _ if !conditions.has_port(protocol, port) => {}
                 Verdict::Accept if !is_for_some || ports.is_some() => return true,
@@ -180,7 +183,7 @@ impl SavedTable {
             is_named != selector.is_negated
         };
         self.clauses(chain).iter().any(|clause| {
-            let Conditions { source, link, destination, protocol, ports } = &clause.conditions;
+            let Conditions { source, link, destination, protocol, ports, .. } = &clause.conditions;
             // ufw drops the ports of Samba and DHCP, which no check uses.
             let has_checked_port = ports.is_none()
                 || [Protocol::Tcp, Protocol::Udp]
@@ -190,6 +193,7 @@ impl SavedTable {
                 protocol.as_deref().is_none_or(|protocol| matches!(protocol, "tcp" | "udp"));
             clause.verdict == Verdict::Drop
                 && !clause.is_final()
+                && clause.conditions.senders.is_empty()
                 && has_checked_port
                 && is_checked_protocol
                 && source.as_ref().is_none_or(names_pods)
@@ -257,6 +261,7 @@ impl Conditions {
             source: both(&self.source, &other.source)?,
             link: both(&self.link, &other.link)?,
             destination: both(&self.destination, &other.destination)?,
+            senders: [&self.senders[..], &other.senders].concat(),
             protocol: both(&self.protocol, &other.protocol)?,
             ports: both(&self.ports, &other.ports)?,
         })
@@ -275,17 +280,26 @@ impl<'a> SavedRule<'a> {
             if is_negated {
                 option = words.next()?;
             }
-            // Each known option has one value.
             let value = words.next()?;
             let selector = || Some(Selector { value: value.to_owned(), is_negated });
+            let not = if is_negated { "! " } else { "" };
+            let sender = |module| format!("-m {module} {not}{option} {value}");
             match option {
                 "-s" => conditions.source = selector(),
                 "-d" => conditions.destination = selector(),
                 "-i" => conditions.link = selector(),
+                "--src-range" => conditions.senders.push(sender("iprange")),
+                "--mac-source" => conditions.senders.push(sender("mac")),
+                "--source-country" => conditions.senders.push(sender("geoip")),
+                "--match-set" if words.next()? == "src" => {
+                    conditions.senders.push(sender("set") + " src");
+                }
                 "--ctstate" | "--state" if has_word(value, "NEW") != is_negated => {}
                 _ if is_negated => return None,
                 "-p" => conditions.protocol = Some(value.to_owned()),
                 "--dport" | "--dports" => conditions.ports = Some(parse_ports(value)?),
+                // This is `--syn`, which the first packet has.
+                "--tcp-flags" if value == "FIN,SYN,RST,ACK" && words.next()? == "SYN" => {}
                 "--dst-type" if has_word(value, "LOCAL") => {}
                 "-m" | "--comment" | "--limit" | "--limit-burst" => {}
                 "-j" | "-g" => {

@@ -25,12 +25,14 @@ const UFW: &str = r#"*filter
 -A not-local -m addrtype --dst-type LOCAL -j RETURN
 -A not-local -j DROP
 -A ufw-user-input -s 192.0.2.66/32 -j DROP
+-A ufw-user-input -m set --match-set banned src -j DROP
+-A ufw-user-input -m iprange ! --src-range 192.0.0.1-198.255.0.0 -j DROP
 -A ufw-user-input -p tcp -m multiport --dports 80,8000:8080 -m comment --comment "a -j b" -j ACCEPT
 -A ufw-user-input -s 192.0.2.0/24 -p udp -m udp --dport 30053 -j ACCEPT
 -A ufw-user-input -s 198.51.100.0/24 -j ACCEPT
 -A ufw-user-input -p tcp -m tcp --dport 22 -m recent --update --seconds 30 -j limit
 -A ufw-user-input -p tcp -m tcp --dport 22 -j limit-accept
--A ufw-user-input -p tcp -m tcp --dport 23 -m set --match-set friends src -j ACCEPT
+-A ufw-user-input -p tcp -m tcp --dport 23 -m set --match-set friends dst -j ACCEPT
 -A limit -j REJECT --reject-with icmp-port-unreachable
 -A limit-accept -j ACCEPT
 -A logging -m limit --limit 3/min --limit-burst 10 -j LOG --log-prefix "[UFW BLOCK] "
@@ -96,6 +98,8 @@ fn the_ports_of_services_follow_the_rules_of_input() {
     let expected = [
         "-i lo -j ACCEPT",
         "-s 192.0.2.66/32 -j RETURN",
+        "-m set --match-set banned src -j RETURN",
+        "-m iprange ! --src-range 192.0.0.1-198.255.0.0 -j RETURN",
         "-p tcp -m conntrack --ctorigdstport 80:80 -j ACCEPT",
         "-p tcp -m conntrack --ctorigdstport 8000:8080 -j ACCEPT",
         "-s 192.0.2.0/24 -p udp -m conntrack --ctorigdstport 30053:30053 -j ACCEPT",
