@@ -5,6 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 /// Base time limit. It allows for an instrumented, unoptimized build on a busy machine, where the
 /// first OpenAPI request takes 150 ms.
 const MILLIS: u64 = 1_000;
+/// The base time limit of the target `expression`. With instrumentation, CEL's parser needs 0.3 ms
+/// for each byte of a deeply nested list, and an input has up to 4 KiB.
+const EXPRESSION_MILLIS: u64 = 4_000;
 /// Additional time per input byte.
 const MICROS_A_BYTE: u64 = 4;
 /// Base limit of peak memory, in bytes.
@@ -51,7 +54,9 @@ pub fn within(run: fn(&[u8]), bytes: &[u8]) {
     let took = micros() - before;
     let peak = PEAK.load(Relaxed).saturating_sub(allocated);
     let length = bytes.len() as u64;
-    let micros_max = MILLIS * 1_000 + MICROS_A_BYTE * length;
+    let is_expression = std::env::var_os("RUTTER_FUZZ").is_some_and(|name| name == "expression");
+    let millis = if is_expression { EXPRESSION_MILLIS } else { MILLIS };
+    let micros_max = millis * 1_000 + MICROS_A_BYTE * length;
     let memory_max = MEMORY + MEMORY_A_BYTE * bytes.len();
     if std::env::var_os("RUTTER_FUZZ_COST").is_some() {
         eprintln!("{length} bytes: {took} us, peak memory {peak} bytes");
