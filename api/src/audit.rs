@@ -129,13 +129,19 @@ impl Policy {
             || request.path.contains(BACKUP_KEYS);
         let least =
             if within && stage != Stage::RequestReceived { Level::Metadata } else { Level::None };
+        self.level_by_rules(attributes, stage).max(least)
+    }
+
+    /// Returns the level that the operator's rules give a request at `stage`.
+    #[must_use]
+    pub fn level_by_rules(&self, attributes: &AuditAttributes<'_>, stage: Stage) -> Level {
         match self.rules.iter().find(|rule| rule.matches(attributes)) {
             Some(rule)
                 if !self.omit_stages.contains(&stage) && !rule.omit_stages.contains(&stage) =>
             {
-                rule.level.max(least)
+                rule.level
             }
-            _ => least,
+            _ => Level::None,
         }
     }
 }

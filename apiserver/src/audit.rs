@@ -3,6 +3,7 @@
 //!
 //! The Raft log already records writes; this adds reads and exec sessions. A full sink either
 //! delays new requests or drops events and counts them.
+mod arguments;
 mod event;
 
 use crate::encoding::negotiation;
@@ -148,6 +149,10 @@ fn emit(
     let level = if is_secret { Level::Metadata } else { level };
     let annotations = context.admission.annotations();
     let mut event = AuditEvent::new(context, stage, level, code);
+    // A rule gets the whole URL, as in Kubernetes. Without one, nobody has asked for arguments.
+    if audit.policy.level_by_rules(&context.facts(), stage) == Level::None {
+        event.request_uri = arguments::redact(context.uri()).into();
+    }
     for (key, value) in &annotations {
         if level >= Level::Request || !key.starts_with(PATCH_ANNOTATION_PREFIX) {
             event.annotations.entry(key).or_insert(value);

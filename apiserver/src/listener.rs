@@ -149,11 +149,13 @@ impl HttpServer {
 }
 
 fn server_config(identity: &ServerIdentity) -> Result<ServerConfig, HttpError> {
+    // The parser's error would quote a line, which may be a whole key.
+    const NOT_PEM: &str = "it is not valid PEM";
     let bad = |part, source| HttpError::Certificate { part, source };
     let certificates = |pem: &[u8], what| {
         let list: Result<Vec<CertificateDer<'static>>, _> =
             CertificateDer::pem_slice_iter(pem).collect();
-        list.map_err(|error| bad(what, error.into()))
+        list.map_err(|_| bad(what, NOT_PEM.into()))
     };
     let provider = Arc::new(crypto_provider());
     let mut roots = RootCertStore::empty();
@@ -165,7 +167,7 @@ fn server_config(identity: &ServerIdentity) -> Result<ServerConfig, HttpError> {
         .build()
         .map_err(|error| bad("client authority", error.into()))?;
     let key =
-        PrivateKeyDer::from_pem_slice(&identity.key).map_err(|error| bad("key", error.into()))?;
+        PrivateKeyDer::from_pem_slice(&identity.key).map_err(|_| bad("key", NOT_PEM.into()))?;
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| bad("TLS versions", error.into()))?

@@ -187,6 +187,16 @@ async fn exec_is_audited_regardless_of_the_policy() {
     assert_eq!(recorded.summaries(), summaries);
 }
 
+#[tokio::test]
+async fn the_arguments_of_an_exec_are_audited_only_by_a_rule() {
+    let path = "/api/v1/namespaces/default/pods/p/exec?command=db&command=";
+    for (level, argument) in [("None", "***"), ("Metadata", "-pX")] {
+        let (server, recorded) = server(&format!(r#"[{{"level": "{level}"}}]"#)).await;
+        ask(&server, "POST", &format!("{path}-pX"), &[], "").await;
+        assert_eq!(recorded.last()["requestURI"], format!("{path}{argument}"));
+    }
+}
+
 /// A sink that is full until it is notified.
 #[derive(Default)]
 struct FullSink(tokio::sync::Notify);

@@ -2,6 +2,7 @@
 //! what the user can do.
 use crate::failure::Failure;
 use bytes::Bytes;
+use client::refusal::RefusedToken;
 use client::{ApiConnector, ApiError, Kubeconfig};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use https::body::{pieces, read_alone};
@@ -201,9 +202,13 @@ impl Connection {
         if path.contains(api::history::GROUP) {
             print_new_warnings(response.headers());
         }
-        let whole = read_alone(pieces(response.into_body()), client::RESPONSE_BYTES_MAX)
+        let token = RefusedToken::of(response.extensions());
+        let mut whole = read_alone(pieces(response.into_body()), client::RESPONSE_BYTES_MAX)
             .await
             .map_err(|error| Failure::new(format!("cannot read the response: {error}"), NEXT))?;
+        if let Some(token) = token {
+            whole = token.redact(&whole);
+        }
         Ok((status, whole.into()))
     }
 

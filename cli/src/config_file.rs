@@ -9,9 +9,11 @@
 mod tests;
 
 use crate::failure::Failure;
+use crate::redaction;
 use api::codec::yaml;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Command, FromArgMatches as _};
+use model::redaction::REDACTED;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -164,8 +166,12 @@ impl Reader<'_> {
     fn level(&self, keys: &Map<String, Value>) -> Result<Settings, Failure> {
         let mut settings = Settings::new();
         for (key, value) in keys {
+            redaction::note_argument(key);
             let flag = self.find(self.command, key).ok_or_else(|| self.unknown(key))?;
             let words = arguments(flag, key, value)?;
+            for word in &words {
+                redaction::note_argument(word);
+            }
             self.check(&words)?;
             if settings.insert(flag.get_id().to_string(), words).is_some() {
                 let error = format!("`{key}` is also set under its other name");
@@ -202,7 +208,7 @@ impl Reader<'_> {
     }
 
     fn unknown(&self, key: &str) -> Failure {
-        let error = format!("`{key}` is not a setting of the command `{}`", self.command);
+        let error = format!("`{}` is not a setting of the command `{}`", shown(key), self.command);
         let owner = |key| COMMANDS.into_iter().rfind(|command| self.find(command, key).is_some());
         let mut renamed =
             RENAMED_KEYS.iter().filter(|(name, _)| *name == key).map(|(_, ours)| *ours);
@@ -250,7 +256,8 @@ fn parse(text: &str) -> Result<Value, Failure> {
         let parsed =
             yaml::parse_file(document).map_err(|error| Failure::new(error, "correct the YAML"))?;
         if let Some(key) = parsed.duplicates.first() {
-            return Err(Failure::new(format!("`{key}` is set twice"), "keep one, or write a list"));
+            let error = format!("`{}` is set twice", shown(key));
+            return Err(Failure::new(error, "keep one, or write a list"));
         }
         if found.is_null() {
             found = parsed.value;
@@ -259,6 +266,15 @@ fn parse(text: &str) -> Result<Value, Failure> {
         }
     }
     Ok(found)
+}
+
+/// Cuts a key where a name cannot go on. YAML reads `{token:hunter2}` as one key.
+fn shown(key: &str) -> String {
+    let is_in_name = |letter: char| letter.is_alphanumeric() || "-_.".contains(letter);
+    match key.split_once(|letter| !is_in_name(letter)) {
+        Some((name, _)) => format!("{name}{REDACTED}"),
+        None => key.to_owned(),
+    }
 }
 
 fn as_map(value: Value, subject: &str) -> Result<Map<String, Value>, Failure> {

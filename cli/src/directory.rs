@@ -1,5 +1,7 @@
-//! Lists directories. A missing directory is empty, but one that cannot be read is an error.
+//! Lists directories, and keeps those with keys out of git. A missing directory is empty, but one
+//! that cannot be read is an error.
 use crate::failure::Failure;
+use rt::durable::{self, Readers};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -23,6 +25,17 @@ pub(crate) fn folders(dir: &Path) -> Result<Vec<PathBuf>, Failure> {
     let mut paths = entries(dir)?;
     paths.retain(|path| path.is_dir() && !path.ends_with("lost+found"));
     Ok(paths)
+}
+
+/// Writes a `.gitignore` with `patterns` into a directory that gets keys, because that is often
+/// within a user's project. One that exists already is the user's, and stays.
+pub(crate) fn exclude_from_git(dir: &Path, patterns: &[&str]) -> io::Result<()> {
+    let path = dir.join(".gitignore");
+    if path.try_exists()? {
+        return Ok(());
+    }
+    let text = format!("# Rutter keeps private keys here.\n{}\n", patterns.join("\n"));
+    durable::write(&path, text.as_bytes(), Readers::All)
 }
 
 #[cfg(test)]

@@ -85,7 +85,7 @@ impl Visit for JsonFields {
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
-        self.0.insert(field.name().into(), value.into());
+        self.0.insert(field.name().into(), crate::redaction::redact(value).into());
     }
 
     fn record_bool(&mut self, field: &Field, value: bool) {

@@ -48,7 +48,7 @@ pub fn run(
             return ExitCode::FAILURE;
         }
     };
-    let result = runtime.block_on(command);
+    let result = runtime.block_on(command).and_then(|()| crate::output::require_whole_input());
     shut_down(runtime);
     if let Err(failure) = &result {
         failure.print(name, output);
@@ -90,7 +90,7 @@ pub fn init_logging(default: &str) {
     let colours = std::io::IsTerminal::is_terminal(&std::io::stderr());
     // A value may come from a tenant, a node or a registry, and must not forge lines of the log.
     let fields = tracing_subscriber::fmt::format::debug_fn(|writer, field, value| {
-        let value = escape::escape(&format!("{value:?}"));
+        let value = escape::escape(&crate::redaction::redact(&format!("{value:?}")));
         match field.name() {
             "message" => write!(writer, "{value}"),
             name => write!(writer, "{name}={value}"),

@@ -65,8 +65,7 @@ pub(crate) fn others(config: &Config) -> Result<Vec<Arc<dyn Authenticator>>, Con
         let text = read(path).map_err(|error| wrong(path, error))?;
         // Paths in a kubeconfig are relative to its directory.
         let base = path.parent().unwrap_or(Path::new("."));
-        let beside =
-            |name: &str| read(&base.join(name)).map_err(|error| format!("{name}: {error}"));
+        let beside = |name: &str| read(&base.join(name));
         all.push(config::webhook(&text, &beside).map_err(|error| wrong(path, error))?);
     }
     Ok(all)

@@ -16,7 +16,7 @@ use model::limits::{
 };
 use serde_json::Value;
 
-/// Why a document cannot be parsed.
+/// Why a document cannot be parsed. The message quotes none of its text.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct YamlError {
@@ -95,7 +95,7 @@ fn parse_within(
         serde_saphyr::from_str_with_options(&document, options).map_err(|error| {
             let line = error.location().and_then(|place| usize::try_from(place.line()).ok());
             if !exceeds_limit(&error) {
-                return YamlError { message: error.to_string(), line };
+                return YamlError { message: describe(&error), line };
             }
             let message = format!(
                 "with its aliases expanded, this document may have {expanded_max} bytes of text, \
@@ -108,6 +108,31 @@ fn parse_within(
         return Err(YamlError::new(&"it nests too deeply"));
     }
     Ok(parsed)
+}
+
+/// A document may have passwords, so only those messages of the parser are used that quote nothing.
+fn describe(error: &serde_saphyr::Error) -> String {
+    use serde_saphyr::Error;
+    let problem = match error {
+        Error::AliasError { error, .. } => return describe(error),
+        Error::ExternalMessage { .. }
+        | Error::Eof { .. }
+        | Error::Unexpected { .. }
+        | Error::MultipleDocuments { .. }
+        | Error::MergeValueNotMapOrSeqOfMaps { .. }
+        | Error::InvalidBinaryBase64 { .. }
+        | Error::InvalidScalar { .. }
+        | Error::FoldedBlockScalarMustIndentContent { .. }
+        | Error::UnknownAnchor { .. } => return error.to_string(),
+        Error::NonFiniteFloat { .. } | Error::FloatUnderflow { .. } => {
+            "a value without quotes is read as a number that JSON cannot hold"
+        }
+        _ => "a value has no form in JSON",
+    };
+    match error.location() {
+        Some(place) => format!("{problem} at line {}, column {}", place.line(), place.column()),
+        None => problem.into(),
+    }
 }
 
 fn exceeds_limit(error: &serde_saphyr::Error) -> bool {

@@ -26,7 +26,7 @@ pub(super) struct AuditEvent<'a> {
     audit_id: &'a str,
     stage: &'static str,
     #[serde(rename = "requestURI")]
-    request_uri: &'a str,
+    pub(super) request_uri: Cow<'a, str>,
     verb: &'a str,
     user: AuditUser<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -112,7 +112,7 @@ impl<'a> AuditEvent<'a> {
             level: level.text(),
             audit_id: &context.audit_id,
             stage: stage.text(),
-            request_uri: context.uri(),
+            request_uri: context.uri().into(),
             verb: context.verb,
             user: AuditUser(context.user.as_ref()),
             impersonated_user: context.impersonated.as_ref().map(|user| AuditUser(Some(user))),

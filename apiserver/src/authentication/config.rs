@@ -125,15 +125,14 @@ pub fn webhook<E: Into<Box<dyn std::error::Error + Send + Sync>>>(
     let user = named("users", &context["user"])["user"].clone();
     let server = cluster["server"].as_str().filter(|server| server.starts_with("https://"));
     let server = server.ok_or_else(|| Invalid("cluster.server must begin with https://".into()))?;
-    let read = |path: &str| read(path).map_err(|error| AuthenticatorError::File(error.into()));
     let pem = |of: &Value, field| -> Result<Option<Vec<u8>>, AuthenticatorError> {
         if let Some(data) = of[format!("{field}-data")].as_str() {
-            let decoded = STANDARD
-                .decode(data)
-                .map_err(|source| AuthenticatorError::Base64 { field, source })?;
-            return Ok(Some(decoded));
+            return STANDARD.decode(data).map(Some).or(Err(AuthenticatorError::Base64 { field }));
         }
-        of[field].as_str().map(|path| read(path).map(String::into_bytes)).transpose()
+        let text = of[field].as_str().map(read).transpose();
+        let text =
+            text.map_err(|error| AuthenticatorError::File { field, source: error.into() })?;
+        Ok(text.map(String::into_bytes))
     };
     let authority = pem(&cluster, "certificate-authority")?;
     let own = pem(&user, "client-certificate")?.zip(pem(&user, "client-key")?);

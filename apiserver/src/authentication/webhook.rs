@@ -10,6 +10,7 @@ use crate::limits::{
 use api::user::UserInfo;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use model::redaction::KnownCredentials;
 use serde_json::{Value, json};
 
 pub struct Webhook {
@@ -34,14 +35,27 @@ impl Webhook {
         }
         let review = self.review(token, audiences).await;
         let review = review.map_err(|error| {
-            tracing::warn!(url = self.url, %error, "token webhook failed; rejecting the token");
+            tracing::warn!(%error, "token webhook failed; rejecting the token");
             TokenError::Webhook(error.into())
         });
-        let result = parse_status(&review?["status"], audiences);
+        let result = match parse_status(&review?["status"], audiences) {
+            Err(Invalid(reason)) => Err(Invalid(self.redact(&reason, token))),
+            result => result,
+        };
         let lifetime =
             if matches!(result, Ok(Some(_))) { WEBHOOK_ACCEPTED_TTL } else { WEBHOOK_REJECTED_TTL };
         self.cache.insert(&cache_key, result.clone(), lifetime);
         result
+    }
+
+    /// Removes all that a request has sent from the webhook's `reason`, which reaches the log and
+    /// the caller of a TokenReview.
+    fn redact(&self, reason: &str, token: &str) -> String {
+        let mut sent = KnownCredentials::new();
+        sent.add(token);
+        sent.add(&self.bearer);
+        sent.add(self.url.split_once('?').map_or("", |(_, query)| query));
+        sent.redact(reason)
     }
 
     /// Sends the TokenReview, with retries. Failures are not cached.
@@ -56,7 +70,7 @@ impl Webhook {
         loop {
             match self.client.request_json(&self.url, Some(&review), bearer).await {
                 Err(error) if attempt < WEBHOOK_ATTEMPTS => {
-                    tracing::debug!(url = self.url, %error, "token webhook failed; retrying");
+                    tracing::debug!(%error, "token webhook failed; retrying");
                     attempt += 1;
                     rt::sleep(WEBHOOK_RETRY_DELAY).await;
                 }

@@ -1,6 +1,7 @@
 //! Reads and prints Kubernetes' `EncryptionConfiguration`.
 use super::applies_to;
 use super::key::EncryptionKey;
+use model::redaction::REDACTED;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -12,6 +13,8 @@ const KIND: &str = "EncryptionConfiguration";
 pub enum ConfigError {
     #[error("it is not the YAML of an {KIND} of {API_VERSION}")]
     Malformed,
+    #[error("it is not valid YAML{}", .0.map(|line| format!(" at line {line}")).unwrap_or_default())]
+    Syntax(Option<usize>),
     #[error("it names the resource {0}, but only secrets can be encrypted; remove that resource")]
     Resource(String),
     #[error("the provider {0} is not supported; use aesgcm")]
@@ -19,10 +22,10 @@ pub enum ConfigError {
     #[error("the first provider is identity, but Secrets are always encrypted; put aesgcm first")]
     Identity,
     #[error(
-        "the secret of key {0} is not the base64 of 16, 24 or 32 bytes; make one with `head -c 32 \
-         /dev/urandom | base64`"
+        "the secret of key number {0} is not the base64 of 16, 24 or 32 bytes; make one with `head \
+         -c 32 /dev/urandom | base64`"
     )]
-    Key(String),
+    Key(usize),
     #[error("it has no key for secrets; add one under the provider aesgcm")]
     NoKey,
 }
@@ -33,9 +36,8 @@ pub enum ConfigError {
 /// # Errors
 /// If the file has no key, or asks for something that Rutter would not do.
 pub fn parse(text: &str) -> Result<Vec<Arc<EncryptionKey>>, ConfigError> {
-    // The parser's message may quote a key.
-    let config =
-        api::codec::yaml::parse(text.as_bytes()).map_err(|_| ConfigError::Malformed)?.value;
+    let parsed = api::codec::yaml::parse_file(text);
+    let config = parsed.map_err(|error| ConfigError::Syntax(error.line))?.value;
     if config["apiVersion"] != API_VERSION || config["kind"] != KIND {
         return Err(ConfigError::Malformed);
     }
@@ -44,7 +46,7 @@ pub fn parse(text: &str) -> Result<Vec<Arc<EncryptionKey>>, ConfigError> {
     for entry in items(&config["resources"])? {
         let resources = items(&entry["resources"])?;
         if let Some(other) = resources.iter().find(|name| !name.as_str().is_some_and(applies_to)) {
-            return Err(ConfigError::Resource(other.to_string()));
+            return Err(ConfigError::Resource(shown(other.as_str().unwrap_or_default())));
         }
         for provider in items(&entry["providers"])? {
             for (name, settings) in provider.as_object().ok_or(ConfigError::Malformed)? {
@@ -52,13 +54,12 @@ pub fn parse(text: &str) -> Result<Vec<Arc<EncryptionKey>>, ConfigError> {
                     "aesgcm" | "aescbc" | "secretbox" => {}
                     "identity" if keys.is_empty() => return Err(ConfigError::Identity),
                     "identity" => continue,
-                    _ => return Err(ConfigError::Provider(name.clone())),
+                    _ => return Err(ConfigError::Provider(shown(name))),
                 }
                 for key in items(&settings["keys"])? {
                     let parsed = key["secret"].as_str().and_then(EncryptionKey::parse);
-                    keys.push(
-                        parsed.ok_or_else(|| ConfigError::Key(key["name"].to_string()))?.into(),
-                    );
+                    // A key's name is not shown, because its secret may have been put there.
+                    keys.push(parsed.ok_or(ConfigError::Key(keys.len() + 1))?.into());
                 }
             }
         }
@@ -76,6 +77,13 @@ pub fn print(keys: &[Arc<EncryptionKey>]) -> String {
         "resources": [{"resources": ["secrets"], "providers": [{"aesgcm": {"keys": keys}}]}],
     });
     api::codec::yaml::print(&config).expect("maps, lists and strings have a YAML form")
+}
+
+/// Returns `name` if it has the form of a resource or a provider, which the Base64 of a key has not.
+fn shown(name: &str) -> String {
+    let is_in_name = |letter: char| matches!(letter, 'a'..='z' | '0'..='9' | '.' | '-' | '*');
+    let is_name = !name.is_empty() && name.chars().all(is_in_name);
+    if is_name { name.to_owned() } else { REDACTED.to_owned() }
 }
 
 fn items(list: &Value) -> Result<&Vec<Value>, ConfigError> {
@@ -96,13 +104,13 @@ mod tests {
         };
         let aesgcm = "{aesgcm: {keys: [KEY]}}";
         assert_eq!(read("secrets", "{aescbc: {keys: [KEY, KEY]}}, {identity: {}}"), Ok(2));
-        assert_eq!(read("secrets, '*.*'", aesgcm), Err(ConfigError::Resource("\"*.*\"".into())));
+        assert_eq!(read("secrets, '*.*'", aesgcm), Err(ConfigError::Resource("*.*".into())));
         assert_eq!(read("secrets", "{identity: {}}"), Err(ConfigError::Identity));
         assert_eq!(read("secrets", "{kms: {}}"), Err(ConfigError::Provider("kms".into())));
         assert_eq!(read("secrets", ""), Err(ConfigError::NoKey));
-        assert_eq!(read("secrets", "{"), Err(ConfigError::Malformed));
+        assert_eq!(read("secrets", "{"), Err(ConfigError::Syntax(Some(3))));
         let short = "{aesgcm: {keys: [{name: b, secret: YQ==}]}}";
-        assert_eq!(read("secrets", short), Err(ConfigError::Key("\"b\"".into())));
+        assert_eq!(read("secrets", short), Err(ConfigError::Key(1)));
     }
 
     #[test]

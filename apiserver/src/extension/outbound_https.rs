@@ -5,6 +5,7 @@ use https::body::{Budget, pieces};
 use https::{Identity, Tls, TlsError, Trust, root_cause};
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, Request, Uri};
+use model::redaction::redact_url;
 use serde_json::Value;
 use std::error::Error;
 
@@ -14,16 +15,17 @@ pub struct HttpsClient {
     answers: Budget<()>,
 }
 
-/// Why an issuer or a token webhook has given no usable answer.
+/// Why an issuer or a token webhook has given no usable answer. A TokenReview returns the text
+/// to its caller, and a URL may have the member's credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
-    #[error("{url}: {}", root_cause(&**source))]
+    #[error("{}: {}", redact_url(url), root_cause(&**source))]
     Request { url: String, source: Box<dyn Error + Send + Sync> },
-    #[error("{url}: the response is not valid JSON: {source}")]
+    #[error("{}: the response is not valid JSON: {source}", redact_url(url))]
     Json { url: String, source: serde_json::Error },
-    #[error("{url}: the discovery document belongs to another issuer: {issuer}")]
+    #[error("{}: the discovery document belongs to another issuer: {issuer}", redact_url(url))]
     OtherIssuer { url: String, issuer: Value },
-    #[error("{url}: the discovery document has no jwks_uri")]
+    #[error("{}: the discovery document has no jwks_uri", redact_url(url))]
     NoKeys { url: String },
 }
 

@@ -32,7 +32,8 @@ impl PassphraseFlag {
         let next = format!("write it into a file for --passphrase-file, or into ${VARIABLE}");
         let text = match &self.passphrase_file {
             Some(path) => std::fs::read_to_string(path).map_err(|error| {
-                Failure::new(format!("--passphrase-file {}: {error}", path.display()), &next)
+                // The passphrase itself may stand in the place of the path.
+                Failure::new(format!("cannot read the file of --passphrase-file: {error}"), &next)
             })?,
             None => std::env::var(VARIABLE).unwrap_or_default(),
         };

@@ -3,6 +3,7 @@ use crate::error::{ApiError, ConfigError};
 use crate::exec::Credential;
 use crate::kubeconfig::{self, Kubeconfig, ProxyChoice};
 use crate::limits::API_TIMEOUT;
+use crate::refusal;
 use bytes::Bytes;
 use http_body_util::Full;
 use https::{Identity, Protocol, Proxy, Sender, Tls, Trust};
@@ -37,8 +38,7 @@ impl ApiConnector {
     /// # Errors
     /// If the URL, a certificate or the key is invalid.
     pub fn new(config: Kubeconfig) -> Result<Self, ConfigError> {
-        let url = ServerUrl::parse(&config.server);
-        let url = url.ok_or_else(|| ConfigError::ServerUrl(config.server.clone()))?;
+        let url = ServerUrl::parse(&config.server).ok_or(ConfigError::ServerUrl)?;
         let identity = config.certificate.as_deref().zip(config.key.as_deref());
         let identity = identity.map(|(certificate, key)| Identity { certificate, key });
         let tls = url.secure.then(|| tls(&config, identity)).transpose()?;
@@ -64,6 +64,27 @@ impl ApiConnector {
         let url = ServerUrl { base: self.url.base.clone(), ..ServerUrl::parse(address)? };
         let config = Kubeconfig { server_name: None, ..(*self.config).clone() };
         self.url.secure.then(|| Self { config: config.into(), url: url.into(), ..self.clone() })
+    }
+
+    /// The server and the path to which the answer for `path` has redirected. As with client-go,
+    /// that server gets the same credentials. `None` if `location` is invalid, or gives up TLS.
+    #[must_use]
+    pub fn redirected(&self, path: &str, location: &str) -> Option<(Self, String)> {
+        let origin = self.origin();
+        let asked = format!("{}{}", self.url.base, path.split('?').next()?);
+        let location = location.split('#').next()?;
+        let target = match location.as_bytes() {
+            [b'/', b'/', ..] => format!("{}:{location}", origin.split(':').next()?),
+            [b'/', ..] => format!("{origin}{location}"),
+            [b'?', ..] => format!("{origin}{asked}{location}"),
+            _ if location.split('?').next()?.contains("://") => location.to_owned(),
+            _ => format!("{origin}{}/{location}", asked.rsplit_once('/')?.0),
+        };
+        let target: Uri = target.parse().ok()?;
+        let server = format!("{}://{}", target.scheme_str()?, target.authority()?);
+        let next = Self::new(Kubeconfig { server, ..(*self.config).clone() }).ok()?;
+        let path = target.path_and_query()?.to_string();
+        (next.url.secure || !self.url.secure).then_some((next, path))
     }
 
     /// `host:port`, with an IPv6 address in brackets.
@@ -186,7 +207,7 @@ impl Connection {
         }
 
         let response = self.sender.send(request).await;
-        let response = response
+        let mut response = response
             .map_err(|source| ApiError::NoResponse { server: server.authority(), source })?;
         if let Some(proxy) = &self.forwarder {
             proxy.check(response.status()).map_err(|source| server.unreachable(source))?;
@@ -195,6 +216,9 @@ impl Connection {
             && let Some(renewal) = &server.config.renewal
         {
             renewal.note_refusal(&credential);
+        }
+        if let Some(token) = &credential.token {
+            refusal::note_token(&mut response, token);
         }
         Ok(response)
     }

@@ -3,17 +3,17 @@ use bytes::Bytes;
 use https::body::TooLarge;
 use https::retry::is_broken_connection;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// `files` names the merged kubeconfigs.
+/// `files` names the merged kubeconfigs. No message quotes a value that may be a credential.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error("{path}: {source}")]
     Unreadable { path: PathBuf, source: io::Error },
     #[error("{path}: not a kubeconfig ({source})")]
-    Malformed { path: PathBuf, source: Box<dyn std::error::Error + Send + Sync> },
+    Malformed { path: PathBuf, source: DocumentError },
     #[error("{files}: it has no current context")]
     NoCurrentContext { files: String },
     #[error("{files} has no context {name:?}")]
@@ -22,19 +22,31 @@ pub enum ConfigError {
     NoServer { files: String },
     #[error("the kubeconfig's {field}-data is not base64")]
     NotBase64 { field: &'static str },
-    #[error("cannot read {path}: {source}")]
+    #[error("cannot read {}: {source}", describe_file(field, path))]
     NamedFile { field: &'static str, path: PathBuf, source: io::Error },
     #[error("{files}: the user's field {field} is not supported")]
     Unsupported { files: String, field: &'static str },
-    #[error("{0} is not a URL such as https://HOST:PORT")]
-    ServerUrl(String),
-    /// The URL is not shown, because it may contain a password.
+    #[error("the kubeconfig's server is not a URL such as https://HOST:PORT")]
+    ServerUrl,
     #[error("the kubeconfig's proxy-url is not an http, https or socks5 URL")]
     ProxyUrl,
     #[error("invalid certificate or key in the kubeconfig: {0}")]
     Tls(#[from] https::TlsError),
     #[error("the credential plug-in {program:?} {source}")]
     Plugin { program: PathBuf, source: PluginError },
+}
+
+/// Why a file is no kubeconfig. The parsers' own messages would quote its lines and values.
+#[derive(Debug, thiserror::Error)]
+pub enum DocumentError {
+    #[error("invalid YAML{}", .line.map(|line| format!(" at line {line}")).unwrap_or_default())]
+    Syntax { line: Option<u64> },
+    #[error("it has no fields such as clusters and users")]
+    NoMap,
+    #[error("{0} has a value of the wrong type")]
+    Field(String),
+    #[error("its directory has no absolute path in UTF-8")]
+    Directory,
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -97,4 +109,15 @@ impl ApiError {
             _ => false,
         }
     }
+}
+
+/// The key or the token itself may stand in the place of its path. So a path is shown only if it
+/// exists, or ends like the usual names of such files.
+fn describe_file(field: &str, path: &Path) -> String {
+    let text = path.to_string_lossy();
+    let has_usual_name = [".crt", ".key", ".pem", "/token"].iter().any(|end| text.ends_with(end));
+    if has_usual_name || path.exists() {
+        return text.into();
+    }
+    format!("the file of {field}")
 }

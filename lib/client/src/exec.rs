@@ -2,6 +2,7 @@
 //! `client.authentication.k8s.io`).
 use crate::error::{ConfigError, PluginError};
 use https::Identity;
+use model::redaction::REDACTED;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::io::IsTerminal as _;
@@ -66,7 +67,13 @@ impl Credential {
 impl Plugin {
     /// Adds the program's name to the error of a run.
     pub(crate) fn fail(&self, source: PluginError) -> ConfigError {
-        ConfigError::Plugin { program: self.command.clone(), source }
+        // A whole command line, with its passwords, may stand in the place of the program.
+        let command = self.command.to_string_lossy();
+        let program = match command.split_once(char::is_whitespace) {
+            Some((program, _)) if !self.command.exists() => format!("{program} {REDACTED}").into(),
+            _ => self.command.clone(),
+        };
+        ConfigError::Plugin { program, source }
     }
 
     /// Runs the program to its end. It may ask for `cluster`.
@@ -99,7 +106,10 @@ impl Plugin {
             return Err(PluginError::Exit(output.status));
         }
 
-        let mut answer: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        // client-go takes YAML too. Its parser would refuse some JSON, such as a repeated key.
+        let mut answer: Value = serde_json::from_slice(&output.stdout)
+            .or_else(|_| serde_saphyr::from_slice(&output.stdout))
+            .or(Err(PluginError::Malformed))?;
         if answer["kind"] != KIND || answer["apiVersion"] != version {
             return Err(PluginError::Malformed);
         }

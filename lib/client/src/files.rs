@@ -1,5 +1,5 @@
 //! Reads and merges kubeconfig files (client-go: `clientcmd/loader.go`).
-use crate::error::ConfigError;
+use crate::error::{ConfigError, DocumentError};
 use crate::exec::{Plugin, remove_unset};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -217,10 +217,18 @@ impl SelectedContext {
 }
 
 impl Document {
-    fn parse(text: &str, path: &Path) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
-        let mut value = serde_saphyr::from_str(text)?;
+    fn parse(text: &str, path: &Path) -> Result<Self, DocumentError> {
+        let mut value: Value = serde_saphyr::from_str(text).map_err(|error| {
+            DocumentError::Syntax { line: error.location().map(|place| place.line()) }
+        })?;
         remove_unset(&mut value);
-        let mut document = serde_json::from_value::<Option<Self>>(value)?.unwrap_or_default();
+        let mut document = match &value {
+            Value::Null => Self::default(),
+            Value::Object(_) => {
+                Self::deserialize(&value).map_err(|_| DocumentError::Field(wrong_field(&value)))?
+            }
+            _ => return Err(DocumentError::NoMap),
+        };
 
         // Paths are relative to the file that has them, so they are resolved before the merge.
         let mut paths = Vec::new();
@@ -236,11 +244,38 @@ impl Document {
             paths.extend(command.filter(|command| command.components().count() > 1));
         }
         for named in paths {
-            let absolute = std::path::absolute(path.with_file_name(&named))?;
+            let absolute = std::path::absolute(path.with_file_name(&named));
             // JSON cannot hold another path.
-            *named = <&str>::try_from(absolute.as_os_str())?.into();
+            let absolute = absolute.ok().filter(|absolute| absolute.to_str().is_some());
+            *named = absolute.ok_or(DocumentError::Directory)?;
         }
         Ok(document)
+    }
+}
+
+/// Returns the path of a field because of which `value` is no [`Document`], such as
+/// `users[0].user.token`. serde names none. The path has only names that `Document` knows, because
+/// any other field is ignored, and so cannot be wrong.
+fn wrong_field(value: &Value) -> String {
+    path_below(value, &|document| document).trim_start_matches('.').to_owned()
+}
+
+/// Every field is optional, so each part of `value` can be tried alone. `embed` returns a document
+/// that has nothing but its argument, in the place of `value`.
+fn path_below(value: &Value, embed: &dyn Fn(Value) -> Value) -> String {
+    let is_wrong = |part: Value| Document::deserialize(embed(part)).is_err();
+    match value {
+        Value::Object(fields) if !is_wrong(json!({})) => {
+            let wrong = fields.iter().find(|(name, field)| is_wrong(json!({name.as_str(): field})));
+            let Some((name, field)) = wrong else { return String::new() };
+            format!(".{name}{}", path_below(field, &|part| embed(json!({name.as_str(): part}))))
+        }
+        Value::Array(items) if !is_wrong(json!([])) => {
+            let wrong = items.iter().position(|item| is_wrong(json!([item])));
+            let Some(index) = wrong else { return String::new() };
+            format!("[{index}]{}", path_below(&items[index], &|part| embed(json!([part]))))
+        }
+        _ => String::new(),
     }
 }
 

@@ -12,11 +12,12 @@ mod kubeconfig;
 mod limits;
 pub mod patience;
 pub mod reflector;
+pub mod refusal;
 #[cfg(test)]
 mod tests;
 
 pub use connection::{ApiConnector, Connection};
-pub use error::{ApiError, ConfigError, PluginError};
+pub use error::{ApiError, ConfigError, DocumentError, PluginError};
 pub use files::{KubeconfigFiles, SelectedContext};
 pub use kubeconfig::{Kubeconfig, ProxyChoice, SERVICE_ACCOUNT_DIR, service_address};
 pub use limits::{FOREIGN_SILENCE_MAX, RESPONSE_BYTES_MAX};

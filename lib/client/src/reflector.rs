@@ -4,7 +4,8 @@ use crate::error::ApiError;
 use crate::limits::{
     EVENT_BYTES_MAX, PAGE_ITEMS_MAX, PAGE_SHRINK_FACTOR, RESPONSE_BYTES_MAX, RETRY_FIRST, RETRY_MAX,
 };
-use crate::patience::open;
+use crate::patience::{Patience, open};
+use crate::refusal::RefusedToken;
 use futures::TryStreamExt as _;
 use https::body::{Buffer, pieces};
 use hyper::header::CONTENT_ENCODING;
@@ -52,17 +53,26 @@ pub async fn fetch_at_most(
     }
 }
 
-/// Converts the response of a real connection, and decompresses it if it has gzip.
+/// Converts the response of a real connection, and decompresses it if it has gzip. A refusal loses
+/// the request's token.
 pub fn reply(response: hyper::Response<hyper::body::Incoming>) -> ApiReply {
     let (head, body) = response.into_parts();
     let code = head.status.as_u16();
     let chunks = Box::pin(pieces(body).map_err(|error| std::io::Error::other(error).into()));
-    match head.headers.get(CONTENT_ENCODING) {
+    let (code, chunks): ApiReply = match head.headers.get(CONTENT_ENCODING) {
         Some(encoding) if encoding.as_bytes().eq_ignore_ascii_case(b"gzip") => {
             (code, crate::gzip::decompress(chunks))
         }
         _ => (code, chunks),
-    }
+    };
+    let Some(token) = RefusedToken::of(&head.extensions) else { return (code, chunks) };
+
+    // The token may lie across two chunks.
+    let redacted = async move {
+        let body = Patience::Foreign.read_body("a refusal", chunks, RESPONSE_BYTES_MAX).await?;
+        Ok(token.redact(&body).into())
+    };
+    (code, Box::pin(futures::stream::once(redacted)))
 }
 
 pub enum CollectionChange<'a> {

@@ -1,7 +1,7 @@
 //! The TLS settings of a client: the servers that it trusts, and its own certificate.
 use crate::machine;
 use crate::verifier::Verifier;
-use rustls::pki_types::pem::{self, PemObject as _};
+use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use std::io;
@@ -33,12 +33,13 @@ pub struct Identity<'a> {
     pub key: &'a [u8],
 }
 
+/// The PEM parser's own errors are dropped, because they quote a line, which may be a whole key.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    #[error("invalid certificate: {0}")]
-    Certificate(pem::Error),
-    #[error("invalid private key: {0}")]
-    Key(pem::Error),
+    #[error("a certificate is not valid PEM, which needs its line breaks")]
+    Certificate,
+    #[error("the private key is not valid PEM, which needs its line breaks")]
+    Key,
     #[error("no certificate authority is given")]
     NoAuthority,
     #[error(transparent)]
@@ -89,7 +90,7 @@ impl Tls {
         };
         let config = match identity {
             Some(Identity { certificate, key }) => {
-                let key = PrivateKeyDer::from_pem_slice(key).map_err(TlsError::Key)?;
+                let key = PrivateKeyDer::from_pem_slice(key).or(Err(TlsError::Key))?;
                 builder.with_client_auth_cert(certificates(certificate)?, key)?
             }
             None => builder.with_no_client_auth(),
@@ -133,7 +134,7 @@ impl Tls {
 }
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(TlsError::Certificate)
+    CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().or(Err(TlsError::Certificate))
 }
 
 fn authorities(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {

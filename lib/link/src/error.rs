@@ -18,10 +18,12 @@ pub enum LinkError {
          another port"
     )]
     AddressInUse { address: String },
-    /// The peer did not answer, or does not speak this protocol.
+    /// The peer did not answer, or does not speak this protocol. A member's firewall knows a
+    /// machine by its address, and opens the port to others only while a join token is valid.
     #[error(
         "{address} does not answer: {why}; check that a member runs there and that no firewall \
-         blocks UDP"
+         blocks UDP; if this machine has a new address, a member behind a firewall admits it only \
+         after `rutter token` has made a new join token"
     )]
     Unreachable { address: String, why: String },
     /// One side considers the other's certificate expired or not yet valid.

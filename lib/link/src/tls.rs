@@ -46,7 +46,8 @@ fn unusable(why: impl std::fmt::Display) -> LinkError {
 }
 
 fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, LinkError> {
-    CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().map_err(unusable)
+    let parsed = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>();
+    parsed.map_err(|_| PkiError::not_pem("a certificate").into())
 }
 
 fn roots(identity: &Identity) -> Result<Arc<RootCertStore>, LinkError> {
@@ -66,7 +67,8 @@ fn chain(
     identity: &Identity,
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), LinkError> {
     let chain = [certificates(&identity.certificate_pem)?, certificates(&identity.authority_pem)?];
-    let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes()).map_err(unusable)?;
+    let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
+        .map_err(|_| PkiError::not_pem("its key"))?;
     Ok((chain.concat(), key))
 }
 

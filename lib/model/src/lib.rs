@@ -19,6 +19,7 @@ pub mod note;
 pub mod object;
 pub mod record;
 pub mod recording;
+pub mod redaction;
 pub mod reserved_names;
 pub mod revision;
 pub mod splice;

@@ -179,9 +179,8 @@ impl Authority {
     /// If either is malformed, or they do not match.
     pub fn open(certificate_pem: &str, key_pem: &str) -> Result<Self, PkiError> {
         let key = KeyPair::from_pem(key_pem).map_err(certificate_error)?;
-        let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes()).map_err(|why| {
-            PkiError::Certificate(format!("the CA certificate is not valid PEM: {why}"))
-        })?;
+        let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes())
+            .map_err(|_| PkiError::not_pem("the CA certificate"))?;
         let (_, parsed) = x509_parser::parse_x509_certificate(&der).map_err(|why| {
             PkiError::Certificate(format!("the CA certificate cannot be parsed: {why}"))
         })?;
@@ -351,9 +350,8 @@ impl Authority {
 /// # Errors
 /// If the input is not a PEM certificate.
 pub fn pin(certificate_pem: &str) -> Result<AuthorityPin, PkiError> {
-    let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes()).map_err(|why| {
-        PkiError::Certificate(format!("the CA certificate is not valid PEM: {why}"))
-    })?;
+    let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes())
+        .map_err(|_| PkiError::not_pem("the CA certificate"))?;
     Ok(blake3::hash(&der).into())
 }
 
@@ -438,5 +436,8 @@ pub(crate) fn params(user: &str, groups: &[String], now: Millis, days: u64) -> C
 }
 
 pub(crate) fn certificate_error(why: rcgen::Error) -> PkiError {
-    PkiError::Certificate(why.to_string())
+    match why {
+        rcgen::Error::PemError(_) => PkiError::not_pem("a key or certificate"),
+        why => PkiError::Certificate(why.to_string()),
+    }
 }

@@ -15,3 +15,12 @@ pub enum PkiError {
     #[error("the join token cannot be used: {0}")]
     Token(String),
 }
+
+impl PkiError {
+    /// The error for a certificate or key that is no PEM. It replaces the parser's error, which
+    /// quotes a line, and that may be a whole key.
+    #[must_use]
+    pub fn not_pem(subject: &str) -> Self {
+        Self::Certificate(format!("{subject} is not valid PEM"))
+    }
+}

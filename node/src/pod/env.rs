@@ -10,6 +10,7 @@ use api::typed::core_v1::{ConfigMap, Secret, Service};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use model::ip_family::join_host_port;
+use model::redaction::{DISTINCT_BYTES_MIN, KnownCredentials};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -128,11 +129,43 @@ pub(crate) fn resolve_with_files(
         known.insert(variable.name.clone(), value);
     }
 
+    // The runtime would refuse it too, but its error quotes the value, which may be a Secret's.
+    if let Some((name, _)) = known.iter().find(|(_, value)| value.contains('\0')) {
+        return Err(format!("the variable {name} has a NUL byte; mount binary data as a file"));
+    }
+
     // A variable has the position of its last definition.
     let mut variables: Vec<_> =
         names.iter().rev().filter_map(|name| known.remove_entry(name)).collect();
     variables.reverse();
     Ok(variables)
+}
+
+impl Sources {
+    /// Removes the values of the pod's Secrets from an error, into which `$(NAME)` may have put
+    /// them. A short one, such as a user's name, stays, because any text may have it by chance.
+    pub(crate) fn redact(&self, error: &str) -> String {
+        let mut known = KnownCredentials::new();
+        for value in self.secrets.values().flat_map(|secret| texts(secret).into_values()) {
+            if value.len() >= DISTINCT_BYTES_MIN {
+                known.add(&value);
+            }
+        }
+        known.redact(error)
+    }
+
+    /// Refuses a whole command line with a Secret's value in the place of the program. The runtime
+    /// would not find it, and would quote it in the container's status.
+    pub(crate) fn check_program(&self, program: &str) -> Result<(), String> {
+        if !program.contains(char::is_whitespace) {
+            return Ok(());
+        }
+        let shown = self.redact(program);
+        if shown == program {
+            return Ok(());
+        }
+        Err(format!("{shown:?} is no program; give each word of `command` an item of its own"))
+    }
 }
 
 /// Replaces `$(NAME)` by its value and `$$` by `$`. Unknown variables stay unchanged.

@@ -1,9 +1,11 @@
 //! The interface to the volumes that another program mounts: a CSI driver, a flex driver, or
 //! `mount` for NFS. Its calls follow the node service of the Container Storage Interface.
 use super::driver::DriverFuture;
+use super::error::DriverError;
 use crate::pod::spec::Pod;
 use api::typed::core_v1::{PersistentVolume, PersistentVolumeSpec};
 use messages::CsiNodeDriver;
+use model::redaction::KnownCredentials;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -104,6 +106,20 @@ pub struct Location {
 }
 
 impl VolumeRequest {
+    /// Removes this request's Secrets from a driver's error, which becomes an Event. They may be an
+    /// administrator's, and a driver often repeats the options of a failed mount.
+    pub(crate) fn redact(&self, error: DriverError) -> DriverError {
+        let mut sent = KnownCredentials::new();
+        for data in [&self.stage_secrets, &self.publish_secrets, &self.expand_secrets] {
+            for value in data.values() {
+                sent.add(&String::from_utf8_lossy(value));
+                // A flex driver gets them in this form.
+                sent.add(&api::format::base64::encode(value));
+            }
+        }
+        error.without(&sent)
+    }
+
     #[must_use]
     pub fn name(&self) -> &str {
         PersistentVolume::new(&self.volume).metadata().name()

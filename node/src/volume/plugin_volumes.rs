@@ -122,10 +122,11 @@ impl PluginVolumes {
         let shared = self.others(&record).iter().any(|other| self.is_published(other));
         self.save(&record).await?;
         if at.staging.is_some() && !shared {
-            plugin.stage(&at, request).await?;
+            plugin.stage(&at, request).await.map_err(|error| request.redact(error))?;
         }
         let users = if shared { Users::Running } else { Users::None };
-        plugin.publish(Publication { at: &at, request, users }).await?;
+        let publication = Publication { at: &at, request, users };
+        plugin.publish(publication).await.map_err(|error| request.redact(error))?;
         record.boot = Some(self.boot.clone());
         self.save(&record).await?;
         Ok(at.target)
@@ -169,7 +170,8 @@ impl PluginVolumes {
     /// If the driver fails. The volume stays mounted.
     pub async fn republish(&self, request: &VolumeRequest) -> Result<(), DriverError> {
         let Some((plugin, at, _guard)) = self.lock_published(request).await else { return Ok(()) };
-        plugin.publish(Publication { at: &at, request, users: Users::Running }).await
+        let publication = Publication { at: &at, request, users: Users::Running };
+        plugin.publish(publication).await.map_err(|error| request.redact(error))
     }
 
     /// Grows the volume to its capacity, and returns whether it did.
@@ -180,7 +182,7 @@ impl PluginVolumes {
         let Some((plugin, at, _guard)) = self.lock_published(request).await else {
             return Ok(false);
         };
-        plugin.expand(&at, request).await.map(|()| true)
+        plugin.expand(&at, request).await.map(|()| true).map_err(|error| request.redact(error))
     }
 
     /// Unmounts one volume of a pod. The record is first saved as uncertain, so that a restarted

@@ -15,6 +15,7 @@ use crate::unstructured::text;
 use crate::validation::checks::{entries, immutable, invalid_each};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
+use model::redaction::REDACTED;
 use serde_json::{Value, json};
 
 pub const STRATEGY: Strategy = Strategy {
@@ -57,7 +58,10 @@ fn default(value: &mut Value) {
 fn validate(value: &Value, errors: &mut FieldErrors) {
     let mut bytes = 0;
     for (key, data) in entries(value, "data") {
-        invalid_each(&format!("data[{key}]"), key, names::config_key(key), errors);
+        // YAML reads `{password:hunter2}` as a key without a value.
+        let may_be_value = !key.is_empty() && config_map::decoded_len(data) == 0;
+        let shown = if may_be_value { REDACTED } else { key };
+        invalid_each(&format!("data[{shown}]"), shown, names::config_key(key), errors);
         bytes += config_map::decoded_len(data);
     }
     if bytes > config_map::DATA_BYTES_MAX {

@@ -128,7 +128,10 @@ pub(super) async fn keep_log(cluster: &TestCluster, below: &Path) -> Result<Path
     loop {
         let dir = below.join(format!("rutter-test-{number}"));
         match std::fs::create_dir(&dir) {
-            Ok(()) => return cluster.save(&dir).await.map(|()| dir).map_err(failed),
+            Ok(()) => {
+                crate::directory::exclude_from_git(&dir, &["*"]).map_err(failed)?;
+                return cluster.save(&dir).await.map(|()| dir).map_err(failed);
+            }
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => number += 1,
             Err(error) => return Err(failed(error)),
         }

@@ -5,6 +5,7 @@ use debugger::trace::span::Span;
 use https::body::{Budget, pieces};
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, Request, StatusCode, Uri};
+use model::redaction::KnownCredentials;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use percent_encoding::percent_decode_str;
 use prost::Message as _;
@@ -93,10 +94,23 @@ impl Collector {
         match answer.map_err(|_| ExportError::Malformed)?.partial_success {
             Some(partial) if partial.rejected_spans > 0 => Err(ExportError::Partial {
                 count: partial.rejected_spans.unsigned_abs(),
-                message: partial.error_message,
+                message: self.redact(&partial.error_message),
             }),
             _ => Ok(()),
         }
+    }
+
+    /// Removes the values of the operator's headers from a message of the collector.
+    fn redact(&self, message: &str) -> String {
+        let mut sent = KnownCredentials::new();
+        for (name, value) in &self.headers {
+            if name != CONTENT_TYPE {
+                // Any scheme, such as `Api-Token`, may precede the credential.
+                let value = String::from_utf8_lossy(value.as_bytes());
+                sent.add(value.split_once(' ').map_or(&*value, |(_, credential)| credential));
+            }
+        }
+        sent.redact(message)
     }
 
     async fn post(&self, body: Vec<u8>) -> Result<bytes::Bytes, ExportError> {

@@ -134,6 +134,11 @@ pub(super) fn server_of(registry: &str) -> &str {
     }
 }
 
+/// Whether `url` begins with `https://`.
+pub(super) fn has_tls(url: &str) -> bool {
+    url.split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("https"))
+}
+
 /// Whether `text` is a name or an address, with an optional port.
 pub(super) fn is_host(text: &str) -> bool {
     let name = split_port(text).0;

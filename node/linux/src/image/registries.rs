@@ -3,7 +3,8 @@
 //! `registries.yaml`.
 //!
 //! A tenant chooses the registry of an image. So the node's credentials belong to a server that the
-//! operator has named, and never to a wildcard or to the registry that a mirror stands for.
+//! operator has named, and never to a wildcard or to the registry that a mirror stands for. A
+//! pod's credentials belong to the registry of its image, and a mirror is another server.
 pub mod file;
 #[cfg(test)]
 mod tests;
@@ -36,6 +37,16 @@ struct Mirror {
     endpoints: Vec<RegistryEndpoint>,
     /// Patterns for a repository's name, with their replacements. The first that matches applies.
     rewrites: Vec<(Regex, String)>,
+    /// The endpoints get a pod's credentials for the registry. All of them use TLS.
+    gets_pull_secrets: bool,
+}
+
+/// An endpoint for one image.
+struct Candidate {
+    endpoint: RegistryEndpoint,
+    /// The image's repository there.
+    path: String,
+    gets_pull_secrets: bool,
 }
 
 #[derive(Clone)]
@@ -57,6 +68,8 @@ pub(super) struct PullSource {
     /// The image's repository, after a rewrite.
     pub(super) path: String,
     pub(super) credentials: Option<Credentials>,
+    /// The credentials are a pod's, for another server, so they never leave the node without TLS.
+    pub(super) is_forwarded: bool,
     /// `None` trusts the machine's authorities.
     pub(super) tls: Option<Tls>,
 }
@@ -87,7 +100,8 @@ impl Registries {
         of_pod: Option<&Credentials>,
     ) -> Vec<PullSource> {
         let mut sources = Vec::new();
-        for (endpoint, path) in self.endpoints(image) {
+        for Candidate { endpoint, path, gets_pull_secrets } in self.endpoints(image) {
+            let of_pod = if gets_pull_secrets || !endpoint.is_mirror() { of_pod } else { None };
             let server = self.servers.get(endpoint.host());
             let of_node = server.and_then(|server| server.credentials.as_ref());
             let tls = server.or(self.servers.get(WILDCARD)).and_then(|server| server.tls.clone());
@@ -98,7 +112,8 @@ impl Registries {
                 (_, Some(_)) => vec![of_node],
             };
 
-            let source = PullSource { endpoint, path, credentials: None, tls };
+            let is_forwarded = endpoint.is_mirror() && of_node.is_none();
+            let source = PullSource { endpoint, path, credentials: None, is_forwarded, tls };
             for login in logins {
                 sources.push(PullSource { credentials: login.cloned(), ..source.clone() });
             }
@@ -106,23 +121,29 @@ impl Registries {
         sources
     }
 
-    /// Returns each endpoint of the image's registry with the repository's name there.
-    fn endpoints(&self, image: &Reference) -> Vec<(RegistryEndpoint, String)> {
+    /// Returns each endpoint of the image's registry.
+    fn endpoints(&self, image: &Reference) -> Vec<Candidate> {
         let registry = &image.registry;
+        let plain =
+            |endpoint| Candidate { endpoint, path: image.path.clone(), gets_pull_secrets: false };
         let flags = self.flags.iter().filter(|endpoint| is_same(&endpoint.registry, registry));
-        let mut found: Vec<_> =
-            flags.map(|endpoint| (endpoint.clone(), image.path.clone())).collect();
+        let mut found: Vec<_> = flags.cloned().map(plain).collect();
 
         if let Some(mirror) = self.mirror(registry) {
             for mut endpoint in mirror.endpoints.iter().cloned() {
                 endpoint.registry.clone_from(registry);
-                found.push((endpoint, mirror.rewrite(&image.path)));
+                let path = mirror.rewrite(&image.path);
+                found.push(Candidate {
+                    endpoint,
+                    path,
+                    gets_pull_secrets: mirror.gets_pull_secrets,
+                });
             }
         }
 
-        let lacks_registry = found.iter().all(|(endpoint, _)| endpoint.is_mirror());
+        let lacks_registry = found.iter().all(|candidate| candidate.endpoint.is_mirror());
         if found.is_empty() || (lacks_registry && !self.only_mirrors) {
-            found.push((self.default_endpoint(registry), image.path.clone()));
+            found.push(plain(self.default_endpoint(registry)));
         }
         found
     }

@@ -143,7 +143,7 @@ async fn fetch_from(
         resolved.download_layers(sender).await?;
         Ok(unpacking)
     };
-    share.run(fetching).await.map_err(out_of_memory).flatten()
+    share.run(fetching).await.map_err(out_of_memory).flatten().map_err(|error| client.redact(error))
 }
 
 /// Unpacks the image that `documents` lead to, as its `blobs` become usable.

@@ -4,7 +4,7 @@
 //! never repeats the parser's message, which may quote a value.
 use super::{Mirror, Registries, ServerAccess, WILDCARD};
 use crate::context::Context as _;
-use crate::image::endpoint::{RegistryEndpoint, is_host, server_of};
+use crate::image::endpoint::{RegistryEndpoint, has_tls, is_host, server_of};
 use base64::Engine as _;
 use https::{Identity, Tls, TlsError, Trust};
 use node::runtime::Credentials;
@@ -20,8 +20,9 @@ use std::path::{Path, PathBuf};
 pub enum RegistriesError {
     #[error(
         "{}invalid YAML, an unknown key, or a value of the wrong type; an entry of `mirrors` has \
-         the list `endpoint` and the map `rewrite`, and one of `configs` has `auth` (username, \
-         password, auth) and `tls` (ca_file, cert_file, key_file, insecure_skip_verify)",
+         the list `endpoint`, the map `rewrite` and the switch `forward_pull_secrets`, and one of \
+         `configs` has `auth` (username, password, auth) and `tls` (ca_file, cert_file, key_file, \
+         insecure_skip_verify)",
         .line.map(|line| format!("line {line}: ")).unwrap_or_default()
     )]
     Syntax { line: Option<u64> },
@@ -88,6 +89,7 @@ struct Document {
 struct MirrorEntry {
     endpoint: Option<Vec<String>>,
     rewrite: Option<Rewrites>,
+    forward_pull_secrets: Option<bool>,
 }
 
 #[derive(Default, Deserialize)]
@@ -168,7 +170,14 @@ fn mirror(host: &str, entry: MirrorEntry) -> Result<Mirror, RegistriesError> {
     if endpoints.is_empty() && !rewrites.is_empty() {
         return Err(invalid(host, "a rewrite applies only to listed endpoints, so add one"));
     }
-    Ok(Mirror { endpoints, rewrites })
+
+    let gets_pull_secrets = entry.forward_pull_secrets == Some(true);
+    if gets_pull_secrets && !endpoints.iter().all(|endpoint| has_tls(&endpoint.origin)) {
+        let problem = "forward_pull_secrets would send passwords without TLS; use https:// for each \
+            endpoint";
+        return Err(invalid(host, problem));
+    }
+    Ok(Mirror { endpoints, rewrites, gets_pull_secrets })
 }
 
 fn credentials(host: &str, entry: AuthEntry) -> Result<Option<Credentials>, RegistriesError> {
@@ -218,8 +227,7 @@ fn tls(host: &str, entry: &TlsEntry) -> Result<Tls, RegistriesError> {
         _ => return Err(invalid(host, "give both cert_file and key_file")),
     };
     Tls::new(trust, identity).map_err(|error| match error {
-        // The error may quote a line of the key.
-        TlsError::Key(_) => invalid(host, "key_file must have a private key in PEM"),
+        TlsError::Key => invalid(host, "key_file must have a private key in PEM"),
         source => RegistriesError::Tls { host: host.to_owned(), source },
     })
 }

@@ -65,8 +65,27 @@ fn each_server_gets_its_own_credentials_and_only_mirrors_get_rewrites() {
     let of_pod = Credentials { user: "pod".into(), password: "p".into() };
     let found = attempts(&registries, "team/a", Some(&of_pod));
     let logins: Vec<_> = found.iter().filter_map(|line| line.split(' ').nth(1)).collect();
-    assert_eq!(logins, ["node:0123", "pod:p", "pod:p", "hub:a:b"]);
+    assert_eq!(logins, ["node:0123", "pod:p", "hub:a:b"]);
     assert!(!format!("{registries:?}").contains("0123"));
+}
+
+#[test]
+fn a_mirror_gets_a_pods_credentials_only_if_its_entry_asks() {
+    let of_pod = Credentials { user: "pod".into(), password: "p".into() };
+    let flag = "a.test=https://flag".parse().expect("an endpoint");
+    for (entry, login) in [("", ""), ("forward_pull_secrets: true", " pod:p")] {
+        let text = format!("mirrors: {{'*': {{endpoint: [m], {entry}}}}}");
+        let registries = Registries::parse(&text).expect("parses");
+        let registries = registries.with_endpoints(vec![RegistryEndpoint::clone(&flag)]);
+        assert_eq!(
+            attempts(&registries, "a.test/b", Some(&of_pod)),
+            [
+                "https://flag/v2/b/x?ns=a.test",
+                &format!("https://m/v2/b/x?ns=a.test{login}"),
+                "https://a.test/v2/b/x pod:p"
+            ]
+        );
+    }
 }
 
 #[test]
@@ -118,6 +137,7 @@ fn an_error_names_the_problem_but_no_password() {
         ("configs: {a: {tls: {ca_file: '-----BEGIN SECRET'}}}", "ca_file must be the path"),
         ("mirrors: {a: {endpoint: ['https://b:SECRET']}}", "must look like"),
         ("mirrors: {a: {endpoints: [b]}}", "the list `endpoint`"),
+        ("mirrors: {a: {endpoint: [b, 'http://c'], forward_pull_secrets: true}}", "without TLS"),
         ("mirrors: {a: {rewrite: {b: c}}}", "so add one"),
         ("mirrors: {a: {endpoint: [b], rewrite: {'(': c}}}", "invalid rewrite"),
     ] {

@@ -6,11 +6,13 @@
 //! - The password goes only to the endpoint, and to the token service that the endpoint itself
 //!   names. The challenge of a server behind a redirect is answered anonymously.
 //! - A token goes only to the server whose challenge it answers.
+//! - No error has a password or a token that was sent, although a server may repeat them. Errors
+//!   become Events, which tenants read.
 //! - A tenant chooses the registry, so a registry cannot send the node to the services that only
 //!   the node reaches.
 use super::challenge::{self, Challenge};
 use super::url::{self, has_local_address, is_same_server, origin_of, without_query};
-use crate::image::endpoint::RegistryEndpoint;
+use crate::image::endpoint::{RegistryEndpoint, has_tls};
 use crate::image::registries::PullSource;
 use crate::limits::{
     MANIFEST_BYTES_MAX, REDIRECTS_MAX, REGISTRY_CHALLENGES_MAX, REGISTRY_RETRIES, REGISTRY_WAIT,
@@ -22,6 +24,7 @@ use https::body::{Evicted, ReadError, Share, pieces};
 use https::retry::{Retries, is_broken_connection, retry_after};
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION, RANGE, WWW_AUTHENTICATE};
 use hyper::{Method, Request, StatusCode, Uri};
+use model::redaction::KnownCredentials;
 use node::image::reference::Reference;
 use node::runtime::{Credentials, RuntimeError};
 use rt::fair::Charge;
@@ -54,6 +57,8 @@ pub(super) struct RegistryClient<'a> {
     /// The `Authorization` header for each origin that has sent a challenge. It is locked while a
     /// token is fetched, so that the downloads of several layers share one.
     authorizations: tokio::sync::Mutex<BTreeMap<String, String>>,
+    /// Each form of the password, and each token that this pull has got.
+    sent: parking_lot::Mutex<KnownCredentials>,
     /// This pull's part of the memory for manifests and tokens.
     share: &'a Share<String>,
     /// The decoded documents count until the pull ends, because it keeps some of them that long.
@@ -79,8 +84,15 @@ impl<'a> RegistryClient<'a> {
         share: &'a Share<String>,
     ) -> Self {
         let tls = source.tls.clone().unwrap_or_else(https::Tls::machine);
+        let mut sent = KnownCredentials::new();
+        if let Some(login) = &source.credentials {
+            sent = login.sent_forms();
+            // The form of OAuth 2 has it in this encoding.
+            sent.add(&url::encode(&login.password));
+        }
         Self {
             source,
+            sent: sent.into(),
             reference,
             http: https::Client::new(tls).with_proxies_from_env(),
             fallback,
@@ -151,7 +163,16 @@ impl<'a> RegistryClient<'a> {
 
         // The status is the error even if the body cannot be read.
         let body = self.read_document(response).await.unwrap_or_default();
-        self.failure(format_args!("{what} ({status}{}){way}{pause}", error_message(&body)))
+        let message = error_message(&body, &self.sent.lock());
+        self.failure(format_args!("{what} ({status}{message}){way}{pause}"))
+    }
+
+    /// Removes the sent credentials from any error of this pull, such as one that names a URL or a
+    /// media type of the server's choice.
+    pub(super) fn redact(&self, error: RuntimeError) -> RuntimeError {
+        let text = error.to_string();
+        let redacted = self.sent.lock().redact(&text);
+        if redacted == text { error } else { RuntimeError::Pull(redacted) }
     }
 
     pub(super) fn failure(&self, reason: impl Display) -> RuntimeError {
@@ -193,6 +214,7 @@ impl<'a> RegistryClient<'a> {
                 if sent.as_ref() == Some(&answer) {
                     break;
                 }
+                self.sent.lock().add(&answer);
                 known.insert(origin.clone(), answer);
             }
             sent = known.get(&origin).cloned();
@@ -213,7 +235,13 @@ impl<'a> RegistryClient<'a> {
         let login = if is_endpoint { self.source.credentials.as_ref() } else { None };
         match (bearer, login) {
             (Some(challenge), _) => self.fetch_token(&challenge, login).await,
-            (None, Some(login)) => Ok(basic(login)),
+            (None, Some(login)) => Ok(login.basic_header()),
+            (None, None) if is_endpoint && self.source.endpoint.is_mirror() => {
+                Err(self.failure(format_args!(
+                    "the mirror {origin} requires a user name and a password; in the file of \
+                     --private-registry, add them below `configs`, or set forward_pull_secrets"
+                )))
+            }
             (None, None) if is_endpoint => Err(RuntimeError::Pull(format!(
                 "{} requires a user name and a password; add an imagePullSecret",
                 self.reference.registry
@@ -234,6 +262,13 @@ impl<'a> RegistryClient<'a> {
         let realm = challenge.realm.as_ref().ok_or_else(|| {
             RuntimeError::Pull("the registry's authentication challenge has no realm".into())
         })?;
+        if login.is_some() && self.source.is_forwarded && !has_tls(realm) {
+            return Err(self.failure(format_args!(
+                "the mirror's token service {} does not use HTTPS, so it gets no pod's password",
+                origin_of(realm)
+            )));
+        }
+
         let own = format!("repository:{}:pull", self.source.endpoint.repository(&self.source.path));
         let asked = challenge.scopes.split_whitespace();
         let scopes: BTreeSet<&str> = asked.chain([own.as_str()]).collect();
@@ -269,9 +304,9 @@ impl<'a> RegistryClient<'a> {
             return Err(RuntimeError::Pull(format!("token request to {realm} failed ({status})")));
         }
         let text = self.read_document(response).await.map_err(Fault::into_error)?;
-        let answer: TokenResponse = serde_json::from_slice(&text).map_err(|error| {
-            RuntimeError::Pull(format!("invalid token response from {realm}: {error}"))
-        })?;
+        // The parser's message could quote the token.
+        let answer: TokenResponse = serde_json::from_slice(&text)
+            .map_err(|_| RuntimeError::Pull(format!("invalid token response from {realm}")))?;
         let mut tokens = [answer.access_token, answer.token].into_iter().flatten();
         tokens
             .find(|token| !token.is_empty())
@@ -286,7 +321,7 @@ impl<'a> RegistryClient<'a> {
         login: Option<&Credentials>,
     ) -> Result<Response, RuntimeError> {
         let mut retries = Retries::new(REGISTRY_RETRIES);
-        let mut authorization = login.map(basic);
+        let mut authorization = login.map(Credentials::basic_header);
         let mut address = first_address.to_owned();
         for _ in 0..=REDIRECTS_MAX {
             if !is_same_server(first_address, &address) {
@@ -469,13 +504,9 @@ fn build(
     built.map_err(|error| RuntimeError::Pull(error.to_string()))
 }
 
-fn basic(login: &Credentials) -> String {
-    let pair = format!("{}:{}", login.user, login.password);
-    format!("Basic {}", api::format::base64::encode(pair.as_bytes()))
-}
-
-/// The message in the registry's error response.
-fn error_message(bytes: &[u8]) -> String {
+/// The message in the registry's error response. It is shortened only after the `sent` credentials
+/// are removed, because a part of one would not be found.
+fn error_message(bytes: &[u8], sent: &KnownCredentials) -> String {
     #[derive(Deserialize)]
     struct Errors {
         errors: Vec<Message>,
@@ -488,7 +519,7 @@ fn error_message(bytes: &[u8]) -> String {
     let errors = serde_json::from_slice::<Errors>(bytes).ok();
     errors
         .and_then(|response| response.errors.into_iter().next())
-        .map(|error| error.message)
+        .map(|error| sent.redact(&error.message))
         .map(|text| format!(": {}", text.chars().take(200).collect::<String>()))
         .unwrap_or_default()
 }
@@ -499,7 +530,11 @@ mod tests {
 
     #[test]
     fn the_message_of_an_error_response_is_found() {
-        assert_eq!(error_message(br#"{"errors":[{"message":"no"}]}"#), ": no");
-        assert_eq!(error_message(b"<html>"), "");
+        let mut sent = KnownCredentials::new();
+        sent.add("hunter2");
+        assert_eq!(error_message(br#"{"errors":[{"message":"no hunter2"}]}"#, &sent), ": no ***");
+        assert_eq!(error_message(b"<html>", &sent), "");
+        let long = format!(r#"{{"errors":[{{"message":"{} hunter2"}}]}}"#, "a".repeat(194));
+        assert!(error_message(long.as_bytes(), &sent).ends_with("a ***"));
     }
 }

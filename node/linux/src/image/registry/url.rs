@@ -74,12 +74,15 @@ pub(super) fn is_same_server(intended: &str, address: &str) -> bool {
 
 /// Encodes the query of a URL, or a form.
 pub(super) fn query(parameters: &[(&str, &str)]) -> String {
+    let pairs = parameters.iter().map(|(name, value)| format!("{name}={}", encode(value)));
+    pairs.collect::<Vec<_>>().join("&")
+}
+
+/// Encodes one value of a query or a form.
+pub(super) fn encode(value: &str) -> String {
     const RESERVED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-    let pairs = parameters
-        .iter()
-        .map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, RESERVED)));
-    pairs.collect::<Vec<_>>().join("&")
+    utf8_percent_encode(value, RESERVED).to_string()
 }
 
 #[cfg(test)]
