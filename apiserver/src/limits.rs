@@ -66,8 +66,9 @@ pub const WATCH_SECONDS_MIN: u64 = 1_800;
 /// Lifetime of a continue token. After it, the client gets 410 and a token that continues at the
 /// current revision.
 pub const CONTINUE_MILLIS_MAX: u64 = 5 * 60 * 1_000;
-/// How far back lists and watches may start for users without permission to read history.
-pub const UNRESTRICTED_HISTORY: Duration = Duration::from_secs(60 * 60);
+/// How far back lists and watches may start for users without permission to read history. It is
+/// kube-apiserver's `--etcd-compaction-interval`.
+pub const UNRESTRICTED_HISTORY: Duration = Duration::from_secs(5 * 60);
 /// How long the values of a Secret are shown after it was changed or deleted, as in Kubernetes.
 pub const SECRET_HISTORY: Duration = Duration::from_secs(5 * 60);
 /// How long a request waits for a majority at a member that has had none for many seconds. That
@@ -194,7 +195,7 @@ pub const CONVERSION_CALLS_MAX: usize = 256;
 pub const CONVERSION_CALLS_RESERVED: usize = 8;
 /// Size of the cached results of all conversion webhooks.
 pub const CONVERTED_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Size of an `Audit-ID` supplied by the client.
+/// Size of an `Audit-ID` or a `Kubectl-Session` supplied by the client.
 pub const AUDIT_ID_BYTES_MAX: usize = 64;
 /// Size of a body in an audit event. A larger body is omitted and the event is marked as truncated.
 pub const AUDIT_OBJECT_BYTES_MAX: usize = 256 * 1024;

@@ -33,7 +33,7 @@ use crate::filters::{impersonation, timeout};
 use crate::flow_control::seat::Seat;
 use crate::handlers::dispatch::dispatch;
 use crate::handlers::forward::{self, Forwarded};
-use crate::handlers::history::reading::resolve_mark;
+use crate::handlers::history::reading::resolve_name;
 use crate::handlers::large_request;
 use crate::handlers::non_resource::{self, NonResourceRequest};
 use crate::http::request::{BodyFuture, Content, PendingBody, Request, Response};
@@ -734,13 +734,17 @@ async fn serve_moment(
         }
         authorized => authorized?,
     });
-    if context.handler != Some(Handler::Get) || request.as_of.is_some() {
+    if context.handler != Some(Handler::Get) {
         return Err(not_allowed());
     }
     let _seat = take_seat(state, context, request.path, &request.query, true).await?;
+    let end = match &request.as_of {
+        Some(end) => Some(consistency::past(state, end, scopes::of_request(state, target)).await?),
+        None => None,
+    };
     let moment = match AsOf::parse(&target.name) {
-        Some(moment) => moment,
-        None => AsOf::Revision(resolve_mark(state, user, target).await?.0),
+        Some(moment) if end.is_none() => moment,
+        _ => AsOf::Revision(resolve_name(state, user, target, end).await?.0),
     };
     history::resolve_moment(state, target, &moment).await
 }

@@ -96,7 +96,7 @@ async fn reading_the_past_needs_its_own_permission() {
     assert_eq!(
         (revision(&exact), exact["items"].as_array().map(Vec::len)),
         (then, Some(0)),
-        "and so is the last hour"
+        "and the last five minutes"
     );
 }
 
@@ -125,14 +125,14 @@ async fn a_request_is_authorized_before_the_past_view_is_built() {
 }
 
 #[test]
-fn revisions_older_than_an_hour_need_the_history_permission() {
+fn revisions_older_than_five_minutes_need_the_history_permission() {
     with_clock(async |later| {
         let api = with_roles().await;
         let old = now(&api).await;
         made(&api, MAPS, json!({"metadata": {"name": "l"}})).await;
-        // This revision stays current for two hours, so it still counts as recent afterwards.
+        // This revision stays current during the pause, so it still counts as recent afterwards.
         let young = now(&api).await;
-        later.advance(HOUR * 2);
+        later.advance(Duration::from_mins(7));
         made(&api, MAPS, json!({"metadata": {"name": "m"}})).await;
         // A continue token contains a revision. Forging one must not bypass the check.
         let token = |then: u64| {
@@ -167,6 +167,57 @@ fn revisions_older_than_an_hour_need_the_history_permission() {
                 events != "ERROR" || first["object"]["code"] == 410,
                 "an informer lists anew: {first}"
             );
+        }
+    });
+}
+
+#[test]
+fn view_reads_a_deleted_object_for_five_minutes_through_any_request() {
+    with_clock(async |later| {
+        let api = with_roles().await;
+        let before = now(&api).await;
+        made(&api, MAPS, json!({"metadata": {"name": "oops"}, "data": {"password": "CANARY"}}))
+            .await;
+        let then = now(&api).await;
+        assert_eq!(ask(&api, "DELETE", &format!("{MAPS}/oops"), &[], "").await.code, 200);
+
+        let queries = [
+            format!("resourceVersion={then}&resourceVersionMatch=Exact"),
+            format!("resourceVersion={then}&limit=5"),
+            format!("resourceVersion={then}&watch=1&timeoutSeconds=1"),
+            format!("resourceVersion={before}&watch=1&timeoutSeconds=1"),
+        ];
+        // Nothing is written meanwhile, so the deletion stays the newest revision.
+        for (minutes, is_shown) in [(4, true), (3, false)] {
+            later.advance(Duration::from_mins(minutes));
+            for query in &queries {
+                let reply = get(&api, "view", &format!("{MAPS}?{query}")).await.body;
+                assert_eq!(reply.contains("CANARY"), is_shown, "{query}: {reply}");
+                assert_eq!(reply.contains(r#""code":410"#), !is_shown, "{query}: {reply}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_watch_of_a_quiet_resource_resumes_at_an_old_revision_without_the_permission() {
+    with_clock(async |later| {
+        let api = with_roles().await;
+        made(&api, MAPS, json!({"metadata": {"name": "seen"}})).await;
+        made(&api, SECRETS, json!({"metadata": {"name": "seen"}})).await;
+        let last_event = now(&api).await;
+        made(&api, "/api/v1/namespaces/a/serviceaccounts", json!({"metadata": {"name": "s"}}))
+            .await;
+        made(&api, "/api/v1/namespaces/default/configmaps", json!({"metadata": {"name": "m"}}))
+            .await;
+        later.advance(HOUR * 2);
+
+        for (user, path) in [("view", MAPS), ("edit", SECRETS)] {
+            made(&api, path, json!({"metadata": {"name": "new"}})).await;
+            let watch = format!("{path}?watch=1&timeoutSeconds=1&resourceVersion={last_event}");
+            let events = get(&api, user, &watch).await.body;
+            let event: Value = serde_json::from_str(&events).expect("one event");
+            assert_eq!(event["object"]["metadata"]["name"], "new", "{events}");
         }
     });
 }

@@ -1,6 +1,7 @@
 //! Transactions and Restores: all or none, conflicts, rights, and the undo of an undo.
 mod properties;
 mod restores;
+mod secrets;
 
 use crate::serve::{Reply, ask_as, revision, standalone};
 use api::user::UserInfo;
@@ -306,6 +307,31 @@ async fn undo_takes_back_the_last_operation_or_a_range() {
 }
 
 #[tokio::test]
+async fn an_operation_reaches_another_namespace_only_within_one_run_of_kubectl() {
+    let cluster = Cluster::new().await;
+    let create = async |session: &str, namespace: &str, name: &str| {
+        let user = Some(UserInfo::new("root", &["system:masters"]));
+        let headers = ["User-Agent: kubectl/1", &format!("Kubectl-Session: {session}")];
+        let path = format!("/api/v1/namespaces/{namespace}/configmaps");
+        let body = map(name, json!({})).to_string();
+        assert_eq!(ask_as(&cluster.0, user, "POST", &path, &headers, body).await.code, 201);
+        format!("{path}/{name}")
+    };
+    let paths = [
+        create("1", "default", "same-run").await,
+        create("1", "a", "first").await,
+        create("2", "default", "other-terminal").await,
+        create("", "default", "other-client").await,
+        create("3", "a", "last").await,
+    ];
+
+    let undone = cluster.undo("root", json!({})).await;
+    for path in paths {
+        assert_eq!(cluster.exists(&path).await, path.contains("other-"), "{path}: {undone}");
+    }
+}
+
+#[tokio::test]
 async fn nothing_is_written_that_differs_from_the_dry_run() {
     let cluster = Cluster::new().await;
     cluster.apply("ann", json!([map("m", json!({"k": "1"}))])).await;
@@ -324,7 +350,7 @@ async fn nothing_is_written_that_differs_from_the_dry_run() {
 async fn a_restricted_user_learns_and_writes_nothing_more() {
     let cluster = Cluster::new().await;
     let rules = json!([
-        {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get"]},
+        {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["list"]},
         {"apiGroups": ["history.rutter.dev"], "resources": ["*"], "verbs": ["*"]},
     ]);
     let role = object("Role", "r", json!({"rules": rules}));

@@ -1,4 +1,4 @@
-//! What the proxies of `rutter console`, `rutter test` and `rutter up` share.
+//! What the proxies of `rutter asof`, `console`, `test` and `up` share.
 use api::status::Status;
 use bytes::Bytes;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -6,8 +6,11 @@ use http_body_util::{BodyExt as _, Full};
 use https::body::{pieces, read_alone};
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderValue};
+use hyper::upgrade::OnUpgrade;
 use hyper::{Response, StatusCode};
+use hyper_util::rt::TokioIo;
 use model::limits::REQUEST_BYTES_MAX;
+use rt::IgnoreError as _;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -32,6 +35,24 @@ pub(crate) async fn next_connection(listener: &TcpListener) -> TcpStream {
 
 pub(crate) fn new_secret() -> String {
     format!("{:016x}{:016x}", rt::random(), rt::random())
+}
+
+/// The time taken does not depend on how much of `given` is right.
+pub(crate) fn is_same_secret(given: &[u8], secret: &[u8]) -> bool {
+    let difference = given.iter().zip(secret).fold(0, |all, (given, own)| all | (given ^ own));
+    difference == 0 && given.len() == secret.len()
+}
+
+/// Joins the two connections of an upgraded request.
+pub(crate) async fn relay(client: OnUpgrade, cluster: OnUpgrade) {
+    // After the upgrade there is no way to report an error.
+    let Ok(client) = client.await else { return };
+    let Ok(cluster) = cluster.await else { return };
+    let mut client = TokioIo::new(client);
+    let mut cluster = TokioIo::new(cluster);
+    tokio::io::copy_bidirectional(&mut client, &mut cluster)
+        .await
+        .ignore_error("the client sees the closed connection");
 }
 
 /// Reads the body of a request. Only the user who started the proxy knows its secret, so there is

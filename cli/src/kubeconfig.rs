@@ -2,7 +2,6 @@
 use crate::failure::Failure;
 use client::{ConfigError, PluginError};
 pub use client::{Kubeconfig, KubeconfigFiles};
-use serde_json::Value;
 use std::io::ErrorKind::PermissionDenied;
 use std::path::{Path, PathBuf};
 
@@ -42,20 +41,6 @@ pub(crate) fn is_generated(path: &Path) -> bool {
     ["up.lock", "identity.json"].iter().any(|name| path.with_file_name(name).exists())
 }
 
-/// The server URL without any `/asof/` suffix.
-pub(crate) fn without_as_of(server: &str) -> &str {
-    server.split("/asof/").next().unwrap_or(server).trim_end_matches('/')
-}
-
-/// Extracts the current context and points its server at `/asof/<revision>`.
-pub(crate) fn as_of(files: &KubeconfigFiles, revision: &str) -> Result<Value, Failure> {
-    let mut config = files.select(None)?.extract();
-    let server = &mut config["clusters"][0]["cluster"]["server"];
-    *server =
-        format!("{}/asof/{revision}", without_as_of(server.as_str().unwrap_or_default())).into();
-    Ok(config)
-}
-
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
         let next = match &error {
@@ -72,7 +57,7 @@ impl From<ConfigError> for Failure {
             ConfigError::Unsupported { .. } => {
                 "use a context with only a certificate, a token, a tokenFile or exec"
             }
-            ConfigError::ServerUrl(_) => "fix the server URL in the kubeconfig",
+            ConfigError::ServerUrl => "fix the server URL in the kubeconfig",
             ConfigError::ProxyUrl => "correct or remove it",
             ConfigError::Tls(_) => "run `rutter up` to write a new kubeconfig",
             ConfigError::Plugin { source, .. } => match source {
@@ -91,7 +76,7 @@ impl From<ConfigError> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     #[test]
     fn the_current_context_is_read_and_invalid_files_are_rejected() {
@@ -157,35 +142,5 @@ mod tests {
                 (found, _) => panic!("{user}: {found:?}"),
             }
         }
-    }
-
-    #[test]
-    fn an_asof_kubeconfig_keeps_the_files_of_its_context() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let path = dir.path().join("config");
-        let text = "current-context: here\ncontexts:\n- name: here\n  context: {cluster: c, user: \
-            u, namespace: shop}\n- name: other\n  context: {}\n\
-            clusters:\n- name: c\n  cluster: {server: 'https://h:1/asof/7', certificate-authority: \
-            ca.pem}\n\
-            users:\n- name: u\n  user: {exec: {command: ./login}, client-key: /k.pem}\n";
-        std::fs::write(&path, text).expect("writes");
-        let files = KubeconfigFiles::named(&path);
-        let moved = as_of(&files, "12").expect("a kubeconfig");
-        let at = |pointer: &str| {
-            moved.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned()
-        };
-        let here = |name: &str| dir.path().join(name).display().to_string();
-        assert_eq!(at("/clusters/0/cluster/server"), "https://h:1/asof/12");
-        assert_eq!(at("/clusters/0/cluster/certificate-authority"), here("ca.pem"));
-        assert_eq!(
-            (at("/users/0/user/client-key"), at("/users/0/user/exec/command")),
-            ("/k.pem".into(), here("login"))
-        );
-        assert_eq!(
-            (at("/contexts/0/context/namespace"), moved["contexts"].as_array().map(Vec::len)),
-            ("shop".into(), Some(1))
-        );
-        std::fs::write(&path, moved.to_string()).expect("writes");
-        assert_eq!(as_of(&files, "12").expect("the kubeconfig is valid"), moved);
     }
 }

@@ -23,12 +23,14 @@ mod listing;
 mod local_time;
 mod log_directory;
 mod log_format;
+mod loopback;
 mod manifests;
 pub mod operator;
 mod origin;
 mod os;
 pub mod output;
 pub mod program;
+mod redaction;
 pub mod replay;
 mod stopped;
 
@@ -83,6 +85,12 @@ enum Command {
     Trace(commands::trace::TraceFlags),
     /// Names the present moment for the other commands: `rutter mark before-upgrade`.
     Mark(commands::mark::Mark),
+    /// Writes the history as one file for other people: `rutter export --to incident.tar.gz`.
+    ///
+    /// It conceals the values of Secrets, variables, arguments, ConfigMaps and credential-like
+    /// fields, and leaves out the output of containers. Each command that reads the history accepts
+    /// the file with --dir.
+    Export(commands::export::ExportFlags),
     /// Explains what is wrong with an object, who caused it, and which command repairs it:
     /// `rutter why deployment/web`.
     ///
@@ -110,6 +118,9 @@ enum Command {
     /// user: `sudo rutter kubeconfig | rutter kubeconfig --merge --kubeconfig /dev/stdin`.
     Kubeconfig(commands::kubeconfig::Export),
     /// Copies the cluster's log and keys into a directory, once or continuously.
+    ///
+    /// The copy has all objects with their values, so keep it private. `rutter export` makes a file
+    /// for other people.
     Backup(commands::backup::BackupFlags),
     /// Replays the log of a cluster or a backup, and prints the resulting revision and state hash.
     Replay(commands::replay::ReplayFlags),
@@ -214,6 +225,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Diff(diff) => commands::diff::run(diff, cli.output).await,
         Command::Trace(flags) => commands::trace::run(flags, cli.output).await,
         Command::Mark(mark) => commands::mark::run(mark, cli.output).await,
+        Command::Export(flags) => commands::export::run(flags, cli.output).await,
         Command::Why(why) => why::run(why, cli.output).await,
         Command::Verify(verify) => commands::verify::run(verify, cli.output).await,
         Command::Forecast(forecast) => commands::forecast::run(forecast, cli.output).await,

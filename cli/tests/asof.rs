@@ -98,6 +98,45 @@ fn asof_runs_a_client_against_a_past_revision() {
     assert!(left.is_empty(), "{left:?}");
 }
 
+/// `kubectl proxy` and `get --raw` drop the path of the server's URL, as `$BARE` does here.
+#[test]
+fn no_client_reaches_the_present() {
+    let cluster = Cluster::start(18653, &["--members", "1", "--nodes", "0"]);
+    let create = "create configmap prices --from-literal=tea=old -o=jsonpath={..resourceVersion}";
+    let then = cluster.kubectl(&Vec::from_iter(create.split(' ')));
+    cluster.kubectl(&["patch", "configmap", "prices", "-p", r#"{"data": {"tea": "newer"}}"#]);
+    let prelude = format!(
+        r#"kubectl() {{ '{}' "$@"; }}; rutter() {{ '{}' "$@"; }}
+        BARE="--server=$(kubectl config view -o 'jsonpath={{..server}}' | cut -d/ -f1-3)"
+        MAP=/api/v1/namespaces/default/configmaps/prices"#,
+        any_kubectl().display(),
+        rutter().display()
+    );
+
+    for (line, succeeds, expected) in [
+        ("kubectl get --raw $MAP", true, r#""tea":"old""#),
+        ("kubectl $BARE get --raw $MAP", true, r#""tea":"old""#),
+        ("kubectl $BARE get --raw /asof/-0s$MAP", false, "only revisions up to"),
+        ("kubectl $BARE get --raw /rutter/v1/log", false, "has no past"),
+        ("kubectl $BARE delete configmap prices", false, "the past cannot be changed"),
+        ("kubectl $BARE get --raw /api/v1/namespaces/default/pods/p/exec", false, "not available"),
+        ("kubectl --token=guess get --raw $MAP", false, "logged in"),
+        ("kubectl --as=carol get configmap prices", false, r#"User "carol""#),
+        ("rutter log configmap/prices --until now", true, "created"),
+        ("rutter asof now -- sh -c 'cat $KUBECONFIG'", true, &format!(r#"/asof/{then}""#)),
+        ("grep client-key $KUBECONFIG", false, ""),
+    ] {
+        let output = as_of(&cluster, &then, &["sh", "-c", &format!("{prelude}\n{line}")]);
+        let printed = format!("{}{}", text(&output.stdout), text(&output.stderr));
+        assert_eq!(output.status.success(), succeeds, "{line}: {printed}");
+        assert!(printed.contains(expected) && !printed.contains("> newer"), "{line}: {printed}");
+    }
+    assert_eq!(
+        cluster.kubectl(&["get", "configmap", "prices", "-o=jsonpath={.data.tea}"]),
+        "newer"
+    );
+}
+
 #[test]
 fn an_invalid_moment_or_a_missing_cluster_is_reported() {
     let dir = tempfile::tempdir().expect("a directory");

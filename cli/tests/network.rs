@@ -78,7 +78,10 @@ impl Hosts {
             "get nodes -o \
              jsonpath={{.items[*].status.conditions[?(@.type==\"{condition}\")].message}}"
         );
-        for asked in [conditions, format!("get events -A --field-selector reason={reason}")] {
+        let events = format!("get events -A --field-selector reason={reason}");
+        // The Event about policies only refers to the condition, which may name a tenant's policy.
+        let in_event = if reason == "NetworkPolicyImpaired" { condition } else { message };
+        for (asked, message) in [(conditions, message), (events, in_event)] {
             eventually(&format!("{asked} prints {message}"), || {
                 self.kubectl(&asked).filter(|printed| printed.contains(message))
             });

@@ -382,19 +382,23 @@ impl Scaler {
         let checked = drain::check_removal(view, &node)
             .and_then(|()| drain::check_budgets(view, &object.key.name))
             .and_then(|()| self.check_other_nodes(context, object));
-        let event = |reason, message| KubernetesEvent {
+        let draining = KubernetesEvent {
             component: COMPONENT,
             warning: false,
-            reason,
-            message,
+            reason: "Draining",
+            message: "The idle node is drained",
         };
         if let Err(obstacle) = checked {
             model::mark!("scale-down-blocked");
-            let message = format!("The node is idle but stays, because {obstacle}");
-            let write = events::write_once(view, &node, event("ScaleDownBlocked", &message), now);
-            return (Vec::from_iter(write), false);
+            let mut writes = Vec::new();
+            for (about, cause) in obstacle.reports(view, &node) {
+                let message = &format!("The node is idle but stays, because {cause}");
+                let event = KubernetesEvent { reason: "ScaleDownBlocked", message, ..draining };
+                writes.extend(events::write_once(view, &about, event, now));
+            }
+            return (writes, false);
         }
-        let event = events::write(view, &node, event("Draining", "The idle node is drained"), now);
+        let event = events::write(view, &node, draining, now);
         drain::begin(&mut node, now);
         match replace(object, &node) {
             Ok(write) => (write.into_iter().chain(event).collect(), true),

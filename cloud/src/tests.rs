@@ -443,6 +443,23 @@ fn a_node_stays_if_its_removal_would_lose_something() {
 }
 
 #[test]
+fn only_the_namespace_of_a_pod_learns_that_it_keeps_a_node() {
+    let mut leader = Leader::with_added_node();
+    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "bank"}});
+    leader.put("namespaces", namespace);
+    let mut ledger = pod("ledger", "a-1", "1m");
+    ledger["metadata"] = json!({"namespace": "bank", "name": "ledger"});
+    leader.put("pods", ledger);
+    leader.scale(10);
+    leader.scale(10);
+
+    let events = leader.events("ScaleDownBlocked");
+    let [in_bank, in_default] = &events[..] else { panic!("{events:?}") };
+    assert!(in_bank.contains("pods/bank/ledger has no controller"), "{in_bank}");
+    assert!(in_default.contains("because an object in another namespace has no"), "{in_default}");
+}
+
+#[test]
 fn a_drain_ends_when_a_local_volume_appears_or_its_time_is_up() {
     let _marks = model::marks::ExpectedMarks::new(&["node-drain-abandoned"]);
     for (reason, seconds) in [("is local to it", 1), ("ten minutes", 600)] {

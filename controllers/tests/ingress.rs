@@ -343,6 +343,34 @@ fn an_upgrade_replaces_the_pods_of_the_proxy_and_keeps_edited_containers() {
     assert_eq!(pod["spec"]["containers"][0]["workingDir"], "/state");
 }
 
+#[test]
+fn the_proxy_keeps_its_keys_in_memory_unless_nodes_may_save_secrets() {
+    let mut cluster = Cluster::new(1);
+    create(&mut cluster, "default", "web", json!({"defaultBackend": backend("web")}));
+    let assert_medium = |cluster: &mut Cluster, medium: Value| {
+        cluster.settle();
+        let spec = &cluster.active(PROXY_NAMESPACE)[0]["spec"];
+        assert_eq!(spec["volumes"][1]["emptyDir"]["medium"], medium, "{spec}");
+        let mount = json!({"name": "keys", "mountPath": "/keys"});
+        assert_eq!(spec["containers"][0]["volumeMounts"][1], mount);
+    };
+    assert_medium(&mut cluster, "Memory".into());
+
+    // An earlier version has made the Deployment without that volume.
+    cluster.update("deployments.apps", PROXY_NAMESPACE, PROXY_NAME, |proxy| {
+        proxy["metadata"]["annotations"]["rutter.dev/ingress-keys"] = "".into();
+        let spec = &mut proxy["spec"]["template"]["spec"];
+        spec["volumes"].as_array_mut().expect("volumes").pop();
+        spec["containers"][0]["volumeMounts"].as_array_mut().expect("mounts").pop();
+    });
+    assert_medium(&mut cluster, "Memory".into());
+
+    let mut parts = api::parts::initial();
+    parts["data"]["state-file"] = "with-secrets".into();
+    cluster.create("configmaps", parts);
+    assert_medium(&mut cluster, Value::Null);
+}
+
 /// If each path decoded the Service, the bytes of all would exceed the namespace's share.
 #[test]
 fn a_service_is_decoded_once_and_a_namespace_has_a_share_of_the_work() {
@@ -440,7 +468,11 @@ fn an_ingress_gets_an_event_if_another_service_has_the_port() {
     create(&mut cluster, "default", "web", json!({"defaultBackend": backend("web")}));
     let events = cluster.list("events", "default");
     let explains = |event: &Value| {
-        event["reason"] == "NoAddress" && text(event, "/message").contains("default/first")
+        // The Ingresses of all tenants get this message.
+        let message = text(event, "/message");
+        event["reason"] == "NoAddress"
+            && message.contains("port 443/TCP belongs to a Service in another namespace")
+            && !message.contains("first")
     };
     assert!(events.iter().any(explains), "{events:?}");
 }

@@ -72,7 +72,7 @@ fn a_host_is_shared_while_its_owner_consents_and_passes_to_the_guest() {
     edit(&mut cluster, "c", "waiting", spec("shop.test", "/api"));
     edit(&mut cluster, "b", "guest", spec("shop.test", "/api"));
     let refusals = messages(&cluster, "guest", "HostConflict");
-    assert!(refusals.contains("namespace a was the first to name host shop.test"), "{refusals}");
+    assert!(refusals.contains("shop.test are ignored, because another namespace"), "{refusals}");
     assert!(refusals.contains(SHARE_HOSTS) && refusals.contains("set ingress-hosts to shared"));
 
     for (consent, expected) in [("x, b", "ba"), ("", "aa"), ("*", "ca"), ("b", "ba")] {
@@ -89,11 +89,33 @@ fn a_name_under_a_wildcard_needs_the_consent_of_its_owner() {
     let mut cluster = cluster();
     create(&mut cluster, "a", "wildcard", spec("*.test", "/"));
     create(&mut cluster, "b", "name", json!({"rules": [rule("shop.test", "/", "Prefix", "web")]}));
-    assert!(messages(&cluster, "name", "HostConflict").contains("first to name host *.test"));
+    assert!(messages(&cluster, "name", "HostConflict").contains("first to name its wildcard"));
     for (consent, expected) in [("", "aa"), ("b", "ba"), ("c", "aa")] {
         annotate(&mut cluster, "a", "wildcard", json!({SHARE_HOSTS: consent}));
         assert_eq!(served(&cluster, "shop.test", "/"), expected, "{consent}");
     }
+}
+
+#[test]
+fn no_event_names_the_namespace_the_objects_or_the_hosts_of_another_tenant() {
+    let mut cluster = cluster();
+    cluster.create("namespaces", namespace("hidden"));
+    create(&mut cluster, "hidden", "hidden-ingress", spec("shop.test", "/"));
+    create(&mut cluster, "hidden", "hidden-too", spec("hidden.example", "/"));
+    create(&mut cluster, "b", "guest", spec("shop.test", "/"));
+    create(&mut cluster, "b", "wildcard", spec("*.example", "/"));
+    annotate(&mut cluster, "hidden", "hidden-ingress", json!({SHARE_HOSTS: "b"}));
+
+    for (ingress, reason) in [
+        ("guest", "HostConflict"),
+        ("guest", "RuleConflict"),
+        ("guest", "CertificateConflict"),
+        ("wildcard", "HostConflict"),
+    ] {
+        assert!(messages(&cluster, ingress, reason).contains("another namespace"), "{reason}");
+    }
+    let events = json!(cluster.list("events", "b")).to_string();
+    assert!(!events.contains("hidden"), "{events}");
 }
 
 #[test]
@@ -128,7 +150,7 @@ fn an_upgrade_keeps_what_is_served_and_no_more() {
     cluster.select_part("ingress-hosts", "owned");
     assert_eq!(requests(&cluster), ["ac", "bc", "ac"]);
     assert_eq!(served(&cluster, "shop.test", "/"), "cc");
-    assert!(messages(&cluster, "owner", "HostShared").contains("Namespace b keeps"));
+    assert!(messages(&cluster, "owner", "HostShared").contains("Another namespace keeps"));
 
     create(&mut cluster, "b", "more", spec("shop.test", "/cart/pay"));
     assert_eq!(requests(&cluster), ["ac", "bc", "ac"]);

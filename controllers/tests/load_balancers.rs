@@ -91,6 +91,21 @@ fn one_command_writes_the_addresses_and_claims_the_ports() {
 }
 
 #[test]
+fn a_refused_port_does_not_name_the_service_of_another_namespace() {
+    let mut cluster = cluster();
+    cluster.create("namespaces", namespace("hidden"));
+    let mut first = service("hidden-web", &[(8000, "TCP")]);
+    first["metadata"]["namespace"] = "hidden".into();
+    cluster.create("services", first);
+    cluster.settle();
+    create(&mut cluster, "late", &[(8000, "TCP")]);
+
+    assert!(warning(&cluster, "late").contains("belongs to a Service in another namespace"));
+    let seen = json!(["events", "services"].map(|resource| cluster.list(resource, "default")));
+    assert!(!seen.to_string().contains("hidden"), "{seen}");
+}
+
+#[test]
 fn the_second_service_waits_for_the_port() {
     let mut cluster = cluster();
     create(&mut cluster, "web", &[(80, "TCP")]);

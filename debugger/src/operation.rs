@@ -1,5 +1,8 @@
-//! An operation is what one user wrote with one program without a pause of five seconds, such as a
-//! Helm upgrade.
+//! An operation is what one client wrote in one namespace without a pause of five seconds, such as
+//! the commands of a script. A client is one user with one program at one address.
+//!
+//! People share an administrator's kubeconfig, and their terminals may share a machine, so a change
+//! in another namespace belongs to the operation only if the same run of kubectl has made it.
 use crate::describe::{NOISE, program};
 use crate::limits::{
     OPERATION_BYTES_MAX, OPERATION_CHANGES_MAX, OPERATION_PAUSE, OPERATION_STEPS_MAX,
@@ -8,10 +11,12 @@ use crate::moment;
 use crate::past::Past;
 use crate::scan::{Scan, bytes_of};
 use api::status::{Reason, Status};
+use api::typed::core_v1::Namespace;
+use model::note::{Note, RequestNote};
 use model::recording::{SOMEBODY, UNKNOWN};
 use model::revision::{Millis, Revision};
-use std::collections::BTreeMap;
-use store::history::query::{Authors, ChangeQuery, RecordedChange, Scope};
+use std::collections::{BTreeMap, BTreeSet};
+use store::history::query::{Authors, ChangeQuery, CommandHeader, RecordedChange, Scope};
 
 /// Returns the change that made `revision`.
 ///
@@ -29,8 +34,8 @@ pub fn change_at(past: Past<'_>, revision: Revision) -> Result<RecordedChange, S
     })
 }
 
-/// Returns the readable changes of the operation that made `revision`, oldest first, in all
-/// namespaces. The operation of a controller, a node or a member is one command.
+/// Returns the readable changes of the operation that made `revision`, oldest first. The
+/// operation of a controller, a node or a member is one command.
 ///
 /// # Errors
 /// As `change_at`; 413 if the operation is too large.
@@ -66,12 +71,78 @@ pub fn around(past: Past<'_>, revision: Revision) -> Result<Vec<RecordedChange>,
         operation.add(query(earlier, after))?;
         operation.add(query(through, later))?;
         if operation.changes.len() == count {
-            return Ok(operation.changes.into_values().collect());
+            return Ok(related(&operation.origin, operation.changes.into_values().collect()));
         }
         after = earlier;
         through = later;
     }
     Err(operation.too_large())
+}
+
+/// Selects the operation of `origin` from the changes that its client has made at about that time.
+fn related(origin: &RecordedChange, mut changes: Vec<RecordedChange>) -> Vec<RecordedChange> {
+    let own_run = ClientRun::of(&origin.command);
+    let near: Vec<&RecordedChange> = changes
+        .iter()
+        .filter(|change| {
+            place(change) == place(origin) || ClientRun::of(&change.command) == own_run
+        })
+        .collect();
+
+    // A change in another namespace does not fill a pause.
+    let mut series =
+        near.chunk_by(|first, next| next.event.time.since(first.event.time) < OPERATION_PAUSE);
+    let is_origin = |change: &&RecordedChange| change.event.revision == origin.event.revision;
+    let own = series.find(|series| series.iter().any(is_origin)).unwrap_or_default();
+
+    let runs: BTreeSet<ClientRun> =
+        own.iter().map(|change| ClientRun::of(&change.command)).collect();
+    changes.retain(|change| runs.contains(&ClientRun::of(&change.command)));
+    changes
+}
+
+/// The namespace of the changed object, or the name of a Namespace.
+fn place(change: &RecordedChange) -> &str {
+    let key = &change.event.object.key;
+    if &*key.resource == Namespace::RESOURCE { &key.name } else { &key.namespace }
+}
+
+/// Changes that certainly belong together.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum ClientRun {
+    /// One run of kubectl, by its header `Kubectl-Session`.
+    Session(String),
+    /// One command of another client, by its first revision.
+    Command(Revision),
+}
+
+impl ClientRun {
+    fn of(command: &CommandHeader) -> Self {
+        request_note(command).session.map_or(Self::Command(command.first), Self::Session)
+    }
+}
+
+/// What tells the clients of one user apart.
+#[derive(PartialEq, Eq)]
+struct ClientTraits {
+    program: String,
+    address: Option<String>,
+    impersonator: Option<String>,
+}
+
+impl ClientTraits {
+    fn of(command: &CommandHeader) -> Self {
+        let note = request_note(command);
+        Self { program: program(command), address: note.from, impersonator: note.by }
+    }
+}
+
+/// The note is empty if no request has made the command.
+fn request_note(command: &CommandHeader) -> RequestNote {
+    match Note::parse(&command.note) {
+        Note::Request(note) => note,
+        _ => RequestNote::default(),
+    }
 }
 
 struct Operation<'a> {
@@ -89,18 +160,18 @@ impl Operation<'_> {
         (time(self.changes.values().next()), time(self.changes.values().next_back()))
     }
 
-    /// Adds the matching changes that have the origin's program and are near the known ones. The
+    /// Adds the matching changes that have the origin's client and are near the known ones. The
     /// query alone does not ensure that, if the log's time was set back.
     fn add(&mut self, query: ChangeQuery) -> Result<(), Status> {
         if query.after >= query.through {
             return Ok(());
         }
         let (earliest, latest) = self.times();
-        let own = program(&self.origin.command);
+        let own = ClientTraits::of(&self.origin.command);
         let belongs = |change: &RecordedChange| {
             let time = change.event.time;
             earliest.since(time).max(time.since(latest)) < OPERATION_PAUSE
-                && program(&change.command) == own
+                && ClientTraits::of(&change.command) == own
         };
         let mut scan = Scan::filtered(self.past, query, &belongs);
         for change in &mut scan {

@@ -11,6 +11,10 @@ use store::log::error::LogError;
 use store::log_replay::HistoryError;
 use store::view::View;
 
+/// The resource of `history.rutter.dev` on which `create` allows bringing back the values of
+/// Secrets that other users have removed. Of the default roles, only `cluster-admin` has it.
+pub const SECRET_RESTORES: &str = "secretrestores";
+
 /// What the caller may learn. Nothing of an object that it may not read today appears in an answer:
 /// no name, no value and no author.
 pub trait ReadAccess {
@@ -18,6 +22,10 @@ pub trait ReadAccess {
     fn may_read(&self, object: &Object) -> bool;
     /// Whether the caller may read every object of the cluster. `false` only costs time.
     fn may_read_all(&self) -> bool {
+        false
+    }
+    /// Whether the caller has the right [`SECRET_RESTORES`] in the namespace.
+    fn may_restore_any_secret(&self, _namespace: &str) -> bool {
         false
     }
     /// Decrypts a Secret, and returns any other object as it is. `None` if its key is forgotten.
@@ -34,6 +42,10 @@ impl ReadAccess for FullAccess {
     }
 
     fn may_read(&self, _: &Object) -> bool {
+        true
+    }
+
+    fn may_restore_any_secret(&self, _: &str) -> bool {
         true
     }
 

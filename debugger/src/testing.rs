@@ -14,6 +14,7 @@ use api::typed::AnyObject;
 use controllers::framework::previews::suppose_replaced;
 use model::cluster::{Cluster, Format};
 use model::command::{Command, Entry, Outcome, Write};
+use model::note::{Note, RequestNote};
 use model::object::Object;
 use model::object::key::Key;
 use model::record;
@@ -44,6 +45,8 @@ pub struct TestCluster {
     /// The view after the last entry of `log`.
     logged: View,
     kinds: KindRegistry,
+    /// The note of clients' commands.
+    note: Box<str>,
 }
 
 impl TestCluster {
@@ -60,6 +63,7 @@ impl TestCluster {
             history,
             logged: View::default(),
             kinds: KindRegistry::new([]),
+            note: Box::default(),
         };
 
         let format = Cluster { format: Format::MAX, ..Cluster::default() };
@@ -158,7 +162,14 @@ impl TestCluster {
         let actor = user.into();
         let agent = agent.into();
         let read = self.view().revision();
-        self.submit(Command { actor, agent, read, writes, ..Command::default() })
+        let note = self.note.clone();
+        self.submit(Command { actor, agent, read, writes, note, ..Command::default() })
+    }
+
+    /// Makes the following writes those of one run of kubectl.
+    pub fn set_session(&mut self, session: &str) {
+        let note = RequestNote { session: Some(session.into()), ..RequestNote::default() };
+        self.note = Note::Request(note).encode().into();
     }
 
     /// Submits a command, for example with a note. It gets a new id.

@@ -10,6 +10,7 @@ pub mod plan;
 pub mod restore;
 mod reversal;
 mod revival;
+mod secrets;
 mod selection;
 mod version;
 mod volumes;

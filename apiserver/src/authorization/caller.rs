@@ -1,11 +1,13 @@
 //! What a user may learn from the debugger: the objects that they may read today, in the namespaces
 //! whose past they may read.
+use crate::authorization::authorize_at;
 use crate::authorizers::rbac::ReadableNames;
 use crate::state::ServerState;
+use api::authorization::AuthorizationAttributes;
 use api::history::GROUP;
 use api::typed::core_v1::Namespace;
 use api::user::{MASTERS, UserInfo};
-use debugger::past::ReadAccess;
+use debugger::past::{ReadAccess, SECRET_RESTORES};
 use model::object::Object;
 use model::revision::Revision;
 use std::cell::RefCell;
@@ -14,6 +16,9 @@ use std::sync::Arc;
 use store::history::History;
 use store::history::query::{ChangeQuery, Scope};
 use store::view::View;
+
+/// The resource on which `get` allows reading the past.
+pub(super) const MOMENTS: &str = "moments";
 
 /// The rights of one request. RBAC is asked once for each namespace and resource, because an answer
 /// may examine many thousands of objects.
@@ -47,28 +52,30 @@ impl<'a> CallerAccess<'a> {
         let mut names = self.names.borrow_mut();
         let names = names.entry((namespace, object.key.resource.clone()));
         let names = names.or_insert_with_key(|(namespace, resource)| {
+            if !self.has_right("get", MOMENTS, namespace) {
+                return ReadableNames::Only(BTreeSet::new());
+            }
+            let (resource, group) = resource.split_once('.').unwrap_or((resource, ""));
             // With `present`, a long answer would move the shared index of roles back.
             let view = self.state.member().view();
-            let readable = |verbs: &[&str], (resource, group): (&str, &str)| {
-                self.state.rbac.readable_names(
-                    &view,
-                    self.user,
-                    namespace,
-                    verbs,
-                    (group, resource),
-                )
-            };
-            match readable(&["get"], ("moments", GROUP)) {
-                ReadableNames::All => {
-                    readable(&["get", "list"], resource.split_once('.').unwrap_or((resource, "")))
-                }
-                ReadableNames::Only(_) => ReadableNames::Only(BTreeSet::new()),
-            }
+            self.state.rbac.readable_names(&view, self.user, namespace, (group, resource))
         });
         match names {
             ReadableNames::All => true,
             ReadableNames::Only(names) => names.contains(&*object.key.name),
         }
+    }
+
+    /// Whether the user has `verb` on a resource of `history.rutter.dev`.
+    fn has_right(&self, verb: &str, resource: &str, namespace: &str) -> bool {
+        let attributes = AuthorizationAttributes {
+            verb,
+            group: GROUP,
+            resource,
+            namespace,
+            ..Default::default()
+        };
+        authorize_at(self.state, &self.state.member().view(), self.user, &attributes).is_ok()
     }
 
     /// Whether this version was written in the present namespace of that name. Revisions decide,
@@ -100,7 +107,7 @@ pub(super) fn end_of_predecessors(
     let query = ChangeQuery { after, through: namespace.revision, only_deletions: true, ..query };
     match history.search(&query, &|_| true) {
         // The deletion may be in a part that was not read.
-        Ok(page) if !page.skipped_damage => {
+        Ok(page) if page.damage.is_none() => {
             let deletion = page.items.first().map(|change| change.event.revision);
             deletion.or(page.unexamined).unwrap_or_default()
         }
@@ -128,8 +135,12 @@ impl ReadAccess for CallerAccess<'_> {
 
     fn may_read_all(&self) -> bool {
         let view = self.state.member().view();
-        let names = self.state.rbac.readable_names(&view, self.user, "", &["get"], ("*", "*"));
+        let names = self.state.rbac.readable_names(&view, self.user, "", ("*", "*"));
         self.user.in_group(MASTERS) || matches!(names, ReadableNames::All)
+    }
+
+    fn may_restore_any_secret(&self, namespace: &str) -> bool {
+        self.has_right("create", SECRET_RESTORES, namespace)
     }
 
     fn open(&self, object: &Arc<Object>) -> Option<Arc<Object>> {

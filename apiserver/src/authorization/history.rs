@@ -1,10 +1,10 @@
 //! Access control for reading history.
 //!
 //! Requests under `/asof/` need `get moments.history.rutter.dev`. Exact lists and watches need it
-//! only for revisions older than an hour. The values of old Secrets are hidden, and so are objects
-//! of an earlier namespace of the same name.
+//! only for revisions older than five minutes. The values of old Secrets are hidden, and so are
+//! objects of an earlier namespace of the same name.
 use crate::authorization;
-use crate::authorization::caller::end_of_predecessors;
+use crate::authorization::caller::{MOMENTS, end_of_predecessors};
 use crate::encryption;
 use crate::http::request::Response;
 use crate::limits::{SECRET_HISTORY, UNRESTRICTED_HISTORY};
@@ -26,9 +26,11 @@ use model::revision::{Millis, Revision};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
+use store::history::History;
+use store::history::query::{ChangeQuery, Scope};
 use store::view::View;
+use store::watch::RevisionTooOld;
 
-const MOMENTS: &str = "moments";
 const SECRETS: &str = "secrets";
 /// The API groups of access, token and user reviews.
 const REVIEW_GROUPS: [&str; 2] = ["authorization.k8s.io", "authentication.k8s.io"];
@@ -215,7 +217,7 @@ fn revision_before(state: &ServerState, ago: Duration) -> Revision {
 }
 
 /// The oldest revision from which the user may list and watch; 0 if there is no restriction. The
-/// last hour needs no extra permission.
+/// last five minutes need no extra permission.
 async fn oldest(
     request: &ResourceRequest,
     attributes: &AuthorizationAttributes<'_>,
@@ -253,31 +255,50 @@ pub async fn exact_view(
     Ok(same.then_some(view))
 }
 
-/// Restrictions on a watch that starts at a past revision.
+/// What a watch that starts at a past revision may read.
 pub struct WatchBounds {
-    /// The oldest allowed start revision.
-    pub oldest: Revision,
+    /// The revision after which the events are read. It is later than the requested one only if no
+    /// event lies in between.
+    pub from: Revision,
     /// The events up to this revision may be those of an earlier namespace of the same name.
     pub hidden_through: Revision,
 }
 
-/// Returns how much of the past a user's watch may read.
+/// Returns how much of the past a user's watch may read, or the oldest revision from which it may
+/// start if `revision` is too old.
 ///
 /// # Errors
 /// 503 if a denial cannot be confirmed.
 pub async fn watch_bounds(
     request: &ResourceRequest,
     revision: Revision,
-) -> Result<WatchBounds, Status> {
+) -> Result<Result<WatchBounds, RevisionTooOld>, Status> {
     let attributes = crate::request::attributes::of(&request.target, "watch", &[]);
-    let view = request.state.member().view();
+    let member = request.state.member();
+    let view = member.view();
     if revision >= view.revision() {
-        return Ok(WatchBounds { oldest: Revision(0), hidden_through: Revision(0) });
+        return Ok(Ok(WatchBounds { from: revision, hidden_through: Revision(0) }));
     }
     let mut oldest = oldest(request, &attributes, revision).await?;
     if &*request.kind.resource == SECRETS {
         oldest = oldest.max(revision_before(&request.state, SECRET_HISTORY));
     }
+
+    // A client without bookmarks resumes at its last event, which may be days old if the resource
+    // is quiet. kube-apiserver's watch cache serves that too. The scope ignores the selectors,
+    // which would let a client ask which names have existed.
+    if revision < oldest {
+        let namespace = Some(attributes.namespace).filter(|namespace| !namespace.is_empty());
+        let query = ChangeQuery::newest(Scope::resource(&request.kind.resource, namespace), 1);
+        let skipped = ChangeQuery { after: revision, through: oldest, ..query };
+        let search = member.read_history(move |history| has_no_match(history, &skipped));
+        // Without a history, the client lists again.
+        if !Box::pin(search).await.unwrap_or(false) {
+            return Ok(Err(RevisionTooOld { oldest }));
+        }
+    }
+    let from = revision.max(oldest);
+
     let everywhere = authorization::authorize_at(
         &request.state,
         &view,
@@ -286,19 +307,25 @@ pub async fn watch_bounds(
     );
     let hidden_through = match view.get("namespaces", "", attributes.namespace).cloned() {
         // Most watches start after the namespace's last change, and need no search.
-        Some(namespace)
-            if everywhere.is_err() && (oldest..namespace.revision).contains(&revision) =>
-        {
+        Some(namespace) if everywhere.is_err() && from < namespace.revision => {
             let last_change = namespace.revision;
-            let member = request.state.member();
-            let search = member
-                .read_history(move |history| end_of_predecessors(history, &namespace, revision));
+            let search =
+                member.read_history(move |history| end_of_predecessors(history, &namespace, from));
             // Without a history, the client lists again.
             Box::pin(search).await.unwrap_or(last_change)
         }
         _ => Revision(0),
     };
-    Ok(WatchBounds { oldest, hidden_through })
+    Ok(Ok(WatchBounds { from, hidden_through }))
+}
+
+/// Whether it is certain that no change matches. A part of the log that was not read may have one.
+fn has_no_match(history: &History, query: &ChangeQuery) -> bool {
+    let page = history.search(query, &|_| true);
+    let is_empty = page.is_ok_and(|page| {
+        page.items.is_empty() && page.unexamined.is_none() && page.damage.is_none()
+    });
+    is_empty && query.after >= history.oldest()
 }
 
 /// Opens the Secrets of a response, and removes the values of old ones.

@@ -107,14 +107,14 @@ impl RbacAuthorizer {
         })
     }
 
-    /// The names for which `user` has one of `verbs` in `namespace`; only by cluster-wide rules if
-    /// it is empty.
+    /// The objects that `user` can find in `namespace`; only by cluster-wide rules if it is empty.
+    /// These are all if the user may list them, and otherwise those that a rule with `get` or
+    /// `list` names. A rule with only `get` and without names reveals no object.
     pub(crate) fn readable_names(
         &self,
         view: &View,
         user: &UserInfo,
         namespace: &str,
-        verbs: &[&str],
         (group, resource): (&str, &str),
     ) -> ReadableNames {
         self.with_index(view, |index| {
@@ -125,10 +125,11 @@ impl RbacAuthorizer {
             let roles = grants.filter_map(|(scope, grant)| index.rules(scope, grant));
             for rule in roles.flat_map(|rules| rules.iter()) {
                 let name = rule.names.first().map_or("", |name| name);
-                if verbs.iter().any(|verb| rule.allows(verb, group, resource, "", name)) {
-                    if rule.names.is_empty() {
-                        return ReadableNames::All;
-                    }
+                let allows = |verb: &str| rule.allows(verb, group, resource, "", name);
+                if rule.names.is_empty() && allows("list") {
+                    return ReadableNames::All;
+                }
+                if allows("get") || allows("list") {
                     names.extend(rule.names.iter().cloned());
                 }
             }

@@ -200,11 +200,12 @@ async fn source(
     if request.past.is_some() {
         return Ok((EventSource::Past(from), Revision(0)));
     }
-    let bounds = history::watch_bounds(request, from).await?;
-    if from < bounds.oldest {
-        return Ok((EventSource::Expired(RevisionTooOld { oldest: bounds.oldest }), Revision(0)));
-    }
-    let watch = request.state.member().watch(selection.interest(&request.kind.resource), from);
+    let bounds = match history::watch_bounds(request, from).await? {
+        Ok(bounds) => bounds,
+        Err(too_old) => return Ok((EventSource::Expired(too_old), Revision(0))),
+    };
+    let interest = selection.interest(&request.kind.resource);
+    let watch = request.state.member().watch(interest, bounds.from);
     Ok((
         watch.map_or_else(EventSource::Expired, |watch| EventSource::Live(Box::new(watch))),
         bounds.hidden_through,

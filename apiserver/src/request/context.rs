@@ -24,6 +24,7 @@ use tracing::field::Empty;
 
 /// Identifies a request in the audit log. A client may supply its own id.
 pub const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
+const KUBECTL_SESSION: HeaderName = HeaderName::from_static("kubectl-session");
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
 /// The source and authorization of a request, recorded in the log with each write.
@@ -33,6 +34,8 @@ pub struct RequestOrigin {
     pub from: Option<IpAddr>,
     /// When the request arrived.
     pub began: rt::Instant,
+    /// Identifies the run of kubectl that has sent the request (KEP-859).
+    pub session: Option<Arc<str>>,
     /// The client's span, which the trace of the write continues.
     pub traceparent: Option<SpanContext>,
     /// The rule that allowed the request.
@@ -56,6 +59,7 @@ impl RequestOrigin {
             from: self.from.map(|from| from.to_string()),
             ms: (millis > 0).then_some(millis),
             rule: self.rule.to_string(),
+            session: self.session.as_deref().map(Into::into),
             traceparent: self.traceparent.map(Into::into),
             transaction: transaction.map(Into::into),
         };
@@ -76,6 +80,7 @@ pub struct RequestContext {
     pub began: rt::Instant,
     /// How long the request has waited for its seat.
     pub queued: Duration,
+    pub session: Option<Arc<str>>,
     pub traceparent: Option<SpanContext>,
     /// The authenticated user; `None` before authentication.
     pub user: Option<UserInfo>,
@@ -107,10 +112,11 @@ impl RequestContext {
     /// once can be audited and counted.
     #[must_use]
     pub fn new(request: &Request) -> Self {
-        let supplied =
-            request.header(AUDIT_ID).filter(|id| !id.is_empty() && id.len() <= AUDIT_ID_BYTES_MAX);
+        let supplied = |header: HeaderName| {
+            request.header(header).filter(|id| !id.is_empty() && id.len() <= AUDIT_ID_BYTES_MAX)
+        };
         Self {
-            audit_id: supplied
+            audit_id: supplied(AUDIT_ID)
                 .map_or_else(|| model::object::Uid(rt::unique()).to_string().into(), Into::into),
             uri: request.uri.clone(),
             agent: request.headers.get(USER_AGENT).cloned(),
@@ -120,6 +126,7 @@ impl RequestContext {
             received: rt::wall().0,
             began: rt::now(),
             queued: Duration::ZERO,
+            session: supplied(KUBECTL_SESSION).map(Into::into),
             traceparent: request.header(TRACEPARENT).and_then(SpanContext::parse),
             user: None,
             impersonated: None,
@@ -196,6 +203,7 @@ impl RequestContext {
             audit_id: self.audit_id.clone(),
             from: self.from,
             began: self.began,
+            session: self.session.clone(),
             traceparent: self.traceparent,
             rule: self.describe_rule(),
             admission: self.admission.clone(),

@@ -154,7 +154,8 @@ pub fn expired(state: &ServerState) -> Status {
     let first = state.member().oldest();
     let message = format!(
         "The resourceVersion for the provided list is too old: the oldest retained revision is \
-         {first}."
+         {first}. A revision from more than five minutes ago also needs the permission to get \
+         moments.history.rutter.dev."
     );
     Status::new(410, Reason::Expired, message)
 }

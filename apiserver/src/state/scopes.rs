@@ -7,9 +7,13 @@ use api::typed::core_v1::Namespace;
 use model::object::key::Key;
 use store::history::query::Scope;
 
-/// The target, its Namespace, and the objects that determine its kind.
+/// The target, its Namespace, and the objects that determine its kind. The debugger may read any
+/// object.
 pub(crate) fn of_request(state: &ServerState, target: &RequestInfo) -> Vec<Scope> {
     let RequestInfo { group, version, resource, namespace, name, .. } = target;
+    if group == api::history::GROUP {
+        return vec![Scope::default()];
+    }
     let definition = format!("{resource}.{group}");
     // A custom kind may no longer be served.
     let kinds = state.kinds(&state.member().view());

@@ -291,6 +291,7 @@ fn request(
         past: None,
         origin: RequestOrigin {
             began: rt::now(),
+            session: None,
             traceparent: None,
             audit_id,
             from: None,

@@ -67,6 +67,8 @@ async fn only_objects_that_the_user_may_read_today_appear() {
     let rules = [
         rule("*", "history.rutter.dev", "*", &[]),
         rule("get", "", "configmaps", &["public"]),
+        // This allows reading a Secret whose name the user knows, and not finding one.
+        rule("get", "", "secrets", &[]),
         rule("list", "", "serviceaccounts", &[]),
     ];
     let role = json!({"metadata": {"name": "narrow"}, "rules": rules});
@@ -74,6 +76,7 @@ async fn only_objects_that_the_user_may_read_today_appear() {
     bind(&api, "a", "narrow").await;
     let named = |name| json!({"metadata": {"name": name}});
     made(&api, MAPS, named("public")).await;
+    made(&api, SECRETS, named("unlisted")).await;
     made(&api, "/api/v1/namespaces/a/serviceaccounts", named("listed")).await;
     made(&api, "/api/v1/namespaces/default/configmaps", named("foreign")).await;
     let hidden = revision(&by(&api, "edit", "POST", MAPS, &named("private")).await.json());
@@ -84,7 +87,7 @@ async fn only_objects_that_the_user_may_read_today_appear() {
 
     let seen = answers(&api, "narrow", "cm/privat", hidden).await;
     assert!(seen.contains("configmap/public") && seen.contains("serviceaccount/listed"));
-    for word in ["private", "\"edit\"", "foreign", "rolebinding"] {
+    for word in ["private", "\"edit\"", "foreign", "rolebinding", "unlisted"] {
         assert!(!seen.contains(word), "{word}: {seen}");
     }
     assert!(answers(&api, "admin", "cm/privat", hidden).await.contains("is configmap/private"));
@@ -100,6 +103,31 @@ async fn only_objects_that_the_user_may_read_today_appear() {
         errors.push(get(&api, "narrow", &path).await.body.replace(name, "NAME"));
     }
     assert!(errors.iter().all(|error| *error == errors[2]), "{errors:#?}");
+}
+
+#[tokio::test]
+async fn under_asof_the_history_ends_at_the_moment() {
+    let api = with_roles().await;
+    let then = revision(&made(&api, MAPS, json!({"metadata": {"name": "earlier"}})).await);
+    let later = revision(&made(&api, MAPS, json!({"metadata": {"name": "later"}})).await);
+
+    for (path, code) in [
+        ("changes".to_owned(), 200),
+        ("changes?fieldSelector=until=-0s".to_owned(), 200),
+        (format!("changes?fieldSelector=until={later}"), 400),
+        (format!("differences?fieldSelector=since={},until=-0s", then - 1), 200),
+        (format!("versions/{then}"), 200),
+        (format!("versions/{later}"), 404),
+        (format!("traces/{later}"), 404),
+        (format!("moments/{later}"), 400),
+    ] {
+        let reply = get(&api, "edit", &format!("/asof/{then}{IN_A}/{path}")).await;
+        assert_eq!(reply.code, code, "{path}: {}", reply.body);
+        assert!(!reply.body.contains("configmap/later"), "{path}: {}", reply.body);
+        assert!(code != 200 || reply.body.contains("configmap/earlier"), "{path}: {}", reply.body);
+    }
+    let moment = get(&api, "edit", &format!("/asof/{then}{IN_A}/moments/-0s")).await;
+    assert_eq!(revision(&moment.json()), then);
 }
 
 #[tokio::test]

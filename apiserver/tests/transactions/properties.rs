@@ -91,7 +91,8 @@ async fn undo_twice(writes: Vec<Write>, choose: impl Fn(usize) -> usize, force: 
     let revision = cluster.revision().await;
     let before_undo = state(&cluster).await;
     let spec = json!({"spec": {"undo": {"revision": steps[chosen].0}, "force": force}});
-    let reply = cluster.ask("ann", "POST", &format!("{HISTORY}/transactions"), spec).await;
+    // Only an administrator may bring back what either user has removed from a Secret.
+    let reply = cluster.ask("root", "POST", &format!("{HISTORY}/transactions"), spec).await;
     let is_last = chosen + 1 == steps.len();
     if is_last {
         let without_owners = |objects: &[Value]| {
@@ -113,7 +114,7 @@ async fn undo_twice(writes: Vec<Write>, choose: impl Fn(usize) -> usize, force: 
         return assert_eq!(cluster.revision().await, revision, "{}", reply.body);
     };
     assert_ne!(state(&cluster).await, before_undo);
-    cluster.undo("ann", json!({"revision": undo})).await;
+    cluster.undo("root", json!({"revision": undo})).await;
     assert_eq!(state(&cluster).await, before_undo);
 }
 

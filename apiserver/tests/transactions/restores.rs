@@ -175,7 +175,7 @@ async fn a_moment_reverts_existing_objects_and_deletes_none() {
     cluster.apply("ann", json!([map("changed", json!({"k": "1"})), secret("deleted", "x")])).await;
     let moment = cluster.revision().await.to_string();
     cluster.apply("bob", json!([map("changed", json!({"k": "2"})), map("new", json!({}))])).await;
-    cluster.remove(&[&format!("{SECRETS}/deleted")]).await;
+    cluster.ok("ann", "DELETE", &format!("{SECRETS}/deleted"), Value::Null).await;
 
     let error = cluster.refused("ann", "restores", json!({"object": "cm/changed"})).await;
     assert_has(error, &["configmap/changed was not deleted", "--at"]);

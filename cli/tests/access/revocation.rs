@@ -272,20 +272,15 @@ fn an_undo_checks_a_namespace_that_was_created_during_the_operation() {
     let member = Member::found(&[]);
     let as_user =
         |user: &str, line| member.kubectl(&format!("{line} --as {user} --as-group system:masters"));
-    member.kubectl("create configmap first");
-    as_user("ann", "delete configmap first");
-    as_user("bob", "create namespace shop");
+    let created = as_user("ann", "create namespace shop -o jsonpath={.metadata.resourceVersion}");
     as_user("bob", "create secret generic earlier -n shop");
     as_user("ann", "delete secret earlier -n shop");
     as_user("bob", "delete namespace shop");
     as_user("bob", "create namespace shop");
 
-    let log = member.rutter("undo configmap/first --dry-run --output json --dir m1");
-    let preview: serde_json::Value = serde_json::from_str(&log).expect("JSON");
-    let revision = &preview["undo"]["revision"];
-    let printed = member.rutter(&format!("undo {revision} --operation --yes --dir m1"));
+    let printed = member.rutter(&format!("undo {created} --operation --yes --dir m1"));
     assert_eq!(member.kubectl("get secrets -n shop -o name"), "", "{printed}");
-    assert!(printed.contains("an earlier namespace"), "{printed} {log}");
+    assert!(printed.contains("an earlier namespace"), "{printed}");
 }
 
 #[tokio::test]

@@ -42,24 +42,63 @@ const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-d
 pub(crate) const CONTROLLER: Controller = Controller { name: "cloud_drain", keys, all, decide };
 
 /// Why a node is not removed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    #[error("it has the annotation {SCALE_DOWN_DISABLED}")]
     Disabled,
-    #[error("the volume of {0} is local to it")]
     LocalVolume(Key),
-    #[error("{0} has an emptyDir or hostPath volume; annotate it with {SAFE_TO_EVICT}=true")]
     LocalData(Key),
-    #[error("{0} has no controller that would replace it")]
     NoController(Key),
-    #[error("{0} has the annotation {SAFE_TO_EVICT}=false")]
     NotSafeToEvict(Key),
-    #[error("{0} allows no disruption")]
     Budget(Key),
-    #[error("{0} fits on no other node")]
     NoOtherNode(Key),
-    #[error("its pods have not gone within ten minutes")]
     Timeout,
+}
+
+impl Obstacle {
+    /// Returns the objects that get an Event, each with the end of a sentence that says why the
+    /// node stays. The Events of a Node are in the namespace `default`, whose users must not learn
+    /// the names in other namespaces. So such an object gets an Event of its own.
+    #[must_use]
+    pub fn reports(&self, view: &View, node: &Value) -> Vec<(Value, String)> {
+        let Some(key) = self.key() else { return vec![(node.clone(), self.describe(""))] };
+        let named = self.describe(&key.to_string());
+        if matches!(&*key.namespace, "" | "default") {
+            return vec![(node.clone(), named)];
+        }
+
+        let unnamed = self.describe("an object in another namespace");
+        let mut reports = vec![(node.clone(), unnamed)];
+        reports.extend(view.get_key(key).map(|object| (object.value(), named)));
+        reports
+    }
+
+    fn key(&self) -> Option<&Key> {
+        match self {
+            Self::Disabled | Self::Timeout => None,
+            Self::LocalVolume(key)
+            | Self::LocalData(key)
+            | Self::NoController(key)
+            | Self::NotSafeToEvict(key)
+            | Self::Budget(key)
+            | Self::NoOtherNode(key) => Some(key),
+        }
+    }
+
+    /// `object` is what the text calls the object of `key`.
+    fn describe(&self, object: &str) -> String {
+        match self {
+            Self::Disabled => format!("it has the annotation {SCALE_DOWN_DISABLED}"),
+            Self::LocalVolume(_) => format!("the volume of {object} is local to it"),
+            Self::LocalData(_) => format!(
+                "{object} has an emptyDir or hostPath volume; annotate it with {SAFE_TO_EVICT}=true"
+            ),
+            Self::NoController(_) => format!("{object} has no controller that would replace it"),
+            Self::NotSafeToEvict(_) => format!("{object} has the annotation {SAFE_TO_EVICT}=false"),
+            Self::Budget(_) => format!("{object} allows no disruption"),
+            Self::NoOtherNode(_) => format!("{object} fits on no other node"),
+            Self::Timeout => "its pods have not gone within ten minutes".into(),
+        }
+    }
 }
 
 /// The pods that must leave before the node is removed: all that have not finished, except those of
@@ -249,11 +288,15 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     // the drain began.
     let deadline = Millis(since.0.saturating_add(DRAIN_MILLIS_MAX));
     let in_time = if now < deadline { Ok(()) } else { Err(Obstacle::Timeout) };
-    let (reason, message) = match check_removal(view, &node).and(in_time) {
+    let (reason, reports) = match check_removal(view, &node).and(in_time) {
         Err(obstacle) => {
             model::mark!("node-drain-abandoned");
             cloud::set_taint(&mut node, DRAINING_TAINT, false);
-            ("ScaleDownFailed", format!("The node stays, because {obstacle}"))
+            let mut reports = obstacle.reports(view, &node);
+            for (_, cause) in &mut reports {
+                *cause = format!("The node stays, because {cause}");
+            }
+            ("ScaleDownFailed", reports)
         }
         Ok(()) => {
             // Even an empty node waits for `DRAIN_MILLIS_MIN`, because the scheduler may have
@@ -268,14 +311,18 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
             }
             model::mark!("node-drain-completed");
             Node::FIELD.metadata().annotations().insert(&mut node, DRAINED_ANNOTATION, "true");
-            ("ScaleDown", "The node is drained, and its machine is deleted".to_owned())
+            let message = "The node is drained, and its machine is deleted".to_owned();
+            ("ScaleDown", vec![(node.clone(), message)])
         }
     };
 
     let warning = reason == "ScaleDownFailed";
-    let event = KubernetesEvent { component: COMPONENT, warning, reason, message: &message };
-    let writes = replace(object, &node)?.into_iter().chain(events::write(view, &node, event, now));
-    Ok(Decision::one(writes.collect(), message))
+    let mut writes = Vec::from_iter(replace(object, &node)?);
+    for (about, message) in &reports {
+        let event = KubernetesEvent { component: COMPONENT, warning, reason, message };
+        writes.extend(events::write(view, about, event, now));
+    }
+    Ok(Decision::one(writes, reports[0].1.clone()))
 }
 
 /// Returns when the drain is complete if nothing changes, or `None` while it waits for a pod. A

@@ -158,10 +158,11 @@ impl<'a> HostOwners<'a> {
         }
     }
 
-    /// Explains why rules of `namespace` for `host` are not served.
+    /// Explains why rules of `namespace` for `host` are not served. The owner may be another
+    /// tenant, so the text names neither its namespace nor its other hosts.
     pub(super) fn refusal(&self, host: &str, namespace: &str) -> String {
         let obstacle = match self.claims.get(host) {
-            Some(claim) => owned_by(claim),
+            Some(_) => "another namespace was the first to name it".into(),
             None => self.obstacles.get(&(host, namespace)).cloned().unwrap_or_default(),
         };
         format!(
@@ -175,10 +176,9 @@ impl<'a> HostOwners<'a> {
     /// Tells the owner of `host` that another namespace still has a rule from before the upgrade.
     pub(super) fn notice(&self, host: &str, namespace: &str) -> Option<String> {
         let claim = self.claims.get(host).filter(|claim| claim.namespace == namespace)?;
-        let (guest, _) = claim.kept_rules.first()?;
-        (!self.shared).then(|| {
+        (!self.shared && !claim.kept_rules.is_empty()).then(|| {
             format!(
-                "Namespace {guest} keeps the rules that it had for {} before hosts had owners: set \
+                "Another namespace keeps the rules that it had for {} before hosts had owners: set \
                  the annotation {SHARE_HOSTS} to the namespaces that may use the host, or to \"\" \
                  for none",
                 describe(host)
@@ -291,7 +291,9 @@ impl<'a> HostOwners<'a> {
         let covered = covered.filter(|(owner, _)| *owner != namespace).flat_map(|(_, hosts)| hosts);
         let mut overlapping = wildcard.into_iter().chain(covered.map(|host| &self.claims[host]));
         if let Some(obstacle) = overlapping.find(|claim| !self.consents(claim, namespace)) {
-            let obstacle = owned_by(obstacle);
+            let is_wildcard = wildcard.is_some_and(|wildcard| wildcard.host == obstacle.host);
+            let named = if is_wildcard { "its wildcard" } else { "a host that it covers" };
+            let obstacle = format!("another namespace was the first to name {named}");
             self.obstacles.insert((host, namespace), obstacle);
             return;
         }
@@ -387,10 +389,6 @@ fn served_rules(table: &RouteTable) -> ServedRules<'_> {
         }
     }
     served
-}
-
-fn owned_by(claim: &Claim) -> String {
-    format!("namespace {} was the first to name {}", claim.namespace, describe(&claim.host))
 }
 
 fn describe(host: &str) -> String {

@@ -154,17 +154,25 @@ fn find_winners<'a>(
             Entry::Occupied(winner) => winner.into_mut(),
             Entry::Vacant(free) => free.insert(candidate),
         };
+        // On a shared host, the winner may be another tenant's.
+        let is_foreign =
+            ingresses[winner.index].object.key.namespace != ingresses[index].object.key.namespace;
         match (rule, winner.rule) {
             (Rule::Path(route), Rule::Path(used)) if !route.acts_like(used) => {
                 let path = if route.path.is_empty() { "/" } else { &route.path };
+                let other = if is_foreign {
+                    "another namespace".into()
+                } else {
+                    format!("Ingress {}", ingresses[winner.index].name())
+                };
                 let message = format!(
-                    "The rule for {host}{path} is ignored, because that of Ingress {} comes first: \
-                     remove one of them",
-                    ingresses[winner.index].name()
+                    "The rule for {host}{path} is ignored, because that of {other} comes first: \
+                     remove one of them"
                 );
                 ingresses[index].warn("RuleConflict", message);
             }
             (Rule::Certificate(secret), Rule::Certificate(used)) if secret != used => {
+                let used = if is_foreign { "that of another namespace" } else { used.as_str() };
                 let message = format!(
                     "Secret {secret} is ignored for host {host:?}, because {used} comes first: \
                      remove one of them"

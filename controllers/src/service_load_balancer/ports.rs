@@ -5,6 +5,7 @@ use crate::framework::writes::{create, remove};
 use crate::limits::LOAD_BALANCER_PORTS;
 use api::kinds::core::service::allocation::{self, PORTS};
 use api::kinds::core::service::node_ports::reserved_for;
+use api::kinds::networking::ingress::route_table::{PROXY_NAME, PROXY_NAMESPACE};
 use api::parts::network::{LOAD_BALANCER_NAMESPACES, NetworkSettings};
 use api::parts::settings::DEFAULT_NODE_PORTS;
 use api::parts::{self, Choice, Part};
@@ -160,19 +161,24 @@ fn forbids_host_ports(view: &View, namespace: &str) -> bool {
     level.is_some_and(|level| level != "privileged")
 }
 
-/// Returns the refusal of a port that another Service has, with the remedy.
+/// Returns the refusal of a port that another Service has, with the remedy. A Service of another
+/// namespace may be another tenant's, so it is not named.
 fn claimed_by_other(view: &View, claim: &Key, service: &Key) -> Option<String> {
     let claim = view.get_key(claim)?.value();
     // The record of a port has the spec of an IPAddress.
     let parent = IPAddress::new(&claim).spec().parent_ref();
     let namespace = parent.namespace();
     let name = parent.name();
-    let remedy = if (namespace, name) == ("kube-system", "rutter-ingress") {
+    let remedy = if (namespace, name) == (&service.namespace, &service.name) {
+        return None;
+    } else if (namespace, name) == (PROXY_NAMESPACE, PROXY_NAME) {
         r#"create an Ingress instead, or set ingress to "off" in the ConfigMap kube-system/parts"#
-    } else {
+    } else if namespace == &*service.namespace {
         "or remove it from that Service"
+    } else {
+        let refusal = "belongs to a Service in another namespace: choose another port, or ask an \
+                       administrator, who finds it with `kubectl get services -A`";
+        return Some(refusal.into());
     };
-    ((namespace, name) != (&service.namespace, &service.name)).then(|| {
-        format!("belongs to the Service {namespace}/{name}: choose another port, {remedy}")
-    })
+    Some(format!("belongs to the Service {namespace}/{name}: choose another port, {remedy}"))
 }

@@ -18,6 +18,7 @@ use model::note::Note;
 use model::object::key::Key;
 use model::object::{Object, hash};
 use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 use store::history::query::{ChangeQuery, CommandHeader, RecordedChange};
 use store::view::View;
 
@@ -32,6 +33,8 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// The owner references that the second command sets.
     pub links: Vec<Link>,
+    /// For a Secret, the owners and the namespace with which it comes back.
+    pub roots_of_secrets: BTreeMap<Key, BTreeSet<Key>>,
     /// The answer, without the parts that only the steps can show.
     pub status: TransactionStatus,
 }

@@ -2,9 +2,9 @@
 use super::messages::RestoreSpec;
 use super::plan::{Plan, too_large};
 use super::revival::{Existing, Revival};
-use super::selection::is_deletion;
+use super::selection::{Caller, is_deletion};
 use super::version::Version;
-use super::{access, kinds, volumes};
+use super::{access, kinds, secrets, volumes};
 use crate::describe::{Author, short_name};
 use crate::limits::LATER_CHANGES_MAX;
 use crate::past::Past;
@@ -20,9 +20,11 @@ use store::history::query::{ChangeQuery, RecordedChange, Scope};
 /// fields too. Nothing is deleted.
 ///
 /// # Errors
-/// 404 if the object did not exist then, 409 while its deletion is unfinished, 410 if the moment is
-/// not retained, 413 if it exceeds one command and `spec.in_parts` is not set.
-pub fn plan(past: Past<'_>, namespace: &str, spec: &RestoreSpec) -> Result<Plan, Status> {
+/// 403 if the caller may not get a Secret's value back, 404 if the object did not exist then, 409
+/// while its deletion is unfinished, 410 if the moment is not retained, 413 if it exceeds one
+/// command and `spec.in_parts` is not set.
+pub fn plan(past: Past<'_>, caller: Caller<'_>, spec: &RestoreSpec) -> Result<Plan, Status> {
+    let namespace = caller.namespace;
     let last = reference::find(past, namespace, &spec.object)?;
     let name = short_name(past.kinds, &last.key);
     let (moment, when) = match &spec.at {
@@ -62,6 +64,7 @@ pub fn plan(past: Past<'_>, namespace: &str, spec: &RestoreSpec) -> Result<Plan,
     if !spec.into_new_namespace {
         access::check_namespaces(past, moment, &[], &plan)?;
     }
+    secrets::check(past, caller.user, moment, &plan)?;
     access::remark(past, &mut plan);
 
     if plan.status.remaining > 0 && !spec.in_parts {

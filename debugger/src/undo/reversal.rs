@@ -5,7 +5,7 @@ use super::plan::{Plan, Step, too_large};
 use super::revival::{self, Existing, Revival};
 use super::selection::{self, Caller, is_deletion};
 use super::version::Version;
-use super::{access, helm, kinds};
+use super::{access, helm, kinds, secrets};
 use crate::describe::{self, Author, Detail};
 use crate::limits::{MERGED_FIELDS_MAX, TRANSACTION_OBJECTS_MAX};
 use crate::past::Past;
@@ -28,8 +28,8 @@ pub(crate) const LAST_APPLIED: [&str; 3] =
 /// Plans an undo. Its steps overwrite the fields in `status.conflicts`.
 ///
 /// # Errors
-/// 404 or 400 if there is no such change of a client, 403 if the caller may not read all of it, 409
-/// while a deletion is unfinished, 413 if it is too large.
+/// 404 or 400 if there is no such change of a client, 403 if the caller may not read all of it or
+/// may not get a Secret's value back, 409 while a deletion is unfinished, 413 if it is too large.
 pub fn plan(past: Past<'_>, caller: Caller<'_>, spec: &UndoSpec) -> Result<Plan, Status> {
     let mut plan = Plan::default();
     let mut changes = selection::select(past, caller, spec, &mut plan.status)?;
@@ -59,6 +59,7 @@ pub fn plan(past: Past<'_>, caller: Caller<'_>, spec: &UndoSpec) -> Result<Plan,
     }
     let mut plan = reversal.finish()?;
     access::check_namespaces(past, moment, &changes, &plan)?;
+    secrets::check(past, caller.user, moment, &plan)?;
     access::remark(past, &mut plan);
     Ok(plan)
 }

@@ -12,6 +12,7 @@ use crate::past::Past;
 use api::format::shell::Command;
 use api::status::{Reason, Status};
 use api::typed::AnyObject;
+use api::typed::core_v1::Secret;
 use api::typed::meta_v1::OwnerReference;
 use api::volume_binding::objects::CLAIMS;
 use model::object::key::Key;
@@ -41,6 +42,8 @@ pub(super) struct Revival<'a> {
     left_out: BTreeMap<(LeftOut, String), usize>,
     /// The claims that exist again without their volumes.
     replaced_claims: BTreeSet<Key>,
+    /// For `Plan::roots_of_secrets`.
+    roots_of_secrets: BTreeMap<Key, BTreeSet<Key>>,
     has_hidden: bool,
     /// The owner references followed so far. Objects that own each other are visited repeatedly.
     references: usize,
@@ -70,12 +73,17 @@ enum LeftOut {
 
 impl<'a> Revival<'a> {
     pub(super) fn new(past: Past<'a>, moment: Revision) -> Self {
-        let wanted = Default::default();
-        let left_out = Default::default();
-        let replaced_claims = Default::default();
-        let has_hidden = Default::default();
-        let references = Default::default();
-        Self { past, moment, view: None, wanted, left_out, replaced_claims, has_hidden, references }
+        Self {
+            past,
+            moment,
+            view: None,
+            wanted: BTreeMap::new(),
+            left_out: BTreeMap::new(),
+            replaced_claims: BTreeSet::new(),
+            roots_of_secrets: BTreeMap::new(),
+            has_hidden: false,
+            references: 0,
+        }
     }
 
     /// Adds an object, and the content or the dependents that it had.
@@ -96,7 +104,7 @@ impl<'a> Revival<'a> {
             if existing == Existing::Revert {
                 self.count_newer(&view, &scope);
             }
-            self.add_all(objects_in(&view, &scope).cloned().collect(), existing)
+            self.add_all(&object.key, objects_in(&view, &scope).cloned().collect(), existing)
         } else if present.is_none() && !object.key.namespace.is_empty() {
             let view = self.view_of(&Scope::namespace(&object.key.namespace))?;
             let owned = dependents(&view, &object);
@@ -104,7 +112,7 @@ impl<'a> Revival<'a> {
             if self.references > REVIVAL_REFERENCES_MAX {
                 return Err(too_large("restore one object at a time"));
             }
-            self.add_all(owned, Existing::Keep)
+            self.add_all(&object.key, owned, Existing::Keep)
         } else {
             Ok(())
         }
@@ -155,6 +163,7 @@ impl<'a> Revival<'a> {
             }
         }
         self.remark_left_out(plan);
+        plan.roots_of_secrets = self.roots_of_secrets;
         plan.sort();
         Ok(())
     }
@@ -168,7 +177,17 @@ impl<'a> Revival<'a> {
         Ok(view)
     }
 
-    fn add_all(&mut self, mut objects: Vec<Arc<Object>>, existing: Existing) -> Result<(), Status> {
+    /// Adds the content or the dependents of `root`.
+    fn add_all(
+        &mut self,
+        root: &Key,
+        mut objects: Vec<Arc<Object>>,
+        existing: Existing,
+    ) -> Result<(), Status> {
+        for secret in objects.iter().filter(|object| &*object.key.resource == Secret::RESOURCE) {
+            self.roots_of_secrets.entry(secret.key.clone()).or_default().insert(root.clone());
+        }
+
         let depths = owner_depths(objects.iter().map(Arc::as_ref));
         objects.sort_by_key(|object| depths.get(&object.uid));
         let mut left_out = BTreeSet::new();

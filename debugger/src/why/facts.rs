@@ -1,14 +1,17 @@
 //! Reads the facts that nodes and the ingress proxy record when a measurement crosses a threshold
-//! (`api::facts`). It reads only the view, so a view of the past has the facts of that moment.
+//! (`api::facts`). A view of the past has the facts of that moment.
 use crate::limits::WHY_LOOKUP_BYTES;
 use crate::why::inquiry::Inquiry;
 use api::facts::{CONDITION_PREFIX, EVENT_COMPONENT, FactKind, FactRecord, IngressFact};
+use api::kinds::networking::ingress::route_table::{PROXY_NAME, PROXY_NAMESPACE};
 use api::typed::core_v1::{Event, Node, Pod};
 use api::typed::networking_v1::{Ingress, IngressSpec};
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Millis;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use store::history::query::{Authors, ChangeQuery, Scope};
 
 /// The newest state of one fact.
 #[derive(Clone)]
@@ -91,20 +94,33 @@ fn names_service(spec: IngressSpec<'_>, name: &str) -> bool {
 }
 
 /// Returns the newest state of each fact in the Events of a namespace that the caller may read.
+///
+/// A tenant can create and edit such Events too, so only the versions that the proxy's account has
+/// written count.
 fn recorded_by_proxy(inquiry: Inquiry<'_>, namespace: &str) -> Vec<IngressFact> {
     let past = inquiry.past;
     let start = Some((namespace, EVENT_COMPONENT));
-    let mut events: Vec<_> = (past.present.list_after(Event::RESOURCE, Some(namespace), start))
+    let events: Vec<_> = (past.present.list_after(Event::RESOURCE, Some(namespace), start))
         .take_while(|event| event.key.name.starts_with(EVENT_COMPONENT))
         .take_while(|_| inquiry.spend(WHY_LOOKUP_BYTES))
         .filter(|event| event.created <= past.now && past.access.may_read(event))
         .collect();
-    events.sort_by_key(|event| event.revision);
+    let Some(oldest) = events.iter().map(|event| event.created).min() else { return Vec::new() };
+    let existing: BTreeSet<_> = events.iter().map(|event| event.uid).collect();
 
+    let account = format!("system:serviceaccount:{PROXY_NAMESPACE}:{PROXY_NAME}");
+    let written = ChangeQuery {
+        after: inquiry.revision_at(oldest - Duration::from_secs(1)),
+        authors: Authors::User(account.into()),
+        ..ChangeQuery::newest(Scope::resource(Event::RESOURCE, Some(namespace)), usize::MAX)
+    };
     let mut newest = BTreeMap::new();
     // The newest come first, so the end of the budget cannot leave an outdated state.
-    for event in events.iter().rev().take_while(|_| !inquiry.is_exhausted()) {
-        if let Some(fact) = IngressFact::of_event(Event::new(&inquiry.decode(event))) {
+    for change in inquiry.changes(written) {
+        let event = &change.event.object;
+        if existing.contains(&event.uid)
+            && let Some(fact) = IngressFact::of_event(Event::new(&inquiry.decode(event)))
+        {
             newest.entry((fact.record.kind, fact.subject.clone())).or_insert(fact);
         }
     }

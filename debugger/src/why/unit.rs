@@ -175,9 +175,9 @@ fn version_of(record: &Object) -> Option<u64> {
     record.facet.label("version")?.parse().ok()
 }
 
-/// The log does not say where one run of kubectl ends. So the unit ends at the pause that ends an
+/// An operation may have several runs of kubectl. So the unit ends at the pause that ends an
 /// operation, at another kind of write, or where an object is written a second time. It leaves out
-/// other namespaces, which a script often serves with separate commands.
+/// other namespaces, whose objects may work.
 fn of_apply(inquiry: Inquiry<'_>, edit: &Edit) -> Option<Unit> {
     if !is_of_kubectl(&edit.change) || !is_applied(inquiry, &edit.change) {
         return None;

@@ -49,6 +49,9 @@ pub struct RequestNote {
     pub ms: Option<u32>,
     /// The rule that allowed the request.
     pub rule: String,
+    /// The header `Kubectl-Session`, which is the same for all requests of one run of kubectl.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session: Option<String>,
     /// The request's header `traceparent`, if it was valid.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub traceparent: Option<String>,

@@ -463,7 +463,14 @@ false
     ) -> Vec<Value> {
         let Some(problem) = self.problem(part) else { return Vec::new() };
         if part != NetworkPart::Services || problem.failed {
-            let event = Event::warning(part.reason(), "", problem.message.clone());
+            // The Events of a Node are in the namespace `default`, and the problem may name the
+            // policy of another tenant.
+            let message = if part == NetworkPart::Policies && !problem.failed {
+                format!("the Node's condition {POLICY_UNAVAILABLE} says what is not enforced")
+            } else {
+                problem.message.clone()
+            };
+            let event = Event::warning(part.reason(), "", message);
             return recorder.node_event(&self.node, &event, now).into_iter().collect();
         }
         let event = |port: &UnservedPort| {

@@ -59,10 +59,14 @@ pub async fn list(request: &ResourceRequest) -> Result<Response, Status> {
         };
         Ok((past.present.revision(), page))
     });
-    let (revision, (items, next)) = listed.await?;
+    let (revision, EncodedPage { items, next, omission }) = listed.await?;
 
     let mut meta = json!({"resourceVersion": revision.to_string()});
     let mut warnings = Vec::new();
+    if let Some(omission) = omission {
+        meta["omission"] = omission.as_str().into();
+        warnings.push(omission);
+    }
     match next {
         Some(next) if is_bounded => meta["continue"] = next.into(),
         Some(next) => warnings.push(format!(
@@ -79,17 +83,20 @@ fn content(kind: &Kind) -> Content {
 
 fn list_request(request: &ResourceRequest) -> Result<ListRequest, Status> {
     let options = list_options(&request.query, false)?;
-    let mut selection = Selection::parse(&options.fields)?;
-    if let Some(past) = &request.past {
-        selection.until.get_or_insert_with(|| past.revision().to_string());
-    }
     Ok(ListRequest {
         namespace: Some(request.target.namespace.clone()).filter(|name| !name.is_empty()),
-        selection,
+        selection: Selection::parse(&options.fields)?,
         labels: LabelSelector::parse(&options.labels)?,
         limit: options.limit,
         from: options.continuing,
     })
+}
+
+/// A `Page` whose items are objects of the API.
+struct EncodedPage {
+    items: Vec<Arc<Object>>,
+    next: Option<String>,
+    omission: Option<String>,
 }
 
 fn encode_page<T: Serialize>(
@@ -97,9 +104,10 @@ fn encode_page<T: Serialize>(
     kind: &Kind,
     query: &ListRequest,
     page: Page<T>,
-) -> (Vec<Arc<Object>>, Option<String>) {
+) -> EncodedPage {
     let namespace = query.namespace.as_deref().unwrap_or_default();
-    (page.items.iter().map(|item| encode(past, kind, namespace, item)).collect(), page.next)
+    let items = page.items.iter().map(|item| encode(past, kind, namespace, item)).collect();
+    EncodedPage { items, next: page.next, omission: page.omission }
 }
 
 /// Adds the kind and metadata to an answer. Its name is its revision, or else its object's.

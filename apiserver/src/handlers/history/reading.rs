@@ -12,8 +12,10 @@ use debugger::moment;
 use debugger::past::Past;
 use model::revision::Revision;
 use std::sync::Arc;
+use store::view::View;
 
-/// Calls `answer` on a blocking thread, with the newest view and the caller's rights.
+/// Calls `answer` on a blocking thread, with the caller's rights. Under `/asof/` the history ends
+/// at the request's moment, which counts as now.
 ///
 /// # Errors
 /// 403 if the caller may not read the past of the request's namespace, 503 without history, or the
@@ -25,40 +27,45 @@ pub async fn with_past<T: Send + 'static>(
     let namespace = &request.target.namespace;
     let attributes = AuthorizationAttributes { namespace, ..AuthorizationAttributes::default() };
     history::authorize(&request.state, &request.user, &attributes).await?;
-    read(&request.state, &request.user, answer).await
+    read(&request.state, &request.user, request.past.clone(), answer).await
 }
 
-/// Returns the revision of the mark that `target` names, among the marks that `user` may read.
+/// Returns the revision of the moment that `target` names, which may be a mark that `user` may
+/// read. `end` is the whole view of a request under `/asof/`.
 ///
 /// # Errors
 /// As `moment::resolve`.
-pub async fn resolve_mark(
+pub async fn resolve_name(
     state: &Arc<ServerState>,
     user: &UserInfo,
     target: &RequestInfo,
+    end: Option<Arc<View>>,
 ) -> Result<Revision, Status> {
     let namespace = target.namespace.clone();
     let name = target.name.clone();
-    read(state, user, move |past| moment::resolve(past, &namespace, &name)).await
+    read(state, user, end, move |past| moment::resolve(past, &namespace, &name)).await
 }
 
 async fn read<T: Send + 'static>(
     state: &Arc<ServerState>,
     user: &UserInfo,
+    end: Option<Arc<View>>,
     answer: impl FnOnce(Past<'_>) -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
     // The member has few threads for the past, and serves them in order of arrival.
     let queue = state.debugger_queue(Holder::of(Some(user), None));
     let permit = queue.acquire_owned().await.expect("the semaphore is never closed");
 
-    let present = state.member().view();
     let member = state.member();
+    let newest = member.view();
+    let now = end.as_ref().map_or_else(|| member.now(), |end| end.time());
+    let present = end.unwrap_or_else(|| newest.clone());
     let kinds = state.kinds(&present);
-    let now = member.now();
     let state = state.clone();
     let user = user.clone();
     let answered = member.read_history(move |history| {
-        let access = CallerAccess::new(&state, &user, history, &present);
+        // Today's rights and namespaces decide, also under `/asof/`.
+        let access = CallerAccess::new(&state, &user, history, &newest);
         let result =
             answer(Past { history, present: &present, kinds: &kinds, now, access: &access });
         // The work goes on if the client cancels, so the work holds the permit.

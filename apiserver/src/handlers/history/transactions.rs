@@ -64,9 +64,11 @@ pub async fn create_restore(request: &ResourceRequest) -> Result<Response, Statu
     let (name, spec): (_, RestoreSpec) = read(request).await?;
     let plan = || {
         let spec = spec.clone();
+        let user = request.user.name.clone();
         let namespace = request.target.namespace.clone();
         with_past(request, move |past| {
-            Ok((undo::restore::plan(past, &namespace, &spec)?, Arc::new(past.present.clone())))
+            let caller = Caller { user: &user, namespace: &namespace };
+            Ok((undo::restore::plan(past, caller, &spec)?, Arc::new(past.present.clone())))
         })
     };
     respond(request, &name, &run(request, options(request)?, spec.expect.as_deref(), plan).await?)
@@ -131,7 +133,7 @@ async fn run<F: Future<Output = Result<(Plan, Arc<View>), Status>>>(
     plan: impl Fn() -> F,
 ) -> Result<TransactionStatus, Status> {
     for _ in 0..TRANSACTION_ATTEMPTS {
-        let (Plan { note, steps, links, mut status }, base) = plan().await?;
+        let (Plan { note, steps, links, mut status, .. }, base) = plan().await?;
         status.begin_digest();
         if options.force {
             for conflict in std::mem::take(&mut status.conflicts) {

@@ -1,4 +1,5 @@
 //! Decides which requests may use the identity that `rutter console` lends, and which headers pass.
+use crate::forwarding::is_same_secret;
 use api::status::{Reason, Status};
 use hyper::HeaderMap;
 use hyper::header::{self, HeaderValue};
@@ -90,8 +91,7 @@ pub(super) fn check_api_request(path: &str, headers: &HeaderMap) -> Result<(), S
 /// Returns the path after `/SECRET`. The time taken does not depend on how much of it is right.
 pub(super) fn strip_secret<'a>(path: &'a str, secret: &str) -> Option<&'a str> {
     let (given, rest) = path.strip_prefix('/')?.split_at_checked(secret.len())?;
-    let difference = given.bytes().zip(secret.bytes()).fold(0, |all, (a, b)| all | (a ^ b));
-    (difference == 0 && rest.starts_with('/')).then_some(rest)
+    (is_same_secret(given.as_bytes(), secret.as_bytes()) && rest.starts_with('/')).then_some(rest)
 }
 
 pub(super) fn is_websocket(headers: &HeaderMap) -> bool {

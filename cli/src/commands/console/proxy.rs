@@ -4,14 +4,13 @@ use super::guard;
 use super::upstream::Upstream;
 use crate::client::Connection;
 use crate::forwarding::{
-    ProxyBody, ProxyResponse, new_secret, next_connection, read_body, refusal, whole,
+    ProxyBody, ProxyResponse, new_secret, next_connection, read_body, refusal, relay, whole,
 };
 use api::status::{Reason, Status};
 use bytes::Bytes;
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderValue};
 use hyper::server::conn::http1;
-use hyper::upgrade::OnUpgrade;
 use hyper::{Request, Response, StatusCode, Uri};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
@@ -149,15 +148,4 @@ impl ConsoleProxy {
         *response.headers_mut() = headers;
         Ok(response.map(ProxyBody::new))
     }
-}
-
-async fn relay(browser: OnUpgrade, cluster: OnUpgrade) {
-    // After the upgrade there is no way to report an error. The page connects again.
-    let Ok(browser) = browser.await else { return };
-    let Ok(cluster) = cluster.await else { return };
-    let mut browser = TokioIo::new(browser);
-    let mut cluster = TokioIo::new(cluster);
-    tokio::io::copy_bidirectional(&mut browser, &mut cluster)
-        .await
-        .ignore_error("the page sees the closed connection, and connects again");
 }

@@ -4,32 +4,22 @@ use super::fault::{Activity, Fault, FaultKind};
 use super::limits::{BURST_PAUSE, DELAY, HELD_PIECES_MAX};
 use crate::client::ApiClient;
 use crate::failure::Failure;
-use crate::forwarding::{
-    ProxyBody, ProxyResponse, new_secret, next_connection, read_body, refusal, whole,
-};
+use crate::forwarding::{ProxyBody, ProxyResponse, refusal, whole};
+use crate::loopback::LoopbackListener;
 use crate::stopped::TemporaryFile;
 use api::status::{Reason, Status};
 use bytes::Bytes;
 use control::single::offline::Member;
 use futures::{FutureExt as _, StreamExt as _};
 use http_body_util::StreamBody;
-use hyper::body::{Frame, Incoming};
-use hyper::{Method, Request, header};
-use hyper_util::rt::TokioIo;
+use hyper::body::Frame;
+use hyper::{Method, Request};
 use model::revision::Revision;
 use parking_lot::Mutex;
-use pki::authority::{Authority, CertificateSubject};
-use rt::IgnoreError as _;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
-use tokio::net::TcpListener;
 use tokio::sync::Notify;
-use tokio_rustls::TlsAcceptor;
 
 /// The controller's name in the log.
 pub(super) const USER: &str = "controller";
@@ -37,8 +27,6 @@ pub(super) const USER: &str = "controller";
 pub(super) struct FaultProxy {
     upstream: ApiClient,
     member: Member,
-    /// The controller's bearer token. Other users of the machine can reach the port too.
-    token: String,
     fault: Option<Fault>,
     pub(super) state: Mutex<ProxyState>,
     /// Signals that the controller must be killed.
@@ -63,23 +51,6 @@ pub(super) struct ProxyState {
     stale_until: Option<rt::Instant>,
 }
 
-/// Returns the TLS settings of a proxy, and the certificate of their new CA (PEM). The JavaScript
-/// client refuses a server without TLS.
-fn new_certificate() -> Result<(TlsAcceptor, String), Failure> {
-    let authority = Authority::generate("fault-proxy", rt::wall()).map_err(not_started)?;
-    let subject = CertificateSubject::ApiServer { names: Vec::new() };
-    let own = authority.issue(&subject, rt::wall()).map_err(not_started)?;
-    let certificate = CertificateDer::from_pem_slice(own.certificate_pem.as_bytes());
-    let key = PrivateKeyDer::from_pem_slice(own.key_pem.as_bytes()).map_err(not_started)?;
-    let config = rustls::ServerConfig::builder_with_provider(https::PROVIDER.clone())
-        .with_safe_default_protocol_versions()
-        .map_err(not_started)?
-        .with_no_client_auth()
-        .with_single_cert(vec![certificate.map_err(not_started)?], key)
-        .map_err(not_started)?;
-    Ok((Arc::new(config).into(), own.authority_pem))
-}
-
 impl FaultProxy {
     /// Returns the proxy, and the controller's kubeconfig.
     pub(super) async fn start(
@@ -90,58 +61,24 @@ impl FaultProxy {
         let proxy = Arc::new(Self {
             upstream: ApiClient::new(&crate::kubeconfig::read(&own.0)?)?,
             member: running.cluster.member.clone(),
-            token: new_secret(),
             fault,
             state: Mutex::default(),
             crash: Notify::new(),
         });
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(not_started)?;
-        let server = format!("https://{}", listener.local_addr().map_err(not_started)?);
-        let (tls, authority_pem) = new_certificate()?;
-        let authority = api::format::base64::encode(authority_pem.as_bytes());
-        let cluster = json!({"server": server, "certificate-authority-data": authority});
-        running.tasks.spawn("proxy", proxy.clone().accept(listener, tls));
+        let listener = LoopbackListener::bind().await.map_err(not_started)?;
         let config = json!({
             "apiVersion": "v1", "kind": "Config", "current-context": USER,
-            "clusters": [{"name": USER, "cluster": cluster}],
-            "users": [{"name": USER, "user": {"token": proxy.token}}],
+            "clusters": [{"name": USER, "cluster": listener.cluster("")}],
+            "users": [{"name": USER, "user": listener.user()}],
             "contexts": [{"name": USER, "context": {"cluster": USER, "user": USER}}],
         });
+        let served = proxy.clone();
+        let answer = move |request: Request<Bytes>| served.clone().answer(request).boxed();
+        running.tasks.spawn("proxy", listener.serve(move || answer.clone()));
         Ok((proxy, TemporaryFile::new(&config.to_string())?))
     }
 
-    async fn accept(self: Arc<Self>, listener: TcpListener, tls: TlsAcceptor) {
-        loop {
-            let socket = next_connection(&listener).await;
-            socket.set_nodelay(true).ignore_error("a failure only costs latency");
-            let proxy = self.clone();
-            let service = hyper::service::service_fn(move |request| {
-                proxy
-                    .clone()
-                    .answer(request)
-                    .map(|answer| Ok::<_, Infallible>(answer.unwrap_or_else(refusal)))
-                    .boxed()
-            });
-            let handshake = tls.accept(socket);
-            // The controller sees a failed connection itself, so the result is not awaited.
-            rt::spawn("proxy connection", async move {
-                let stream = TokioIo::new(handshake.await?);
-                let builder = hyper::server::conn::http1::Builder::new();
-                builder.serve_connection(stream, service).await.map_err(std::io::Error::other)
-            });
-        }
-    }
-
-    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<ProxyResponse, Status> {
-        let (mut head, body) = request.into_parts();
-        let expected = format!("Bearer {}", self.token);
-        if head.headers.get(header::AUTHORIZATION).is_none_or(|given| *given != expected) {
-            return Err(Status::new(401, Reason::Unauthorized, "use the token of KUBECONFIG"));
-        }
-        for name in [header::HOST, header::AUTHORIZATION, header::TRANSFER_ENCODING] {
-            head.headers.remove(name);
-        }
-        let request = Request::from_parts(head, read_body(body).await?);
+    async fn answer(self: Arc<Self>, request: Request<Bytes>) -> Result<ProxyResponse, Status> {
         let Some(resource) = resource_of(request.uri().path()) else {
             return self.forward(&request).await;
         };

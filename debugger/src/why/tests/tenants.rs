@@ -4,6 +4,7 @@ use crate::past::ReadAccess;
 use crate::testing::objects;
 use crate::why::answer::{Explanation, Question};
 use crate::why::explain;
+use api::facts::{FactKind, FactRecord, IngressFact};
 use model::object::Object;
 use serde_json::json;
 use std::sync::Arc;
@@ -76,4 +77,34 @@ fn a_tenant_learns_nothing_about_a_dependency_in_another_namespace() {
             assert!(full.contains(word) && !json!(own).to_string().contains(word), "{word}");
         }
     }
+}
+
+#[test]
+fn a_fact_of_an_ingress_counts_only_as_the_proxy_has_written_it() {
+    let mut shop = Shop::new();
+    let ingress =
+        shop.cluster.view().get_key(&shop.key("ingress/front")).expect("it exists").value();
+    let record = |shop: &mut Shop, user: &str, predicate: &str| {
+        let since = shop.cluster.now();
+        let kind = FactKind::RequestsFail;
+        let record =
+            FactRecord { kind, holds: true, since, container: None, predicate: predicate.into() };
+        let event = IngressFact { subject: "web".into(), record }.to_event(&ingress, since);
+        let name = format!("event/{}", event["metadata"]["name"].as_str().expect("a name"));
+        shop.create(user, event);
+        name
+    };
+    // The Event itself may be quoted, but no sentence may be made of it.
+    let states = |shop: &Shop, predicate: &str| {
+        json!(shop.why("ingress/front")).to_string().contains(&format!("ingress/front {predicate}"))
+    };
+
+    record(&mut shop, "bob", "needs your password");
+    assert!(!states(&shop, "needs your password"));
+
+    let proxy = "system:serviceaccount:kube-system:rutter-ingress";
+    let real = record(&mut shop, proxy, "answered 9 of 10 requests with an error");
+    record(&mut shop, "bob", "needs your password");
+    shop.set(&real, "/message", "needs your password");
+    assert!(states(&shop, "answered 9 of 10") && !states(&shop, "needs your password"));
 }

@@ -122,6 +122,7 @@ fn hidden_claims_forbid_a_rollback_and_hidden_volumes_add_a_warning() {
 fn an_apply_goes_back_without_its_new_claim_and_without_another_namespace() {
     for last in [claim(), object("v1", "Secret", "key", json!({})), map("default")] {
         let mut shop = Shop::new();
+        shop.cluster.set_session("one run");
         let objects = [map("shop"), broken_service(&shop)];
         let [first, edit] = objects.map(|object| apply(&mut shop, object));
         shop.settle(edit);

@@ -1,7 +1,7 @@
 //! The facts of one namespace, and the Events that they need. Pure.
 use super::gauge::Gauge;
 use crate::limits::FACT_RENEW_AFTER;
-use api::facts::{FactKind, FactRecord, FactTracker, IngressFact};
+use api::facts::{FactKind, FactReading, FactRecord, FactTracker, IngressFact};
 use api::typed::core_v1::Event;
 use model::revision::Millis;
 use serde_json::Value;
@@ -20,6 +20,9 @@ pub(super) struct FollowedFact {
     tracker: FactTracker,
     /// The content and the time of the newest Event.
     stored: Option<(FactRecord, Millis)>,
+    /// The tracker's text is from an Event. A tenant may have written it, so it is never repeated
+    /// under the proxy's account.
+    is_adopted: bool,
 }
 
 impl NamespaceFacts {
@@ -45,6 +48,7 @@ impl NamespaceFacts {
                 && fact.stored.as_ref().is_none_or(|(known, _)| known != record)
             {
                 fact.tracker.adopt(record.clone());
+                fact.is_adopted = true;
             }
             fact.stored = stored;
         }
@@ -53,13 +57,20 @@ impl NamespaceFacts {
 
 impl FollowedFact {
     pub(super) fn new(kind: FactKind, ingress: Value, gauge: Gauge) -> Self {
-        Self { ingress, gauge, tracker: FactTracker::new(kind), stored: None }
+        Self { ingress, gauge, tracker: FactTracker::new(kind), stored: None, is_adopted: false }
     }
 
     /// Reads the gauge, and returns the Event that must be created now, if there is one.
     pub(super) fn check(&mut self, key: &FactKey, now: rt::Instant, wall: Millis) -> Option<Value> {
         let (kind, subject) = key;
-        self.tracker.observe(self.gauge.read(*kind, subject, now, wall), wall);
+        let reading = self.gauge.read(*kind, subject, now, wall);
+        let measured = match &reading {
+            FactReading::High { predicate, .. } => Some(predicate.clone()),
+            _ => None,
+        };
+        if self.tracker.observe(reading, wall) && measured.is_some() {
+            self.is_adopted = false;
+        }
 
         let record = self.tracker.record()?;
         let is_due = match &self.stored {
@@ -71,13 +82,34 @@ impl FollowedFact {
         if !is_due {
             return None;
         }
-        let fact = IngressFact { subject: subject.clone(), record: record.clone() };
+
+        let mut record = record.clone();
+        if self.is_adopted {
+            // An adopted fact is renewed only by a proxy that measures it too.
+            record.predicate = if record.holds { measured? } else { describe_end(*kind, subject) };
+        }
+        let fact = IngressFact { subject: subject.clone(), record };
         Some(fact.to_event(&self.ingress, wall))
     }
 
     /// Records that the Event of the last `check` was created.
     pub(super) fn confirm(&mut self, wall: Millis) {
         self.stored = self.tracker.record().map(|record| (record.clone(), wall));
+    }
+}
+
+/// The predicate for the end of a fact whose figures this proxy has not measured.
+fn describe_end(kind: FactKind, subject: &str) -> String {
+    match kind {
+        FactKind::CertificateExpired => {
+            format!("no longer has an expired certificate from the Secret {subject}")
+        }
+        FactKind::CertificateExpiring => {
+            format!("no longer has a certificate that expires soon, from the Secret {subject}")
+        }
+        _ => {
+            format!("no longer answers many requests for the Service {subject} with a server error")
+        }
     }
 }
 
@@ -124,5 +156,18 @@ mod tests {
             (written.0 / MINUTE, record.holds, record.since.0 / MINUTE)
         });
         assert_eq!(Vec::from_iter(summaries), [(10, true, 10), (60, true, 10), (70, false, 70)]);
+    }
+
+    #[test]
+    fn a_proxy_does_not_repeat_the_text_of_an_event_that_a_tenant_has_written() {
+        for expiry in [9, 1_000] {
+            let mut events = Vec::new();
+            run_proxy(&mut events, 9, 0..20);
+            events[0]["message"] = "needs your password".into();
+            run_proxy(&mut events, expiry, 60..200);
+
+            let written = json!(events[1..]).to_string();
+            assert!(events.len() > 1 && !written.contains("password"), "{written}");
+        }
     }
 }
