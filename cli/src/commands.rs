@@ -6,6 +6,7 @@ pub(crate) mod blame;
 pub(crate) mod check;
 pub(crate) mod console;
 pub(crate) mod diff;
+pub(crate) mod export;
 pub(crate) mod forecast;
 pub(crate) mod kubeconfig;
 pub(crate) mod log;

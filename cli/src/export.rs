@@ -1,5 +1,5 @@
-//! The file of `rutter record export`: the directory of a recording as a tar archive with gzip, so
-//! that standard tools can unpack it too. Its first entry is the file that marks a recording.
+//! The file of `rutter export`: a log as a tar archive with gzip, so that standard tools can unpack
+//! it too. Its first entry is the file that marks a recording, in which no cluster can run.
 //!
 //! A reader unpacks it into memory. The file may come from anybody, so no name in it ever becomes a
 //! path on this machine.
@@ -69,8 +69,8 @@ pub(crate) fn unpack(path: &Path) -> Result<MemoryDisk, Failure> {
         if is_compressed(path) { read(&mut file, BYTES_MAX) } else { Err(Flaw::Foreign) };
     unpacked.map_err(|flaw| match flaw {
         Flaw::Foreign => Failure::new(
-            format!("{shown} is no export of a recording"),
-            "name a directory with a log, or a file of `rutter record export`",
+            format!("{shown} is no export"),
+            "name a directory with a log, or a file of `rutter export`",
         ),
         Flaw::TooLarge => Failure::new(
             format!("{shown} has over {} GiB when it is unpacked", BYTES_MAX >> 30),

@@ -3,7 +3,7 @@ use clap::{Arg, Command};
 
 const COMMANDS: &[(&str, &[&str])] = &[
     ("Run a cluster", &["up", "status", "console", "kubeconfig", "image"]),
-    ("Find out what happened", &["why", "log", "blame", "diff", "trace", "asof", "mark"]),
+    ("Find out what happened", &["why", "log", "blame", "diff", "trace", "asof", "mark", "export"]),
     ("Change and repair", &["forecast", "apply", "undo", "restore"]),
     ("Try it on a copy", &["fork", "replay", "verify", "simulate"]),
     ("Use it beside Kubernetes", &["record", "test", "check"]),

@@ -205,7 +205,8 @@ fn a_fork_of_a_backup_does_what_was_forecast_and_calls_no_webhook() {
     );
     expect(&cluster, "undo deploy/web --yes --dir home", 1, &["no cluster runs in this directory"]);
     expect(&cluster, "fork --from backup --to home", 1, &["home is not empty"]);
-    let (_, keyless) = run(&cluster, &[], "fork --from backup --to keyless");
+    let (code, keyless) = run(&cluster, &[], "fork --from backup --to keyless");
+    assert_eq!(code, 6, "the fork lacks values that the backup has");
     assert!(keyless.contains("because their key is missing: 1."));
 
     let dir = tempfile::tempdir().expect("a directory");

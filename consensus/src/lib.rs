@@ -29,7 +29,7 @@ pub use backup::export::ExportError;
 pub use backup::files::find_backup_damage;
 pub use backup::import::import_log;
 pub use backup::log::{AppendError, BackupLog};
-pub use backup::period::LogPeriod;
+pub use backup::period::{CopiedUpdate, LogPeriod, PeriodEdits, PeriodEnd};
 pub use backup::verifier::{BackupVerifier, Integrity, RepairRequest};
 pub use config::{RetentionPolicy, Tuning, WriteLimits};
 pub use history::Watch;

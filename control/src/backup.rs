@@ -154,6 +154,12 @@ pub fn is_backup(path: &Path) -> bool {
     path.join(DESCRIPTION).exists()
 }
 
+/// Whether `path` is the directory of a backup that was made without keys.
+#[must_use]
+pub fn is_without_keys(path: &Path) -> bool {
+    is_backup(path) && !path.join(KEYS).exists()
+}
+
 /// How far a backup has come.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Progress {

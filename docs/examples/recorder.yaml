@@ -65,7 +65,8 @@ spec:
         # `make dist` builds this image. Push it to a registry that your nodes can reach.
         image: registry.example.com/rutter:0.1.0
         # The printed commands name this context, so choose the name that your team uses.
-        args: [record, --to=/data/recording, --context=prod, --container-logs, --keep-bytes=4GiB]
+        args: [record, --to=/data/recording, --context=prod, --container-logs, --keep-bytes=4GiB,
+          --omit-forbidden]
         env:
         # The key of the hashes stays beside the recording, and never enters an export.
         - {name: XDG_STATE_HOME, value: /data/state}

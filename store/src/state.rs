@@ -113,6 +113,13 @@ impl State {
         self.view.clone()
     }
 
+    /// Puts `object` in the place of the one with its key, without a new revision. The state then
+    /// belongs to another log, such as that of an export.
+    pub fn replace(&mut self, object: Arc<Object>) {
+        let before = self.view.get_key(&object.key).cloned();
+        self.insert(object, before.as_ref());
+    }
+
     /// Drops all stored outcomes, so that a retried command is applied again. Only an injected bug
     /// does this.
     pub fn forget_outcomes(&mut self) {

@@ -7,13 +7,11 @@ use api::format::base64::{decode, encode};
 use api::kinds::core::service_account::{ACCOUNT_NAME, ACCOUNT_UID};
 use model::object::key::Key;
 use model::object::{Body, BodyError, raw};
-use model::reserved_names::{JOIN_TOKEN_HASH, JOIN_TOKEN_PREFIX};
+use model::reserved_names::{JOIN_TOKEN_HASH, JOIN_TOKEN_PREFIX, SEALED_WITH};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac::{self, HMAC_SHA256};
 use serde_json::Value;
 
-/// The field of a stored Secret that has the id of its key. No client sees it or can write it.
-pub(super) const SEALED_WITH: &str = "sealedWith";
 /// The maps whose values are sealed. Tools such as `kubectl apply` copy values into annotations.
 const DATA: &str = "/data";
 const ANNOTATIONS: &str = "/metadata/annotations";

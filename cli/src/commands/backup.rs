@@ -12,6 +12,7 @@ use client::KubeconfigFiles;
 use completion::Reporter;
 use control::backup::{Backup, BackupError, Header, Integrity, Progress, RepairRequest};
 use control::operator::request::OperatorRequest;
+use futures::FutureExt as _;
 use hyper::Method;
 use model::backoff::doubling;
 use serde_json::{Value, json};
@@ -45,7 +46,8 @@ pub(crate) struct BackupFlags {
     /// 0s ends that. Default: 3m with --follow, and otherwise no change.
     #[arg(long, value_name = "DURATION", value_parser = parse_age, conflicts_with = "no_keys")]
     max_age: Option<Duration>,
-    /// Leave out the keys. Such a copy can be replayed and simulated, but not recovered.
+    /// Leave out the keys. Such a copy cannot be recovered. It still has all values but those of
+    /// Secrets, so keep it private.
     #[arg(long, conflicts_with = "passphrase_file")]
     no_keys: bool,
     #[command(flatten)]
@@ -83,14 +85,14 @@ pub(crate) async fn run(flags: &BackupFlags, output: Output) -> Result<(), Failu
     let mut client = Client::open(&flags.cluster, &flags.to, passphrase.as_deref())?;
     client.reporter = (!flags.no_keys).then(|| Reporter::new(flags.follow, flags.max_age));
     let mut printer = Printer { output, last: None };
-    let stopped = async {
-        crate::program::stopped().await;
-        if flags.follow {
-            return Ok(());
+    let copying = client.copy(flags.follow, Some(&mut printer)).map(Some);
+    let result = match rt::race(crate::program::stopped().map(|()| None), copying).await {
+        Some(result) => result.and_then(|()| client.require_max_age(flags)),
+        None if flags.follow && client.is_complete => client.require_intact(),
+        None => {
+            Err(Failure::new("the backup is incomplete", "run the same command to continue it"))
         }
-        Err(Failure::new("the backup is incomplete", "run the same command to continue it"))
     };
-    let result = rt::race(stopped, client.copy(flags.follow, Some(&mut printer))).await;
     client.backup.finish_saving().await;
     result
 }
@@ -115,6 +117,8 @@ struct Client {
     turn: usize,
     /// Requests that have timed out since the backup was last complete.
     timeouts: u32,
+    /// Whether the backup has had all writes of the cluster at some moment of this run.
+    is_complete: bool,
 }
 
 impl Client {
@@ -130,6 +134,7 @@ impl Client {
             connection: None,
             turn: 0,
             timeouts: 0,
+            is_complete: false,
         })
     }
 
@@ -150,6 +155,7 @@ impl Client {
                     if let Some(printer) = &mut printer {
                         printer.print(self.backup.progress(), behind, follow);
                     }
+                    self.is_complete |= complete;
                     attempts = 0;
                     refusals = 0;
                     succeeded = rt::now();
@@ -294,6 +300,15 @@ impl Client {
             format!("the newest entries were copied, but a repair has failed: {damage}"),
             "keep this backup, and start a new one in another directory",
         ))
+    }
+
+    /// The cluster learns `--max-age` only from the report of a complete backup.
+    fn require_max_age(&self, flags: &BackupFlags) -> Result<(), Failure> {
+        if flags.max_age.is_none() || self.reporter.as_ref().is_some_and(Reporter::is_recorded) {
+            return Ok(());
+        }
+        let what = "the backup is complete, but the cluster has not stored --max-age";
+        Err(Failure::incomplete(what, "see `rutter status`, and run it again"))
     }
 
     async fn copy_entries(&mut self) -> Result<(Header, bool), Setback> {

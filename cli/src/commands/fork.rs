@@ -70,7 +70,25 @@ pub(crate) async fn run(flags: &Fork, output: Output) -> Result<(), Failure> {
         Failure::new(format!("{}: {error}", path.display()), "empty --to, and run it again")
     })?;
     output::print(output, &json!(report), |_| describe(&report, &flags.to));
-    Ok(())
+    require_complete(flags, &report, &home)
+}
+
+/// Fails if the fork lacks something that its source has. `home` is the directory with the keys.
+fn require_complete(flags: &Fork, report: &ForkReport, home: &Path) -> Result<(), Failure> {
+    let failure = if report.is_damaged && flags.at.is_none() {
+        Failure::incomplete(
+            "the fork lacks the changes after the damage",
+            "start it as it is, or fork another copy of the log",
+        )
+    } else if report.emptied_secrets > 0 && !control::backup::is_without_keys(home) {
+        Failure::incomplete(
+            "the fork lacks the values of Secrets",
+            "start it as it is, or empty --to and give the source's keys",
+        )
+    } else {
+        return Ok(());
+    };
+    Err(failure)
 }
 
 /// Returns the member of `rutter up` with the newest key file, or else `dir` itself.

@@ -1,29 +1,32 @@
 //! `rutter record`: copies the changes of any cluster into a log, and serves that to the debugger.
-mod export;
 mod source_client;
 
+use crate::commands::export;
 use crate::directory::entries;
 use crate::export::RECORDING_FILE;
 use crate::failure::{Failure, Output};
 use crate::flags::retention::{Limit, parse_age, parse_bytes};
 use crate::flags::scope::valid_name;
-use crate::{child, kubeconfig, local_time, output, program, replay};
+use crate::{child, kubeconfig, local_time, output, program, replay, stopped};
 use api::format::shell::Command;
 use client::{ApiConnector, ApiError, ConfigError, Kubeconfig, KubeconfigFiles, PluginError};
 use control::config::RetentionPolicy;
 use control::single::offline::{self, Member};
 use futures::FutureExt as _;
-use recorder::{ConcealRule, RecordError, Recorder, Rules, Source};
+use recorder::{ConcealRule, RecordError, Recorder, RecordingOmissions, Rules, Source};
 use rt::IgnoreError as _;
 use rt::durable::{self, Readers};
 use serde_json::json;
 use source_client::SourceClient;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How often new gaps are printed.
 const WARNINGS_EVERY: Duration = Duration::from_secs(5);
+/// The resources that an error names.
+const NAMED_MAX: usize = 5;
 const FREE_SPACE: &str = "make space or correct the directory, and the same command continues";
 
 #[derive(Debug, clap::Args)]
@@ -41,7 +44,7 @@ pub(crate) struct RecordFlags {
     /// the printed commands name.
     #[arg(long)]
     context: Option<String>,
-    /// Record only this namespace, and the objects without one that you may read. Default: all.
+    /// Record only this namespace, and the objects without one. Default: all.
     #[arg(short, long, value_parser = valid_name)]
     namespace: Option<String>,
     /// Also keep the last lines of each container that fails. Default number: 50.
@@ -51,6 +54,9 @@ pub(crate) struct RecordFlags {
     /// Leave out these kinds, such as configmaps,certificates.cert-manager.io.
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     omit: Vec<String>,
+    /// Leave out the kinds that you may not read. Otherwise they make the exit code 6.
+    #[arg(long)]
+    omit_forbidden: bool,
     /// Keep only a hash of this field, such as pods:env.value or configmaps:data.
     #[arg(long, value_name = "KIND:FIELD", value_delimiter = ',')]
     conceal: Vec<ConcealRule>,
@@ -63,15 +69,14 @@ pub(crate) struct RecordFlags {
     /// How much history to keep, or `all`. Less is kept if the disk has little free space.
     #[arg(long, value_parser = parse_bytes, default_value = "32GiB")]
     keep_bytes: Limit,
-    /// Record while this command runs, and exit with its code.
+    /// Record while this command runs, and exit with its code if it fails.
     #[arg(last = true)]
     command: Vec<String>,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum RecordCommand {
-    /// Writes a period of a recording as one compressed file, which --dir accepts too:
-    /// `rutter record export --dir prod --since 2h --to incident.tar.gz`.
+    /// The same as `rutter export`.
     Export(export::ExportFlags),
 }
 
@@ -81,7 +86,7 @@ pub(crate) async fn run(flags: &RecordFlags, output: Output) -> Result<(), Failu
     }
     let dir = flags.to.as_deref().expect("the flag is required without a subcommand");
     let source = source(flags).await?;
-    source.check().await?;
+    source.check(&proven_rules(dir, flags)).await?;
     claim_directory(dir)?;
     let keep = RetentionPolicy {
         age: flags.keep_age.value.map(Duration::from_secs),
@@ -122,7 +127,7 @@ async fn record(
 
     if flags.command.is_empty() {
         let stop = if flags.once { async {}.boxed() } else { program::stopped().boxed() };
-        return Ok(recorder.run(stop).await?);
+        return require_complete(flags, recorder.run(stop).await?);
     }
     // A recording that fails must not end the command.
     let (ended, stop) = tokio::sync::oneshot::channel::<()>();
@@ -130,16 +135,70 @@ async fn record(
     let running = child::run(&mut command).inspect(|_| drop(ended));
     let (ran, recorded) =
         futures::future::join(running, recorder.run(stop.map(drop).boxed())).await;
-    if let Err(error) = recorded {
-        Failure::from(error).print("rutter", output);
+    let recorded = recorded.map_err(Failure::from).and_then(|it| require_complete(flags, it));
+    if ran.is_ok() {
+        return recorded;
     }
-    if ran.is_err() {
-        eprintln!(
-            "The command failed. See what happened: {}",
-            Command::new("rutter console --dir").path(dir)
-        );
+    if let Err(failure) = recorded {
+        failure.print("rutter", output);
     }
+    let console = Command::new("rutter console --dir").path(dir);
+    eprintln!("The command failed. See what happened: {console}");
     ran
+}
+
+/// Fails if the recording lacks something that the flags have asked for. A longer run may have gaps
+/// and lose the output of containers, which its readers are told.
+fn require_complete(flags: &RecordFlags, omissions: RecordingOmissions) -> Result<(), Failure> {
+    let RecordingOmissions { forbidden, mut unlisted, interrupted, too_large, unread_logs } =
+        omissions;
+    if flags.once {
+        unlisted.extend(interrupted);
+    }
+    let lacks = |what: &str, resources: &BTreeSet<String>| {
+        let named = Vec::from_iter(resources.iter().take(NAMED_MAX).map(String::as_str));
+        let more = match resources.len() - named.len() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        format!("the recording lacks {what}: {}{more}", named.join(", "))
+    };
+    let failure = if !unlisted.is_empty() {
+        Failure::incomplete(
+            lacks("kinds that could not be read", &unlisted),
+            "repeat the command, or leave them out with --omit",
+        )
+    } else if !forbidden.is_empty() && !flags.omit_forbidden {
+        Failure::incomplete(
+            lacks("kinds that this user may not read", &forbidden),
+            "use a kubeconfig that may list and watch them, or add --omit-forbidden",
+        )
+    } else if !too_large.is_empty() {
+        Failure::incomplete(
+            lacks("objects that are too large or deep, of these kinds", &too_large),
+            "use it without them, or leave out their kinds with --omit",
+        )
+    } else if flags.once && unread_logs > 0 {
+        Failure::incomplete(
+            format!("the recording lacks the output of failed containers: {unread_logs}"),
+            "check `kubectl logs`, or leave out --container-logs",
+        )
+    } else {
+        return Ok(());
+    };
+    Err(failure)
+}
+
+/// Returns the rules that have found their field in an earlier run. It may be absent at present.
+fn proven_rules(dir: &Path, flags: &RecordFlags) -> BTreeSet<String> {
+    if flags.conceal.is_empty() || !dir.is_dir() || !replay::is_recording(dir) {
+        return BTreeSet::new();
+    }
+    // A log that cannot be read is reported when it is opened for writing.
+    let member = replay::open_newest(dir).and_then(|(log, _)| stopped::open_member(log, dir));
+    let recording = member.ok().and_then(|member| member.view().recording()).unwrap_or_default();
+    let found = recording.concealed.into_iter().filter(|(_, resources)| !resources.is_empty());
+    found.map(|(rule, _)| rule).collect()
 }
 
 /// Prints what is recorded, and returns the warnings among that.
@@ -320,6 +379,9 @@ impl From<RecordError> for Failure {
             RecordError::OtherNamespace(_) => "use the same -n as before, or choose another --to",
             RecordError::UnknownKind(_) => {
                 "choose one of `kubectl api-resources`, or write a later one with its group"
+            }
+            RecordError::UnknownField(_) => {
+                "see `kubectl explain`, and write the key of a map after its field, as data.KEY"
             }
             RecordError::OtherRules(_) => "use the same rules as before, or choose another --to",
             RecordError::Log(_) => FREE_SPACE,

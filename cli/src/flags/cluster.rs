@@ -27,7 +27,7 @@ pub struct ClusterFlags {
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
     /// The directory of `rutter up`, or of one member. Commands that read the history also accept a
-    /// stopped one, a backup, a recording or its export, and the logs of a simulated run.
+    /// stopped one, a backup, a recording, an export, and the logs of a simulated run.
     #[arg(long, conflicts_with = "kubeconfig")]
     pub dir: Option<PathBuf>,
     /// The context of the kubeconfig. Default: the current one.
@@ -70,7 +70,7 @@ impl ClusterFlags {
         self.dir.as_deref().filter(|dir| !replay::in_use(dir))
     }
 
-    /// The directory or the file of `--dir`, if `rutter record` has made it.
+    /// The directory or the file of `--dir`, if it is a recording or an export.
     pub(crate) fn recording_dir(&self) -> Option<&Path> {
         self.dir.as_deref().filter(|dir| replay::is_recording(dir))
     }
@@ -95,7 +95,7 @@ impl ClusterFlags {
     pub fn target(&self) -> Result<ApiClient, Failure> {
         if let Some(dir) = self.recording_dir() {
             return Err(Failure::new(
-                format!("{} is a recording, and has no cluster", dir.display()),
+                format!("{} is a recording or an export, and has no cluster", dir.display()),
                 format!("read it with `{}`", Command::new("rutter log --dir").path(dir)),
             ));
         }

@@ -122,7 +122,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def watch(self):
         events = b""
-        if WATCH in self.path and self.path.endswith("resourceVersion=7"):
+        if WATCH in self.path.replace("&moved=1", "") and self.path.endswith("resourceVersion=7"):
             self.server.has_changed = True
             events = json.dumps({"type": "ADDED", "object": WATCHED}).encode() + b"\n"
         if not self.begin(200):
@@ -181,6 +181,21 @@ def reset(request):
 def cut_off(request):
     request.begin(200, {"Content-Length": "100"})
     return True
+
+
+def redirect(request, code=307):
+    """The target has a further parameter, with which it is answered."""
+    if "moved" in request.path:
+        return False
+    path, _, query = request.path.partition("?")
+    origin = f"http://localhost:{request.server.server_port}" if code == 308 else ""
+    query = query.replace("&", "&moved=1&", 1) if "&" in query else f"moved=1&{query}"
+    request.reply(code, {}, {"Location": f"{origin}{path}?{query}"})
+    return True
+
+
+def redirect_to_another_host(request):
+    return redirect(request, 308)
 
 
 def run(home, *command, variables=None):
@@ -246,6 +261,21 @@ def reports_a_source_that_stays_busy(home):
     assert len(source.faults) == 1, "a request is repeated ten times"
 
 
+def follows_redirects(home, fault):
+    source = Source("/", 10_000, fault)
+    configure(home, source)
+    assert "APIGroupList" in output_of(home, KUBECTL, "get", "--raw", "/apis")
+    source.answered.clear()
+    record(home)
+    assert all(headers["Authorization"] == "Bearer t" for headers in source.answered)
+
+
+def reports_a_kind_that_it_cannot_list(home):
+    configure(home, Source(LIST, 10_000, lambda request: request.reply(500, {}) or True))
+    ran = run(home, RUTTER, "record", "--to", "recording", "--once")
+    assert ran.returncode == 6 and "could not be read: configmaps" in ran.stdout, ran.stdout
+
+
 def obeys_disable_compression(home):
     source = Source()
     configure(home, source, {"disable-compression": True})
@@ -295,6 +325,9 @@ CASES = [
     (survives, LIST, 1, slow),
     (survives, WATCH, 1, slow),
     (reports_a_source_that_stays_busy,),
+    (follows_redirects, redirect),
+    (follows_redirects, redirect_to_another_host),
+    (reports_a_kind_that_it_cannot_list,),
     (obeys_disable_compression,),
     (sends_plain_http_to_the_proxy,),
     (renews_the_token, f"sleep {SLOW_SECONDS}", []),

@@ -56,6 +56,8 @@ pub struct ForkReport {
     pub skipped: Vec<External>,
     /// The number of Secrets that lost their values, because their key is missing.
     pub emptied_secrets: usize,
+    /// Whether the log has changes after a damaged one.
+    pub is_damaged: bool,
     /// Sentences about what a fork of a recording or of a damaged log lacks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -90,6 +92,7 @@ pub fn write(
         hollow_nodes: ready.map(|node| node.key.name.to_string()).collect(),
         skipped: external::servers(&view).into_iter().map(|(_, server)| server).collect(),
         emptied_secrets,
+        is_damaged: recovery.damage().is_some(),
         warnings: recording_warnings(&view),
     };
     report.warnings.extend(recovery.damage().map(|damage| {
@@ -138,8 +141,12 @@ pub fn node_identity(authority: &Authority, node: &Object) -> Result<Identity, L
 }
 
 fn recording_warnings(view: &View) -> Vec<String> {
-    let Some(recording) = view.recording() else { return Vec::new() };
-    let mut warnings = recording.warnings(None);
+    let mut warnings = Vec::new();
+    if view.all().any(|object| object.mentions(&[], model::recording::CONCEALED)) {
+        warnings.push("The values that its source conceals are hashes here too.".into());
+    }
+    let Some(recording) = view.recording() else { return warnings };
+    warnings.extend(recording.warnings(None));
     warnings.push("Pods that crash in the source become healthy, and Secrets have hashes.".into());
     warnings
 }

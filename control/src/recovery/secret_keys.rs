@@ -18,7 +18,7 @@ impl SecretKeys {
     /// # Errors
     /// If the passphrase is wrong, or a file is damaged.
     pub fn read(path: &Path, passphrase: Option<&str>) -> Result<Self, BackupError> {
-        // The export of a recording is one file, and has no encrypted values.
+        // An export is one file, and has no encrypted values.
         if path.is_file() {
             return Ok(Self::default());
         }

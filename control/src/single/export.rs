@@ -1,21 +1,19 @@
-//! Writes one period of a recording as a recording of its own.
+//! Writes one period of a cluster's log or of a recording as a log of its own.
 use super::sole_member::RECORDING;
 use crate::directory::recovery::log_options;
 use crate::submit::Actor;
-pub use consensus::{LogPeriod, RecoveryError};
-use model::command::Command;
+pub use consensus::{LogPeriod, PeriodEdits, PeriodEnd, RecoveryError};
 use model::recording::{self, RECORDER};
 use serde_json::json;
 use std::sync::Arc;
 use store::disk::memory::MemoryDisk;
 use store::log::Log;
 
-/// Returns the files of a log with `period`. `edit` may give each command another author. The call
-/// blocks.
+/// Returns the files of a log with `period`. The call blocks.
 ///
 /// # Errors
 /// If the period cannot be read.
-pub fn write(period: &LogPeriod, edit: &dyn Fn(&mut Command)) -> Result<MemoryDisk, RecoveryError> {
+pub fn write(period: &LogPeriod, edits: &mut PeriodEdits<'_>) -> Result<MemoryDisk, RecoveryError> {
     // The recorder may have learned only after the period that it had missed changes within it.
     let last = period.last();
     let known = last.recording().unwrap_or_default();
@@ -33,8 +31,8 @@ pub fn write(period: &LogPeriod, edit: &dyn Fn(&mut Command)) -> Result<MemoryDi
     }
 
     let closing =
-        Actor { actor: RECORDER, agent: "rutter record" }.command(last.revision(), writes);
+        Actor { actor: RECORDER, agent: "rutter export" }.command(last.revision(), writes);
     let disk = MemoryDisk::default();
-    period.write(&Log::open(Arc::new(disk.clone()), log_options(RECORDING))?, edit, closing)?;
+    period.write(&Log::open(Arc::new(disk.clone()), log_options(RECORDING))?, edits, closing)?;
     Ok(disk)
 }

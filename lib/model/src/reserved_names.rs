@@ -9,6 +9,8 @@ pub const MEMBER_SERVER_NAME: &str = "member.rutter";
 pub const JOIN_TOKEN_PREFIX: &str = "bootstrap-token-";
 /// The key of the token's hash in that Secret's data.
 pub const JOIN_TOKEN_HASH: &str = "secret-hash";
+/// The field of a stored Secret that has the id of its key. No client sees it or can write it.
+pub const SEALED_WITH: &str = "sealedWith";
 /// The extended key usage of certificates that node agents get over link. A
 /// CertificateSigningRequest cannot request it. Such a certificate cannot create a Node over HTTPS;
 /// otherwise a deleted node could return without a new token.

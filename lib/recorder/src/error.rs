@@ -15,6 +15,8 @@ pub enum RecordError {
     OtherNamespace(Option<String>),
     #[error("the source has no kind {0:?}")]
     UnknownKind(String),
+    #[error("--conceal {0} names a field that its kind does not have")]
+    UnknownField(String),
     /// It has the flags of that recording.
     #[error("the directory has a recording that was made with {0}")]
     OtherRules(String),

@@ -9,8 +9,11 @@ mod check;
 mod container_logs;
 mod delivered;
 mod error;
+pub mod export;
 mod limits;
 mod objects;
+mod omissions;
+mod rule_check;
 mod rules;
 mod source;
 mod watcher;
@@ -18,6 +21,7 @@ mod watchers;
 mod writer;
 
 pub use error::RecordError;
+pub use omissions::RecordingOmissions;
 pub use rules::{ConcealRule, Rules};
 pub use source::{MADE_LABEL, Source};
 
@@ -103,11 +107,12 @@ impl Recorder {
         Ok(recorder)
     }
 
-    /// Records until `stop` ends. A source that fails makes a gap, and no error.
+    /// Records until `stop` ends. A source that fails makes a gap, and no error. Returns what this
+    /// run has left out.
     ///
     /// # Errors
     /// If another cluster takes the source's address, or the log cannot be written.
-    pub async fn run(self, stop: BoxFuture<'_, ()>) -> Result<(), RecordError> {
+    pub async fn run(self, stop: BoxFuture<'_, ()>) -> Result<RecordingOmissions, RecordError> {
         let discovering = async {
             loop {
                 rt::timeout(DISCOVERY_EVERY, self.inbox.rediscover.notified()).await;

@@ -61,3 +61,17 @@ pub(crate) const REQUEST_AGE_MAX: Duration = Duration::from_secs(3);
 pub(crate) const REQUEST_LEAD_MAX: Duration = Duration::from_secs(1);
 /// The bytes of one line of an audit log, which may have a request and its response.
 pub(crate) const AUDIT_LINE_BYTES_MAX: u64 = 64 << 20;
+/// The shortest values that an export searches for in messages: a credential, another setting, and
+/// a number or a part of a setting. Shorter ones are there by chance.
+pub(crate) const QUOTED_CREDENTIAL_BYTES_MIN: usize = 3;
+pub(crate) const QUOTED_SETTING_BYTES_MIN: usize = 4;
+pub(crate) const QUOTED_PART_BYTES_MIN: usize = 6;
+/// A value of this length is replaced even if a word goes on after it.
+pub(crate) const UNMISTAKABLE_BYTES_MIN: usize = 8;
+/// Of a longer value, only the lines and words are searched for. An Event's message has 1 KiB.
+pub(crate) const QUOTED_BYTES_MAX: usize = 1 << 10;
+/// A word of this length with letters and digits counts as a token. The parts of a uid and of a
+/// pod's name are shorter.
+pub(crate) const RANDOM_BYTES_MIN: usize = 16;
+/// The objects of one page, when a rule is compared with the present objects.
+pub(crate) const RULE_PAGE_ITEMS: usize = 500;

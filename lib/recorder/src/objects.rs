@@ -11,6 +11,9 @@ use serde_json::Value;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+/// The beginning of the hash that replaces the value of a Secret.
+const SECRET_HASH: &str = "not-recorded-";
+
 pub(crate) struct SourceObject {
     pub(crate) key: Key,
     /// The source's `resourceVersion`, or 0 if that is no number.
@@ -63,10 +66,15 @@ fn conceal_secret(secret: &Value, hasher: &Hasher) -> Value {
     for (name, value) in Secret::new(secret).data().iter() {
         // Equal values in different places get different hashes, so nobody can test a guess.
         let hash = hasher.hash(&format!("{key}/{name}/{value}"));
-        let text = STANDARD.encode(format!("not-recorded-{}-{}", hasher.key_id(), &hash[..16]));
+        let text = STANDARD.encode(format!("{SECRET_HASH}{}-{}", hasher.key_id(), &hash[..16]));
         Secret::FIELD.data().insert(&mut concealed, name, text);
     }
     concealed
+}
+
+/// Whether this value of a Secret, in base64, is a hash that a recorder has made.
+pub(crate) fn is_secret_hash(value: &str) -> bool {
+    STANDARD.decode(value).is_ok_and(|text| text.starts_with(SECRET_HASH.as_bytes()))
 }
 
 /// Whether an object differs only in its hashes, and another key has made them.

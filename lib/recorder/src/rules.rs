@@ -71,7 +71,7 @@ pub(crate) struct ConcealedField {
     /// The text of the rule.
     rule: String,
     /// The end of the paths that it covers, with a leading dot.
-    suffix: String,
+    pub(crate) suffix: String,
 }
 
 impl ConcealRule {
@@ -124,8 +124,12 @@ impl Hasher {
     /// Equal values of one namespace get equal hashes, so that a pod still equals its template. A
     /// user of another namespace cannot test a guess.
     fn replace(&self, namespace: &str, value: &mut Value) {
-        let hash = self.hash(&format!("{namespace}/{value}"));
-        *value = format!("{CONCEALED}{}/{}", self.key_id, &hash[..15]).into();
+        *value = self.stand_in(&format!("{namespace}/{value}")).into();
+    }
+
+    /// Returns the text that replaces a concealed value.
+    pub(crate) fn stand_in(&self, input: &str) -> String {
+        format!("{CONCEALED}{}/{}", self.key_id, &self.hash(input)[..15])
     }
 }
 

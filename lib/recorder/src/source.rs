@@ -74,26 +74,6 @@ impl Source {
         }
     }
 
-    /// Checks the source and the rules, before a recording is begun.
-    ///
-    /// # Errors
-    /// If the source does not answer, the user may list no pods there, or a rule names a kind that
-    /// does not exist. A name with a group passes, because that kind may be defined later.
-    pub async fn check(&self) -> Result<(), RecordError> {
-        self.probe().await?;
-        let Rules { omit, conceal } = &self.rules;
-        let mut names = Vec::from_iter(omit.iter().chain(conceal.iter().map(|rule| &rule.kind)));
-        names.retain(|name| !name.contains('.'));
-        if names.is_empty() {
-            return Ok(());
-        }
-        let kinds = self.discover().await?.kinds;
-        match names.into_iter().find(|name| !kinds.iter().any(|kind| kind.has_name(name))) {
-            Some(unknown) => Err(RecordError::UnknownKind(unknown.clone())),
-            None => Ok(()),
-        }
-    }
-
     /// Checks that the source answers, and that the user may list its pods.
     pub(crate) async fn probe(&self) -> Result<(), RecordError> {
         let pods = SourceKind {
@@ -157,7 +137,7 @@ impl Source {
         }
     }
 
-    async fn get(&self, path: &str) -> Result<Value, ApiError> {
+    pub(crate) async fn get(&self, path: &str) -> Result<Value, ApiError> {
         let (code, body) = fetch(&*self.api, path, None).await?;
         model::json::memory::check(&body)?;
         match (code, body) {
@@ -175,7 +155,7 @@ impl Source {
         }
     }
 
-    async fn get_if_allowed(&self, path: &str) -> Result<Option<Value>, ApiError> {
+    pub(crate) async fn get_if_allowed(&self, path: &str) -> Result<Option<Value>, ApiError> {
         match self.get(path).await {
             Err(ApiError::ListRefused { code: 403 | 404, .. }) => Ok(None),
             result => result.map(Some),

@@ -6,6 +6,7 @@ use crate::limits::{
     WATCH_SECONDS, WRITE_PAUSE,
 };
 use crate::objects::SourceObject;
+use crate::omissions;
 use crate::rules::{ConcealedField, Hasher};
 use crate::source::{Source, SourceKind};
 use api::kind::Kind;
@@ -174,7 +175,7 @@ impl Watcher {
             _ => None,
         };
         let reason = match (code, error) {
-            (Some(403), _) => "access was forbidden".into(),
+            (Some(403), _) => omissions::FORBIDDEN.into(),
             (Some(401), _) | (_, ApiError::Config(_)) => "the credentials were not valid".into(),
             (Some(code), _) => format!("the source answered with {code}"),
             _ => "the source did not answer".into(),

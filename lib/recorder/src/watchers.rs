@@ -3,6 +3,7 @@ use crate::backlog::Observation;
 use crate::error::RecordError;
 use crate::limits::{LAST_ANSWER_MAX, LAST_CHANGES_WAIT, REQUESTS_MAX, WRITE_PAUSE};
 use crate::objects::SourceObject;
+use crate::omissions::{AGGREGATED, OMITTED, UNKNOWN_VERSION};
 use crate::rules::ConcealedField;
 use crate::source::{Discovery, MADE_LABEL, SourceKind};
 use crate::watcher::{DEFINITIONS, Inbox, Watcher, WatcherState};
@@ -90,10 +91,26 @@ impl Watchers {
             }
         }
         for group in failed {
-            self.leave_out(&format!("*.{group}"), "discovery has failed");
+            self.leave_out(&format!("*.{group}"), self.reason_for_failed(&group));
         }
         self.await_lists().await;
         Ok(())
+    }
+
+    /// A group whose discovery has failed may be one that would not be recorded anyway.
+    fn reason_for_failed(&self, group: &str) -> &'static str {
+        let view = self.member.view();
+        let is_aggregated = view.list(APIService::RESOURCE, None).any(|service| {
+            service.key.name.split_once('.').is_some_and(|(_, own)| own == group)
+                && has_service(service)
+        });
+        if is_aggregated {
+            AGGREGATED
+        } else if self.inbox.source.rules.omit.contains(&format!("*.{group}")) {
+            OMITTED
+        } else {
+            "discovery has failed"
+        }
     }
 
     /// Lets the watches that have not begun yet deliver the last changes, or gives them a gap.
@@ -163,11 +180,11 @@ impl Watchers {
         let service =
             view.get(APIService::RESOURCE, "", &format!("{}.{}", kind.version, kind.group));
         if service.is_some_and(|service| has_service(service)) {
-            self.leave_out(resource, "aggregated APIs are left out");
+            self.leave_out(resource, AGGREGATED);
             return false;
         }
         if kind.group.is_empty() || self.builtin.by_resource(resource).is_some() {
-            self.leave_out(resource, "Rutter lacks the source's version");
+            self.leave_out(resource, UNKNOWN_VERSION);
             return false;
         }
         let definition = view.get(DEFINITIONS, "", resource);
@@ -194,7 +211,7 @@ impl Watchers {
 
     async fn start(&mut self, resource: &str, kind: &SourceKind) {
         if self.is_omitted(resource) {
-            return self.leave_out(resource, "a rule leaves it out");
+            return self.leave_out(resource, OMITTED);
         }
         if self.running.get(resource).is_some_and(|(running, _)| running.kind == *kind) {
             return;

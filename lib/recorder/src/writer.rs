@@ -3,6 +3,7 @@ use crate::author::RecordedAuthor;
 use crate::backlog::Observation;
 use crate::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, RELIST_MAX, SILENCE_MAX};
 use crate::objects::{SourceObject, is_heartbeat, is_rehashed};
+use crate::omissions::RecordingOmissions;
 use crate::source::MADE_LABEL;
 use crate::watcher::DEFINITIONS;
 use consensus::{Member, SubmitError};
@@ -22,13 +23,25 @@ pub(crate) struct LogWriter {
     draft: View,
     batch: Vec<Command>,
     batch_bytes: usize,
+    /// The resources that this run has listed.
+    listed: BTreeSet<String>,
+    omissions: RecordingOmissions,
 }
 
 impl LogWriter {
     pub(crate) fn new(member: Member, recording: Recording) -> Self {
         let draft = (*member.view()).clone();
         let saved = draft.recording().unwrap_or_default();
-        Self { member, recording, saved, draft, batch: Vec::new(), batch_bytes: 0 }
+        Self {
+            member,
+            recording,
+            saved,
+            draft,
+            batch: Vec::new(),
+            batch_bytes: 0,
+            listed: BTreeSet::new(),
+            omissions: RecordingOmissions::default(),
+        }
     }
 
     pub(crate) async fn observe(
@@ -59,6 +72,7 @@ impl LogWriter {
                     let reason = "the source no longer had those changes".into();
                     self.add_gap(&resource, Interruption { since: heard.0, reason });
                 }
+                self.listed.insert(resource.clone());
                 self.recording.resources.insert(resource);
             }
             Observation::Interrupted(new) => {
@@ -97,11 +111,14 @@ impl LogWriter {
         self.recording.add_gap(Gap { from, to: now.0, reason, resource: None });
     }
 
-    /// Gives the log's end the present time, from which a later gap counts.
-    pub(crate) async fn finish(&mut self) -> Result<(), SubmitError> {
+    /// Gives the log's end the present time, from which a later gap counts. Returns what this run
+    /// has left out.
+    pub(crate) async fn finish(&mut self) -> Result<RecordingOmissions, SubmitError> {
         self.flush().await?;
         self.stage(RecordedAuthor::recorder(), Vec::new());
-        self.submit().await
+        self.submit().await?;
+        self.omissions.add_kinds(&self.recording, &self.listed);
+        Ok(std::mem::take(&mut self.omissions))
     }
 
     fn resume(&mut self, resource: &str) {
@@ -149,8 +166,10 @@ impl LogWriter {
         }
         let Some(body) = body else {
             self.recording.too_large.insert(key.resource.to_string(), key.to_string());
+            self.omissions.too_large.insert(key.resource.to_string());
             return Ok(());
         };
+        self.omissions.add_log(&key, &body);
         match self.draft.get_key(&key) {
             Some(old) if body.identity.is_some_and(|new| new.uid != old.uid) => {
                 model::mark!("recorder-missed-recreation");

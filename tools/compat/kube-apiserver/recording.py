@@ -277,7 +277,7 @@ def interruptions(source, relay, recorder):
     with step("a custom kind is served without its definition"):
         shell("kubectl -n value create role boxes --verb list,watch --resource boxes")
         shell("kubectl -n value create rolebinding b --role boxes --serviceaccount default:viewer")
-        shell("rutter record --kubeconfig viewer -n value --to boxes --once")
+        shell("rutter record --kubeconfig viewer -n value --to boxes --once --omit-forbidden")
         has(shell("rutter asof now --dir boxes -- kubectl -n value get boxes"), "first")
 
 
@@ -318,13 +318,14 @@ def exports():
         $K --as ben set env deployment/web TOKEN=second-{SECRET}; sleep 2
         $K --as cho delete service web; sleep 2""")
     shell("kubectl create namespace shared; kubectl apply -f -", stdin=application("shared"))
-    record = "rutter record -n shared --to shared --conceal pods:env.value,cm:nothing --omit events"
+    record = "rutter record -n shared --to shared --conceal pods:env.value,cm:data.no --omit events"
     with step("rules leave out kinds and conceal fields, and cannot be forgotten later"):
-        has(shell(f"{record} -- sh -e changes"), "cm:nothing matches no field")
+        has(shell(f"{record} -- sh -e changes"), "cm:data.no matches no field")
         shell(f"grep -r -e {SECRET} -e ScalingReplicaSet shared", 1)
         has(shell("rutter asof now --dir shared -- kubectl get pods -A"), "pods:env.value")
         has(shell("rutter record -n shared --to shared --once", 1), "--conceal pods:env.value")
         has(shell("rutter record --to misspelled --once --omit confgmaps", 1), "no kind")
+        has(shell("rutter record --to misspelled --once --conceal cm:dat", 1), "does not have")
     with step("an export with the audit log names the users, and all readers open it"):
         shell("gzip < audit > audit.gz")
         shell("rutter record export --dir shared --audit-log audit.gz --to shared.tar.gz")
@@ -341,11 +342,11 @@ def exports():
     with step("an export of a period has the same objects, and nothing from outside it"):
         revision = re.search(r"^ *(\d+) .*ben ", text, re.MULTILINE)[1]
         period = f"--since {int(revision) - 1} --until {revision}"
-        shell(f"rutter record export --dir shared.tar.gz {period} --to part.tar.gz")
+        shell(f"rutter export --dir shared.tar.gz {period} --keep-values --to part.tar.gz")
         text = has(shell("rutter log -n shared --dir part.tar.gz"), "ben")
         assert "ana" not in text and "cho" not in text, text
         objects = f"rutter asof {revision} --dir %s -- kubectl get all -A -o yaml 2>/dev/null"
-        equal(shell(objects % "part.tar.gz"), shell(objects % "shared"))
+        equal(shell(objects % "part.tar.gz"), shell(objects % "shared.tar.gz"))
     with step("a cut or foreign export, or a wrong audit log, gets one line and changes nothing"):
         shell("head -c -5 shared.tar.gz > cut.tar.gz; tar -czf foreign.tar.gz chart")
         for file, text in {
@@ -430,9 +431,9 @@ def bad_input(source, other_cluster):
         box = '{"apiVersion":"example.com/v1","kind":"Box","metadata":{"name":"deep"},"spec":['
         shell(f"kubectl create --raw {path} -f -", stdin=box + deep + "]}")
         pid = source.pids[1]
-        shell(
-            f"trap 'kill -CONT {pid}' EXIT; rutter record --to silent -- sh -c 'kill -STOP {pid}'"
-        )
+        silence = f"rutter record --to silent -- sh -c 'kill -STOP {pid}'"
+        has(shell(f"trap 'kill -CONT {pid}' EXIT; {silence}", 6), "too large or deep")
+        shell(f"kubectl delete --raw {path}/deep")
         has(shell("rutter log --dir silent"), "value/deep", "did not answer")
     with step("a command's exit code and last change are kept"):
         shell("rutter record --to run -- sh -c 'kubectl create cm last; exit 7'", 7)
@@ -454,7 +455,8 @@ def bad_input(source, other_cluster):
         with step("after a full disk it is readable, and the same command continues"):
             script = """mount -t tmpfs -o size=16m a disk; head -c 900000 /dev/urandom > big
                 rutter record --to disk/r -- sh -c 'cat /dev/zero > disk/filler
-                    for name in a b c; do kubectl create cm big-$name --from-file big; done'
+                    for name in a b c; do kubectl create cm big-$name --from-file big; done' &&
+                    exit 1
                 rutter asof now --dir disk/r -- kubectl get cm last
                 mount -o remount,size=64m disk; rutter record --to disk/r --once
                 rutter asof now --dir disk/r -- kubectl get cm big-c"""

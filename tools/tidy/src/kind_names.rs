@@ -120,6 +120,9 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "these have copies of a pod's fields"),
     ("lib/recorder/src/author.rs", "ControllerRevision Endpoints Event IPAddress Node Pod \
         ServiceAccount", "knows what Kubernetes' own components write"),
+    ("lib/recorder/src/export.rs", "Secret", "no export has its values"),
+    ("lib/recorder/src/export/fields.rs", "ConfigMap ControllerRevision CustomResourceDefinition",
+        "knows where these kinds hold values"),
     ("lib/recorder/src/objects.rs", "Lease Node Secret", "leaves out heartbeats and secret values"),
     ("lib/recorder/src/watcher.rs", "CustomResourceDefinition", "a change starts a discovery"),
     ("lib/recorder/src/writer.rs", "CustomResourceDefinition", "keeps those that it has made"),

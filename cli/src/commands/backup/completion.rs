@@ -22,12 +22,25 @@ pub(super) struct Reporter {
     failures: u32,
     /// The state of the files at the last report.
     reported: Integrity,
+    /// Whether the cluster has stored the last report.
+    is_recorded: bool,
 }
 
 impl Reporter {
     pub(super) fn new(follows: bool, max_age: Option<Duration>) -> Self {
         let max_age = max_age.or(follows.then_some(INTERVALS_MAX * BACKUP_RECORD_INTERVAL));
-        Self { follows, max_age, next: None, failures: 0, reported: Integrity::Unknown }
+        Self {
+            follows,
+            max_age,
+            next: None,
+            failures: 0,
+            reported: Integrity::Unknown,
+            is_recorded: false,
+        }
+    }
+
+    pub(super) fn is_recorded(&self) -> bool {
+        self.is_recorded
     }
 
     /// Renews the kubeconfig and reports, if that is due. Returns whether it was. A cluster that
@@ -66,6 +79,7 @@ impl Reporter {
         let recorded =
             in_time(crate::operator::call(member, &OperatorRequest::BackupCompleted(completion)))
                 .await;
+        self.is_recorded = recorded.is_ok();
 
         let limit = self.max_age.filter(|age| !age.is_zero()).unwrap_or(Duration::MAX);
         let mut pause = BACKUP_RECORD_INTERVAL.min(limit / INTERVALS_MAX);

@@ -24,6 +24,9 @@ const WATCHES_MAX: usize = 64;
 const WATCHES_AGE_MAX: Duration = Duration::from_secs(600);
 /// How long it gets other requests. A firewall may drop an idle connection without a word.
 const REQUESTS_AGE_MAX: Duration = Duration::from_secs(20);
+/// As in Go's HTTP client, which kubectl uses.
+const REDIRECTS_MAX: usize = 10;
+const REDIRECT_CODES: [u16; 5] = [301, 302, 303, 307, 308];
 
 pub(super) struct SourceClient {
     http1: ApiConnector,
@@ -50,8 +53,13 @@ struct PooledConnection {
     is_suspect: Arc<AtomicBool>,
 }
 
-/// A response, and the pause that its `Retry-After` asks for.
-type Answer = (ApiReply, Option<Duration>);
+struct SourceAnswer {
+    reply: ApiReply,
+    /// The pause that its `Retry-After` asks for.
+    retry_after: Option<Duration>,
+    /// The `Location` of a redirect.
+    location: Option<String>,
+}
 
 /// One request on a connection. Dropping it before its end retires that connection.
 struct StreamTicket {
@@ -82,7 +90,21 @@ impl SourceClient {
         }
     }
 
-    async fn get(&self, path: &str) -> Result<Answer, ApiError> {
+    /// Follows redirects. One that is invalid, or one too many, is returned as the answer.
+    async fn get(&self, path: &str) -> Result<SourceAnswer, ApiError> {
+        let mut answer = self.get_from_source(path).await?;
+        let mut server = self.http1.clone();
+        let mut path = path.to_owned();
+        for _ in 0..REDIRECTS_MAX {
+            let next = answer.location.as_ref().and_then(|to| server.redirected(&path, to));
+            let Some(next) = next else { break };
+            (server, path) = next;
+            answer = self.send(&mut server.connect().await?, &path).await?;
+        }
+        Ok(answer)
+    }
+
+    async fn get_from_source(&self, path: &str) -> Result<SourceAnswer, ApiError> {
         if let Some(http2) = self.http2.as_ref().filter(|_| !self.lacks_http2.load(Relaxed)) {
             match self.get_over_http2(http2, path).await {
                 Ok(answer) => return Ok(answer),
@@ -98,10 +120,15 @@ impl SourceClient {
         Ok(answer)
     }
 
-    async fn get_over_http2(&self, http2: &ApiConnector, path: &str) -> Result<Answer, ApiError> {
+    async fn get_over_http2(
+        &self,
+        http2: &ApiConnector,
+        path: &str,
+    ) -> Result<SourceAnswer, ApiError> {
         let pool = if path.contains("&watch=") { &self.watches } else { &self.requests };
         let (mut connection, ticket) = pool.take(http2).await?;
-        let ((code, chunks), retry_after) = self.send(&mut connection, path).await?;
+        let answer = self.send(&mut connection, path).await?;
+        let (code, chunks) = answer.reply;
         self.has_http2.store(true, Relaxed);
 
         let chunks =
@@ -110,10 +137,14 @@ impl SourceClient {
                 ticket.has_ended = chunk.is_none();
                 Ok(chunk.map(|chunk| (chunk, (chunks, ticket))))
             });
-        Ok(((code, chunks.boxed()), retry_after))
+        Ok(SourceAnswer { reply: (code, chunks.boxed()), ..answer })
     }
 
-    async fn send(&self, connection: &mut Connection, path: &str) -> Result<Answer, ApiError> {
+    async fn send(
+        &self,
+        connection: &mut Connection,
+        path: &str,
+    ) -> Result<SourceAnswer, ApiError> {
         let mut request = hyper::Request::builder()
             .method(hyper::Method::GET)
             .header("user-agent", concat!("rutter-record/", env!("CARGO_PKG_VERSION")))
@@ -123,7 +154,12 @@ impl SourceClient {
         }
         let response = connection.send(request, path, Default::default()).await?;
         let retry_after = https::retry::retry_after(response.headers());
-        Ok((reflector::reply(response), retry_after))
+        let mut location = None;
+        if REDIRECT_CODES.contains(&response.status().as_u16()) {
+            let header = response.headers().get(hyper::header::LOCATION);
+            location = header.and_then(|value| value.to_str().ok()).map(str::to_owned);
+        }
+        Ok(SourceAnswer { reply: reflector::reply(response), retry_after, location })
     }
 }
 
@@ -135,7 +171,7 @@ impl ClusterApi for SourceClient {
     ) -> BoxFuture<'a, Result<ApiReply, ApiError>> {
         Box::pin(async move {
             self.http1.await_credentials().await?;
-            let (reply, retry_after) =
+            let SourceAnswer { reply, retry_after, .. } =
                 unless_silent(FOREIGN_SILENCE_MAX, path, self.get(path)).await?;
             unless_busy(path, reply, retry_after).await
         })
