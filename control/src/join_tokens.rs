@@ -13,7 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use consensus::{Member, MembershipEntry};
 use feed::rejection::Rejection;
 use link::error::LinkError;
-use model::command::{Outcome, Write};
+use model::command::{Change, Condition, Outcome, Write};
 use model::object::key::Key;
 use model::reserved_names::{JOIN_TOKEN_HASH, JOIN_TOKEN_PREFIX};
 use model::revision::Millis;
@@ -249,6 +249,35 @@ pub(crate) fn mark_registered(view: &View, id: &str) -> Result<Option<Write>, Re
         .map_err(|source| Rejection::UnstorableUpdate { key: secret.key.clone(), source })
 }
 
+/// Deletes the tokens with which the member `name` has joined. After its removal they would look
+/// like those of a join that is still under way, which the machine may retry.
+///
+/// # Errors
+/// If the write cannot be committed.
+pub(crate) async fn withdraw(member: &Member, by: Actor<'_>, name: &str) -> Result<(), Status> {
+    let view = member.view();
+    let mut writes = Vec::new();
+    for secret in view.list(Secret::RESOURCE, Some(NAMESPACE)) {
+        let Some(id) = secret.key.name.strip_prefix(JOIN_TOKEN_PREFIX) else { continue };
+        let is_for_member = kept(&view, id).is_some_and(|token| token.role == Role::Member);
+        let used_by = decoded(Secret::new(&secret.value()), USED_BY);
+        if is_for_member && used_by.as_deref() == Some(name) {
+            let key = secret.key.clone();
+            writes.push(Write { key, condition: Condition::Exists, change: Change::Delete });
+        }
+    }
+    if writes.is_empty() {
+        return Ok(());
+    }
+    match submit(member, by, view.revision(), writes).await {
+        Ok(Outcome::Done { .. }) => Ok(()),
+        Ok(Outcome::Refused { .. }) => {
+            Err(Status::unavailable("the member's join token has just changed; retry"))
+        }
+        Err(error) => Err(Status::unavailable(format!("cannot delete the join token: {error}"))),
+    }
+}
+
 /// Lists the stored tokens without their hashes.
 pub(crate) fn list(view: &View) -> Vec<Value> {
     let names = view
@@ -342,6 +371,21 @@ mod tests {
         let write = mark_registered(&view, &token.id).expect("valid").expect("a write");
         submit(&member, BY, view.revision(), vec![write]).await.expect("commits");
         assert!(!is_pending(member.now()));
+    }
+
+    #[tokio::test]
+    async fn the_token_of_a_removed_member_is_not_pending_again() {
+        let member = Member::standalone();
+        let authority = Authority::generate("c", rt::wall()).expect("founds");
+        let token = create(&member, BY, &authority, Role::Member, 60_000, Replaces::Nobody)
+            .await
+            .expect("made");
+        redeem(&member, &member.view(), &token, "m2", "a key").await.expect("redeems");
+
+        for (removed, is_pending) in [("m3", true), ("m2", false)] {
+            withdraw(&member, BY, removed).await.expect("commits");
+            assert_eq!(is_join_pending(&member.view(), member.now(), &[]), is_pending);
+        }
     }
 
     #[tokio::test]

@@ -1,7 +1,7 @@
 //! Operator requests to remove or replace a member, to transfer leadership and to raise the
 //! cluster's format. Removal and replacement first check that a healthy quorum remains.
 use crate::format;
-use crate::join_tokens::Replaces;
+use crate::join_tokens::{self, Replaces};
 use crate::member_protocol::MemberHealth;
 use crate::operator::Operator;
 use crate::submit::{Actor, record_membership_change};
@@ -93,6 +93,7 @@ impl Operator {
         let leaving = self.find_member(name)?;
         require_quorum(&self.voters().await, &leaving, Departure::Removed)?;
         self.record_change(by, &format!("removing member {name} (id {})", leaving.id)).await?;
+        join_tokens::withdraw(&self.link_server.member, by, name).await?;
         self.link_server.member.remove(leaving.id).await.map_err(change)?;
         Ok(json!({"removed": name, "id": leaving.id}))
     }

@@ -217,3 +217,23 @@ fn routed_pods_of_a_cni_plug_in_cannot_forge_addresses_or_reach_the_hosts_loopba
     net.nft(&["flush", "ruleset"]);
     assert!(arrived().contains(&"loopback".into()));
 }
+
+/// A process asks the kernel only once, so the other tests run again in a new one.
+#[test]
+fn the_source_checks_also_hold_on_a_kernel_without_tables_for_bridges() {
+    if !testing::netns::is_supported() || Plugins::open().is_none() {
+        return;
+    }
+    let programs = tempfile::tempdir().expect("a directory");
+    let imitation = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tools/testing/nft-without-bridges");
+    for (program, name) in [(imitation, "nft"), ("/usr/sbin/nft", "nft.real")] {
+        std::os::unix::fs::symlink(program, programs.path().join(name)).expect("links");
+    }
+    let path = format!("{}:{}", programs.path().display(), std::env::var("PATH").expect("is set"));
+
+    let mut tests = Command::new(std::env::current_exe().expect("the test program"));
+    tests.args(["forged_traffic::", "can_neither_forge_ipv6", "--skip=without_tables_for_bridges"]);
+    let output = tests.arg("--test-threads=1").env("PATH", path).output().expect("runs");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && !printed.contains(" 0 passed"), "{printed}");
+}

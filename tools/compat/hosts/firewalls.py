@@ -145,3 +145,11 @@ def require_open(stranger, host, port):
     host.run(PUBLISHED[port])
     wait(f"a stranger reaches port {port}", lambda: answer(stranger, host, port))
     wait(f"status prints no command for port {port}", lambda: not opening_command(host, port))
+
+
+def require_drop_applies(stranger, host, port, matches):
+    """A rule with these matches keeps the stranger from a port that a later rule accepts."""
+    host.run(f"iptables -I INPUT {matches} -j DROP")
+    wait(f"`{matches}` closes port {port}", lambda: not answer(stranger, host, port))
+    host.run(f"iptables -D INPUT {matches} -j DROP")
+    wait(f"port {port} is open again", lambda: answer(stranger, host, port))

@@ -165,6 +165,15 @@ def ufw_later(network):
     for port in firewalls.PUBLISHED:
         with step(f"`rutter status` prints the command that opens port {port}"):
             firewalls.require_command_opens(network.outside, host, port)
+    with step("rules that drop a client before ufw's also keep it from a Service"):
+        host.run("iptables -A INPUT -m recent --name banned --rcheck")
+        host.run(f"echo +{GATEWAY} >/proc/net/xt_recent/banned")
+        for matches in (
+            "-m recent --name banned --rcheck",
+            "-i eth0 -p tcp ! --dport 22",
+            "-i eth0 -m iprange --dst-range 0.0.0.0-255.0.0.0",
+        ):
+            firewalls.require_drop_applies(network.outside, host, 30080, matches)
     keeps_strangers_out(network, host)
 
 
@@ -381,6 +390,9 @@ def foreign_table(network):
         host.run(next(line for line in printed if "nft" in line).replace("sudo ", ""))
         cluster.require_health(host)
         cluster.check(host, PATHS)
+    with step("that command opens no other port of the host to pods"):
+        host.run("busybox httpd -p 5432")
+        firewalls.require_closed_to_pods(host, host.address, 5432)
 
 
 def require_silence(host):

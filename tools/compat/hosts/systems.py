@@ -1,17 +1,11 @@
 """Turns a Host into a kind of machine: starts Debian's real programs with their default settings,
 or imitates a kernel. The steps before a start are those of the package's install script."""
 
+from pathlib import Path
+
 from network import GATEWAY, wait
 
-# Each line of the script may name a family, and nft applies all of them or none.
-NFT_WITHOUT_BRIDGES = r"""#!/bin/sh
-case " $* " in *" -f - "* | *" -f /dev/stdin "*) script=$(cat) ;; esac
-if printf '%s\n' "$*" "$script" | grep -Eq '(table|chain|rule|set|map|element) bridge '; then
-  echo "Error: Could not process rule: Operation not supported" >&2
-  exit 1
-fi
-printf '%s\n' "$script" | exec /usr/sbin/nft.real "$@"
-"""
+NFT_WITHOUT_BRIDGES = Path(__file__).resolve().parents[2] / "testing/nft-without-bridges"
 
 
 def use_legacy_iptables(host):
@@ -35,7 +29,7 @@ def remove_br_netfilter(host):
 
 def remove_bridge_tables(host):
     """Imitates WSL 2's kernel, which lacks CONFIG_NF_TABLES_BRIDGE."""
-    (host.home / "nft").write_text(NFT_WITHOUT_BRIDGES)
+    (host.home / "nft").write_text(NFT_WITHOUT_BRIDGES.read_text())
     host.run("mv /usr/sbin/nft /usr/sbin/nft.real; install nft /usr/sbin/nft")
 
 

@@ -1,6 +1,7 @@
 //! Rutter's chains in the table `filter` of iptables, where Docker and ufw drop packets. The two
 //! back ends, nft and legacy, have separate tables, and a packet must pass both.
 mod render;
+mod rule;
 mod saved;
 #[cfg(test)]
 mod tests;
@@ -77,15 +78,16 @@ impl Iptables {
         }
         let number = port.number;
         let protocol = port.protocol.text();
-        // ufw does not know SCTP.
-        if !self.table.is_of_ufw() || port.protocol == Protocol::Sctp {
+        let closing = self.table.deciding_clause(INPUT, port.protocol, number).conditions;
+        // ufw does not know SCTP, and an uncertain rule precedes those of its commands.
+        if !self.table.is_of_ufw() || port.protocol == Protocol::Sctp || closing.is_uncertain {
             return Some(format!(
                 "{} -I INPUT -p {protocol} --dport {number} -j ACCEPT",
                 self.program
             ));
         }
         let rule = format!("{number}/{protocol}");
-        Some(if self.table.denies(INPUT, port.protocol, number) {
+        Some(if closing.ports.is_some() {
             // `prepend` skips a rule that differs from an existing one only in its action.
             format!("ufw delete deny {rule} && ufw prepend allow {rule}")
         } else {
@@ -102,9 +104,18 @@ impl Iptables {
         let chains = [INPUT, FORWARD].into_iter();
         let dropping =
             chains.filter(|chain| self.table.has_rule_against(chain, bridge, pods.range));
-        let suspect = |chain| Suspect {
-            name: format!("a rule in the chain {chain} of {program}"),
-            commands: vec![format!("{program} -I {chain} -i {bridge} -j ACCEPT")],
+        let suspect = |chain| {
+            let accept =
+                |matches: &str| format!("{program} -I {chain} -i {bridge} {matches}-j ACCEPT");
+            let dns = |protocol| format!("-p {protocol} --dport {} ", node::dns::config::PORT);
+            // Pods get no way to the machine's other ports.
+            let commands = if chain == INPUT {
+                let known = "-m conntrack --ctstate RELATED,ESTABLISHED,DNAT ";
+                vec![accept(known), accept(&dns("udp")), accept(&dns("tcp"))]
+            } else {
+                vec![accept("")]
+            };
+            Suspect { name: format!("a rule in the chain {chain} of {program}"), commands }
         };
         dropping.map(suspect).collect()
     }

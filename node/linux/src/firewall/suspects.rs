@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 
 /// firewalld's table, in the family `inet`.
 pub(super) const FIREWALLD_TABLE: &str = "firewalld";
+/// The table with which firewalld drops all packets. No other program may change it.
+const FIREWALLD_PANIC_TABLE: &str = "firewalld_policy_drop";
 
 /// Rules that may drop packets.
 #[derive(Debug, PartialEq, Eq)]
@@ -73,6 +75,11 @@ pub(super) async fn in_nftables(bridge: &str) -> Vec<Suspect> {
 
     let mut suspects = Vec::new();
     for ((family, table), chains) in tables {
+        if table == FIREWALLD_PANIC_TABLE {
+            let commands = vec!["firewall-cmd --panic-off".into()];
+            suspects.push(Suspect { name: "firewalld's panic mode".into(), commands });
+            continue;
+        }
         let listing = list(&["table", &family, &table]).await;
         let rules: Vec<ListedRule> =
             listing.nftables.into_iter().filter_map(|item| item.rule).collect();
@@ -123,6 +130,12 @@ fn suspect(chain: &ListedChain, bridge: &str) -> Option<Suspect> {
     };
     let from_pods = format!("iifname \"{link}\" accept");
     let rules = match chain.hook.as_deref()? {
+        // Pods get no way to the machine's other ports.
+        "input" if chain.family != "bridge" => {
+            let dns = format!("meta l4proto {{ tcp, udp }} th dport {}", node::dns::config::PORT);
+            let needed = ["ct state established,related", "ct status dnat", &dns];
+            needed.map(|matches| format!("iifname \"{link}\" {matches} accept")).into()
+        }
         "prerouting" | "input" => vec![from_pods],
         "forward" => {
             vec![from_pods, format!("oifname \"{link}\" ct state established,related accept")]

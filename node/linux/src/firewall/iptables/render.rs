@@ -2,10 +2,12 @@
 //!
 //! A built-in chain that drops by default gets one jump to a chain of Rutter. Those only accept or
 //! return, so the firewall still decides about all other packets.
-use super::saved::{Clause, Conditions, FORWARD, INPUT, OUTPUT, SavedTable, Selector, Verdict};
+use super::rule::{Conditions, SERVICE_PROTOCOLS, Selector};
+use super::saved::{Clause, FORWARD, INPUT, OUTPUT, SavedTable, Verdict};
 use crate::firewall::openings::{Openings, PodOpenings, Port};
 use model::ip_family::IpFamily;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 /// The rules of each chain, by its name.
 pub(super) type Chains = BTreeMap<String, Vec<String>>;
@@ -184,28 +186,33 @@ fn to_pods(pods: &PodOpenings) -> String {
 fn repeat_input(input: &[Clause]) -> Vec<String> {
     let mut rules = Vec::new();
     for Clause { conditions, verdict, .. } in input {
-        let Conditions { source, link, destination, senders, protocol, ports } = conditions;
+        let Conditions { source, link, destination, protocol, ports, repeatable, .. } = conditions;
         let target = match verdict {
-            Verdict::Accept => "ACCEPT",
-            Verdict::Drop => "RETURN",
+            Verdict::Accept => "-j ACCEPT",
+            Verdict::Drop => "-j RETURN",
+            Verdict::Count => "",
             Verdict::Log => continue,
         };
-        // Services have no other protocols.
-        if protocol.as_deref().is_some_and(|name| !matches!(name, "tcp" | "udp" | "sctp")) {
+        if !SERVICE_PROTOCOLS.into_iter().any(|protocol| conditions.has_protocol(protocol)) {
             continue;
         }
 
-        let mut matches = option(source, "", "-s") + &option(link, "", "-i");
-        matches.extend(protocol.iter().map(|name| format!("-p {name} ")));
-        matches.extend(senders.iter().map(|sender| format!("{sender} ")));
-        matches += &option(destination, "-m conntrack ", "--ctorigdst");
-        let Some(ports) = ports else {
-            rules.push(format!("{matches}-j {target}"));
-            continue;
+        let selectors = [
+            option(source, "", "-s"),
+            option(link, "", "-i"),
+            option(protocol, "", "-p"),
+            option(destination, "-m conntrack ", "--ctorigdst"),
+        ]
+        .concat();
+        let port = |range: &RangeInclusive<u16>| {
+            format!("-m conntrack --ctorigdstport {}:{} ", range.start(), range.end())
         };
-        for range in ports {
-            let range = format!("{}:{}", range.start(), range.end());
-            rules.push(format!("{matches}-m conntrack --ctorigdstport {range} -j {target}"));
+        let ports =
+            ports.as_ref().map_or(vec![String::new()], |all| all.iter().map(port).collect());
+        // These come last, because some of them count each packet that reaches them.
+        let repeated: String = repeatable.iter().map(|text| format!("{text} ")).collect();
+        for port in ports {
+            rules.push(format!("{selectors}{port}{repeated}{target}").trim_end().to_owned());
         }
     }
     rules

@@ -1,16 +1,13 @@
 //! Reads the output of `iptables-save`, and finds out what the machine's own rules do with the
 //! first packet of a connection. Pure.
 //!
-//! [`SavedTable::clauses`] flattens a chain with all that it calls into one list. It knows the
-//! matches for addresses, links and ports, also those with which lists of addresses are blocked. It
-//! leaves out a rule with any other match, such as the rate limit `-m recent`.
+//! [`SavedTable::clauses`] flattens a chain with all that it calls into one list. Where that list
+//! cannot say exactly what the chain does, it errs on the side of dropping.
+use super::rule::{Conditions, SavedRule, Selector};
 use crate::limits::IPTABLES_CLAUSES_MAX;
 use api::pod_range::Cidr;
 use node::service_proxy::table::Protocol;
-use regex::Regex;
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
-use std::sync::LazyLock;
 
 /// Begins the name of each chain of any process of Rutter.
 pub(super) const CHAIN_PREFIX: &str = "RUTTER-";
@@ -31,7 +28,7 @@ struct SavedChain {
     rules: Vec<String>,
 }
 
-/// A rule that ends the walk of a packet, or logs it, with the conditions of the jumps to it.
+/// A rule that ends the walk of a packet, or notes it, with the conditions of the jumps to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Clause {
     pub(super) conditions: Conditions,
@@ -45,34 +42,8 @@ pub(super) enum Verdict {
     Accept,
     Drop,
     Log,
-}
-
-/// What a packet must have. `None` matches all.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Conditions {
-    pub(super) source: Option<Selector>,
-    /// The link from which the packet arrives.
-    pub(super) link: Option<Selector>,
-    pub(super) destination: Option<Selector>,
-    /// The matches of modules that test only the sender, as iptables has printed them.
-    pub(super) senders: Vec<String>,
-    pub(super) protocol: Option<String>,
-    pub(super) ports: Option<Vec<RangeInclusive<u16>>>,
-}
-
-/// The value of `-s`, `-d` or `-i`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Selector {
-    pub(super) value: String,
-    pub(super) is_negated: bool,
-}
-
-/// A rule whose matches are all known, and can hold for the first packet of a connection.
-struct SavedRule<'a> {
-    conditions: Conditions,
-    target: &'a str,
-    /// With `-g`, the packet does not return to the rule's chain.
-    is_goto: bool,
+    /// The rule has no target. A later one uses what its matches have counted.
+    Count,
 }
 
 impl SavedTable {
@@ -147,26 +118,22 @@ impl SavedTable {
 
     /// Whether strangers can reach the port, or the administrator has opened it for some of them.
     pub(super) fn admits(&self, chain: &str, protocol: Protocol, port: u16) -> bool {
-        for Clause { conditions, verdict, .. } in self.clauses(chain) {
-            let Conditions { source, link, destination, senders, ports, .. } = &conditions;
-            let is_for_some =
-                source.is_some() || link.is_some() || destination.is_some() || !senders.is_empty();
-            match verdict {
-                _ if !conditions.has_port(protocol, port) => {}
-                Verdict::Accept if !is_for_some || ports.is_some() => return true,
-                Verdict::Drop if !is_for_some => return false,
-                Verdict::Accept | Verdict::Drop | Verdict::Log => {}
-            }
-        }
-        false
+        self.deciding_clause(chain, protocol, port).verdict == Verdict::Accept
     }
 
-    /// Whether a rule that names the port drops it, so that a later rule cannot open it.
-    pub(super) fn denies(&self, chain: &str, protocol: Protocol, port: u16) -> bool {
-        self.clauses(chain).iter().any(|Clause { conditions, verdict, .. }| {
-            let names_port = conditions.ports.is_some() && conditions.has_port(protocol, port);
-            *verdict == Verdict::Drop && names_port
-        })
+    /// The first clause that closes the port to all, or opens it to all or expressly to some.
+    pub(super) fn deciding_clause(&self, chain: &str, protocol: Protocol, port: u16) -> Clause {
+        let decides = |Clause { conditions, verdict, .. }: &Clause| match verdict {
+            _ if !conditions.has_port(protocol, port) => false,
+            Verdict::Accept => !conditions.are_for_some() || conditions.ports.is_some(),
+            // Here Rutter drops more than the rule does, perhaps all that arrives from outside.
+            Verdict::Drop if conditions.is_uncertain => {
+                conditions.source.is_none() && conditions.repeatable.is_empty()
+            }
+            Verdict::Drop => !conditions.are_for_some(),
+            Verdict::Log | Verdict::Count => false,
+        };
+        self.clauses(chain).into_iter().find(decides).expect("the last clause is final")
     }
 
     /// Whether a rule, other than the chain's default, drops packets of the pods on `bridge`.
@@ -183,19 +150,16 @@ impl SavedTable {
             is_named != selector.is_negated
         };
         self.clauses(chain).iter().any(|clause| {
-            let Conditions { source, link, destination, protocol, ports, .. } = &clause.conditions;
+            let Conditions { source, link, destination, ports, .. } = &clause.conditions;
             // ufw drops the ports of Samba and DHCP, which no check uses.
-            let has_checked_port = ports.is_none()
-                || [Protocol::Tcp, Protocol::Udp]
-                    .into_iter()
-                    .any(|protocol| clause.conditions.has_port(protocol, node::dns::config::PORT));
-            let is_checked_protocol =
-                protocol.as_deref().is_none_or(|protocol| matches!(protocol, "tcp" | "udp"));
+            let is_checked = |protocol| match ports {
+                Some(_) => clause.conditions.has_port(protocol, node::dns::config::PORT),
+                None => clause.conditions.has_protocol(protocol),
+            };
             clause.verdict == Verdict::Drop
                 && !clause.is_final()
-                && clause.conditions.senders.is_empty()
-                && has_checked_port
-                && is_checked_protocol
+                && clause.conditions.repeatable.is_empty()
+                && [Protocol::Tcp, Protocol::Udp].into_iter().any(is_checked)
                 && source.as_ref().is_none_or(names_pods)
                 && destination.as_ref().is_none_or(names_pods)
                 && link.as_ref().is_none_or(names_bridge)
@@ -211,27 +175,51 @@ impl SavedTable {
         position: Option<usize>,
         clauses: &mut Vec<Clause>,
     ) {
+        // The packets that have left this chain, so that its later rules do not accept them.
+        let mut returned: Vec<Conditions> = Vec::new();
         for (index, text) in self.rules(chain).iter().enumerate() {
             if clauses.len() >= IPTABLES_CLAUSES_MAX {
                 return;
             }
             let Some(rule) = SavedRule::parse(text) else { continue };
             let Some(conditions) = outer.and(&rule.conditions) else { continue };
-            let is_for_all = conditions == *outer;
             let position = position.unwrap_or(index);
-            let mut add = |verdict| {
-                clauses.push(Clause { conditions: conditions.clone(), verdict, position });
-            };
+            let clause = |verdict| Clause { conditions: conditions.clone(), verdict, position };
+
+            let mut own = Vec::new();
             match rule.target {
-                "ACCEPT" => add(Verdict::Accept),
-                "DROP" | "REJECT" => add(Verdict::Drop),
-                "LOG" | "NFLOG" => add(Verdict::Log),
-                "RETURN" if is_for_all => return,
-                own if own.starts_with(CHAIN_PREFIX) => {}
-                other => self.flatten(other, &conditions, Some(position), clauses),
+                Some("ACCEPT" | "LOG" | "NFLOG") | None if conditions.is_uncertain => {}
+                Some("ACCEPT") => own.push(clause(Verdict::Accept)),
+                Some("DROP" | "REJECT" | "TARPIT") => own.push(clause(Verdict::Drop)),
+                Some("LOG" | "NFLOG") => own.push(clause(Verdict::Log)),
+                // A program decides about the packet.
+                Some("NFQUEUE" | "QUEUE") => {
+                    let conditions = Conditions { is_uncertain: true, ..conditions.clone() };
+                    own.push(Clause { conditions, verdict: Verdict::Drop, position });
+                }
+                Some(name) if name.starts_with(CHAIN_PREFIX) => {}
+                Some(name) => self.flatten(name, &conditions, Some(position), &mut own),
+                None if conditions.repeatable.is_empty() => {}
+                None => own.push(clause(Verdict::Count)),
             }
-            if rule.is_goto && is_for_all {
-                return;
+            for clause in own {
+                if clause.verdict == Verdict::Accept {
+                    let missed = returned.iter().filter_map(|left| left.and(&clause.conditions));
+                    let verdict = Verdict::Drop;
+                    clauses.extend(missed.map(|conditions| Clause {
+                        conditions,
+                        verdict,
+                        position,
+                    }));
+                }
+                clauses.push(clause);
+            }
+
+            if rule.is_goto || rule.target == Some("RETURN") {
+                if rule.conditions == Conditions::default() {
+                    return;
+                }
+                returned.push(rule.conditions);
             }
         }
     }
@@ -241,85 +229,4 @@ impl Clause {
     fn is_final(&self) -> bool {
         self.verdict != Verdict::Log && self.conditions == Conditions::default()
     }
-}
-
-impl Conditions {
-    fn has_port(&self, protocol: Protocol, port: u16) -> bool {
-        self.protocol.as_deref().is_none_or(|name| name == protocol.text())
-            && self.ports.as_ref().is_none_or(|all| all.iter().any(|range| range.contains(&port)))
-    }
-
-    /// Both sets of conditions; `None` if they give one field two values.
-    fn and(&self, other: &Self) -> Option<Self> {
-        fn both<T: Clone + PartialEq>(first: &Option<T>, second: &Option<T>) -> Option<Option<T>> {
-            match (first, second) {
-                (Some(first), Some(second)) if first != second => None,
-                _ => Some(first.clone().or(second.clone())),
-            }
-        }
-        Some(Self {
-            source: both(&self.source, &other.source)?,
-            link: both(&self.link, &other.link)?,
-            destination: both(&self.destination, &other.destination)?,
-            senders: [&self.senders[..], &other.senders].concat(),
-            protocol: both(&self.protocol, &other.protocol)?,
-            ports: both(&self.ports, &other.ports)?,
-        })
-    }
-}
-
-impl<'a> SavedRule<'a> {
-    fn parse(text: &'a str) -> Option<Self> {
-        static WORD: LazyLock<Regex> =
-            LazyLock::new(|| Regex::new(r#""(?:\\.|[^"\\])*"|\S+"#).expect("the pattern is valid"));
-        let mut words = WORD.find_iter(text).map(|word| word.as_str());
-        let mut conditions = Conditions::default();
-        loop {
-            let mut option = words.next()?;
-            let is_negated = option == "!";
-            if is_negated {
-                option = words.next()?;
-            }
-            let value = words.next()?;
-            let selector = || Some(Selector { value: value.to_owned(), is_negated });
-            let not = if is_negated { "! " } else { "" };
-            let sender = |module| format!("-m {module} {not}{option} {value}");
-            match option {
-                "-s" => conditions.source = selector(),
-                "-d" => conditions.destination = selector(),
-                "-i" => conditions.link = selector(),
-                "--src-range" => conditions.senders.push(sender("iprange")),
-                "--mac-source" => conditions.senders.push(sender("mac")),
-                "--source-country" => conditions.senders.push(sender("geoip")),
-                "--match-set" if words.next()? == "src" => {
-                    conditions.senders.push(sender("set") + " src");
-                }
-                "--ctstate" | "--state" if has_word(value, "NEW") != is_negated => {}
-                _ if is_negated => return None,
-                "-p" => conditions.protocol = Some(value.to_owned()),
-                "--dport" | "--dports" => conditions.ports = Some(parse_ports(value)?),
-                // This is `--syn`, which the first packet has.
-                "--tcp-flags" if value == "FIN,SYN,RST,ACK" && words.next()? == "SYN" => {}
-                "--dst-type" if has_word(value, "LOCAL") => {}
-                "-m" | "--comment" | "--limit" | "--limit-burst" => {}
-                "-j" | "-g" => {
-                    return Some(Self { conditions, target: value, is_goto: option == "-g" });
-                }
-                _ => return None,
-            }
-        }
-    }
-}
-
-fn has_word(list: &str, word: &str) -> bool {
-    list.split(',').any(|listed| listed == word)
-}
-
-/// Reads a list such as `80,8000:8080`.
-fn parse_ports(list: &str) -> Option<Vec<RangeInclusive<u16>>> {
-    let parse_range = |text: &str| {
-        let (first, last) = text.split_once(':').unwrap_or((text, text));
-        Some(first.parse().ok()?..=last.parse().ok()?)
-    };
-    list.split(',').map(parse_range).collect()
 }

@@ -30,6 +30,7 @@ const UFW: &str = r#"*filter
 -A ufw-user-input -p tcp -m multiport --dports 80,8000:8080 -m comment --comment "a -j b" -j ACCEPT
 -A ufw-user-input -s 192.0.2.0/24 -p udp -m udp --dport 30053 -j ACCEPT
 -A ufw-user-input -s 198.51.100.0/24 -j ACCEPT
+-A ufw-user-input -p tcp -m tcp --dport 22 -m conntrack --ctstate NEW -m recent --set
 -A ufw-user-input -p tcp -m tcp --dport 22 -m recent --update --seconds 30 -j limit
 -A ufw-user-input -p tcp -m tcp --dport 22 -j limit-accept
 -A ufw-user-input -p tcp -m tcp --dport 23 -m set --match-set friends dst -j ACCEPT
@@ -104,6 +105,8 @@ fn the_ports_of_services_follow_the_rules_of_input() {
         "-p tcp -m conntrack --ctorigdstport 8000:8080 -j ACCEPT",
         "-s 192.0.2.0/24 -p udp -m conntrack --ctorigdstport 30053:30053 -j ACCEPT",
         "-s 198.51.100.0/24 -j ACCEPT",
+        "-p tcp -m conntrack --ctorigdstport 22:22 -m recent --set",
+        "-p tcp -m conntrack --ctorigdstport 22:22 -m recent --update --seconds 30 -j RETURN",
         "-p tcp -m conntrack --ctorigdstport 22:22 -j ACCEPT",
         "-j RETURN",
     ];
@@ -125,9 +128,57 @@ fn a_port_counts_as_open_if_a_rule_names_it() {
         assert_eq!(table.admits(INPUT, protocol, port), is_open, "{protocol:?} {port}");
     }
     assert!(SavedTable::parse(DOCKER).admits(INPUT, Protocol::Tcp, 1));
+}
 
-    let range = SavedTable::parse("-A INPUT -p tcp -m multiport --dports 80:90 -j DROP\n");
-    assert_eq!([85, 91].map(|port| range.denies(INPUT, Protocol::Tcp, port)), [true, false]);
+#[test]
+fn a_client_that_input_drops_reaches_no_service() {
+    let ports = |range| format!("-p tcp -m conntrack --ctorigdstport {range} -j RETURN");
+    let all = || vec!["-j RETURN".to_owned()];
+    for (rules, expected, is_open) in [
+        (
+            "-A INPUT -m recent --rcheck --name bad --rsource -j DROP",
+            vec!["-m recent --rcheck --name bad --rsource -j RETURN".to_owned()],
+            true,
+        ),
+        (
+            "-A INPUT -p tcp -m multiport ! --dports 443,22 -j DROP",
+            vec![ports("0:21"), ports("23:442"), ports("444:65535")],
+            false,
+        ),
+        ("-A INPUT ! -p udp -j DROP", vec!["! -p udp -j RETURN".to_owned()], false),
+        ("-A INPUT -m set --match-set closed dst -j DROP", all(), false),
+        ("-A INPUT -m bpf --bytecode \"1,6 0 0 1\" -j DROP", all(), false),
+        ("-A INPUT -j NFQUEUE --queue-num 1", all(), false),
+        ("-A INPUT -m comment --comment -j -m mark --mark 0x1 -j DROP", all(), false),
+        (
+            "-A INPUT -s 192.0.2.0/24 -j a\n-A a -s 192.0.2.7/32 -j DROP",
+            vec!["-s 192.0.2.7/32 -j RETURN".to_owned()],
+            true,
+        ),
+        (
+            "-A INPUT -p tcp -m tcp --dport 70:90 -j a\n-A a -p tcp -m tcp --dport 80:99 -j DROP",
+            vec![ports("80:90")],
+            false,
+        ),
+        (
+            "-A INPUT -j a\n-A a -s 192.0.2.7/32 -j RETURN\n-A a -i eth0 -j ACCEPT",
+            vec!["-s 192.0.2.7/32 -i eth0 -j RETURN".to_owned(), "-i eth0 -j ACCEPT".to_owned()],
+            true,
+        ),
+        // These never hold for the first packet of a connection.
+        ("-A INPUT -p tcp -m tcp ! --tcp-flags FIN,SYN,RST,ACK SYN -j DROP", vec![], true),
+        ("-A INPUT -p tcp -m tcp --tcp-flags FIN,SYN FIN,SYN -j DROP", vec![], true),
+        ("-A INPUT -m addrtype --dst-type BROADCAST -j DROP", vec![], true),
+        ("-A INPUT -f -j DROP", vec![], true),
+    ] {
+        let table = SavedTable::parse(&format!(
+            ":INPUT DROP [0:0]\n:FORWARD DROP [0:0]\n{rules}\n\
+             -A INPUT -p tcp -m tcp --dport 80 -j ACCEPT\n"
+        ));
+        let public = &chains(&table)["RUTTER-a-PUBLIC"];
+        assert_eq!(public[..public.len() - 2], expected, "{rules}");
+        assert_eq!(table.admits(INPUT, Protocol::Tcp, 80), is_open, "{rules}");
+    }
 }
 
 #[test]
