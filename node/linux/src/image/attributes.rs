@@ -65,18 +65,13 @@ impl Attributes {
         }
 
         let meta = fs::symlink_metadata(path)?;
-        let needed = match (is_root, meta.is_dir()) {
-            (true, _) => 0,
-            (false, true) => 0o700,
-            (false, false) => 0o400,
-        };
         if !meta.is_symlink() {
-            fs::set_permissions(path, Permissions::from_mode(self.mode & 0o7777 | needed))?;
+            fs::set_permissions(path, Permissions::from_mode(self.mode_of(&meta)))?;
         }
         self.times.map_or(Ok(()), |times| times.apply(path))
     }
 
-    /// Like `apply`, for a new regular file that gets no extended attributes. Such a file often has
+    /// Like `apply`, for a new file or directory that gets no extended attributes. It often has
     /// the right owner and mode already, and asking costs less than a change.
     pub(super) fn apply_to_new_file(&self, file: &File) -> io::Result<()> {
         let is_root = *IS_ROOT;
@@ -84,11 +79,21 @@ impl Attributes {
         if is_root && (meta.uid() != self.user || meta.gid() != self.group) {
             std::os::unix::fs::fchown(file, Some(self.user), Some(self.group))?;
         }
-        let mode = self.mode & 0o7777 | if is_root { 0 } else { 0o400 };
+        let mode = self.mode_of(&meta);
         if meta.mode() & 0o7777 != mode {
             file.set_permissions(Permissions::from_mode(mode))?;
         }
-        self.times.map_or(Ok(()), |times| Ok(futimens(file, &times.accessed, &times.modified)?))
+        self.times.map_or(Ok(()), |times| times.apply_to(file))
+    }
+
+    /// The mode, with the rights that an agent without root needs for such a file.
+    fn mode_of(&self, meta: &Metadata) -> u32 {
+        let needed = match (*IS_ROOT, meta.is_dir()) {
+            (true, _) => 0,
+            (false, true) => 0o700,
+            (false, false) => 0o400,
+        };
+        self.mode & 0o7777 | needed
     }
 }
 
@@ -98,6 +103,10 @@ impl Times {
             accessed: TimeSpec::new(meta.atime(), meta.atime_nsec()),
             modified: TimeSpec::new(meta.mtime(), meta.mtime_nsec()),
         }
+    }
+
+    pub(super) fn apply_to(self, file: &File) -> io::Result<()> {
+        Ok(futimens(file, &self.accessed, &self.modified)?)
     }
 
     pub(super) fn apply(self, path: &Path) -> io::Result<()> {

@@ -10,16 +10,21 @@ use crate::limits::IMAGE_FILE_COST_BYTES;
 use crate::tree;
 use flate2::bufread::MultiGzDecoder;
 use nix::errno::Errno;
-use nix::sys::stat::{Mode, SFlag, mknod};
-use std::ffi::OsStr;
+use nix::fcntl::{OFlag, openat};
+use nix::sys::stat::{Mode, SFlag, mkdirat, mknod};
+use std::collections::BTreeSet;
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 
-/// Bytes that are decompressed at once.
-const BUFFER_BYTES: usize = 128 * 1024;
+/// Bytes that are decompressed at once. gzip copies the last 32 KiB of each part, and a larger part
+/// would leave the CPU's cache.
+const BUFFER_BYTES: usize = 256 * 1024;
+/// The directories that need no lookup. With the longest paths, they take 16 MiB.
+const KNOWN_DIRECTORIES_MAX: usize = 4_096;
 /// Characters of a path in an error.
 const PATH_SHOWN: usize = 200;
 
@@ -30,7 +35,7 @@ pub(super) fn layer(blob: impl BufRead, layers: &[PathBuf], budget: &Budget) -> 
     let mut measured = MeasuredReader { inner, hasher: Hasher::new(), budget };
 
     create_directory(&layers[0])?;
-    let mut unpacker = Unpacker { layers, budget, parent: None, real: PathBuf::new() };
+    let mut unpacker = Unpacker { layers, budget, parent: None, real: BTreeSet::new() };
     let mut archive = TarReader::new(BufReader::with_capacity(BUFFER_BYTES, &mut measured));
     while let Some(entry) = archive.next_entry()? {
         unpacker.add(&entry, &mut archive).map_err(|error| {
@@ -78,20 +83,22 @@ struct Unpacker<'a> {
     /// The new layer, then those below it.
     layers: &'a [PathBuf],
     budget: &'a Budget,
-    /// The directory of the last entry, if that was a new regular file. Most entries follow a
-    /// sibling, and such a file cannot change where a path leads.
+    /// The directory of the last entry, if `create_plain` has made that. Most entries follow a
+    /// sibling, and such an entry cannot change where the path of an existing directory leads.
     parent: Option<Parent>,
-    /// A path in the new layer of which each part is known to be a directory: that of the last
-    /// entry or its parent. No entry can replace its own parents, and the next one is mostly below
-    /// a part of this path, which then needs no lookup.
-    real: PathBuf,
+    /// Paths in the new layer of which each part is known to be a directory, so that they need no
+    /// lookup. A removal empties the set.
+    real: BTreeSet<OsString>,
 }
 
 /// A directory that gets new entries.
 struct Parent {
     /// As the archive names it.
     path: PathBuf,
-    location: PathBuf,
+    /// Without symlinks.
+    real: PathBuf,
+    /// A call with this handle need not walk the path again.
+    handle: File,
     /// Its times before these entries.
     times: Times,
 }
@@ -104,49 +111,63 @@ impl Unpacker<'_> {
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
 
         let parent = self.enter_parent(parent)?;
-        match name.as_bytes().strip_prefix(WHITEOUT_PREFIX.as_bytes()) {
-            Some(_) if name == OPAQUE_MARKER => layers::write_opaque(&parent)?,
-            Some(b"" | b"." | b"..") => return Err(io::Error::other("the whiteout names no file")),
-            Some(hidden) => self.whiteout(&parent.join(OsStr::from_bytes(hidden)))?,
-            None => {
-                let location = parent.join(name);
-                if create_plain_file(&location, entry, content)? {
-                    return Ok(());
-                }
-                self.create(&location, entry, content)?;
-                if entry.kind == Kind::Directory {
-                    self.real.push(name);
-                }
-            }
+        let hidden = name.as_bytes().strip_prefix(WHITEOUT_PREFIX.as_bytes());
+        let is_created = hidden.is_none() && create_plain(&parent.handle, name, entry, content)?;
+        if is_created && entry.kind == Kind::File {
+            return Ok(());
         }
-        self.leave_parent()
+
+        let real = parent.real.join(name);
+        let location = self.layers[0].join(&real);
+        match hidden {
+            Some(_) if name == OPAQUE_MARKER => {
+                layers::write_opaque(location.parent().expect("it has a name"))?;
+            }
+            Some(b"" | b"." | b"..") => return Err(io::Error::other("the whiteout names no file")),
+            Some(hidden) => self.whiteout(&location.with_file_name(OsStr::from_bytes(hidden)))?,
+            None if is_created => {}
+            None => self.create(&location, entry, content)?,
+        }
+        if hidden.is_none() && entry.kind == Kind::Directory {
+            self.remember(real);
+        }
+        if is_created { Ok(()) } else { self.leave_parent() }
     }
 
-    /// Returns the location of the directory `path`, and remembers its times for `leave_parent`.
-    fn enter_parent(&mut self, path: &Path) -> io::Result<PathBuf> {
-        if let Some(parent) = &self.parent
-            && parent.path.as_os_str() == path.as_os_str()
-        {
-            return Ok(parent.location.clone());
+    /// Opens the directory `path`, and remembers its times for `leave_parent`.
+    fn enter_parent(&mut self, path: &Path) -> io::Result<&Parent> {
+        if self.parent.as_ref().is_none_or(|parent| parent.path.as_os_str() != path.as_os_str()) {
+            self.leave_parent()?;
+            let real = self.directory(path)?;
+            let handle = File::open(self.layers[0].join(&real))?;
+            let times = Times::of(&handle.metadata()?);
+            self.remember(real.clone());
+            self.parent = Some(Parent { path: path.to_owned(), real, handle, times });
         }
-
-        self.leave_parent()?;
-        self.real = self.directory(path)?;
-        let location = self.layers[0].join(&self.real);
-        let times = Times::of(&fs::symlink_metadata(&location)?);
-        self.parent = Some(Parent { path: path.to_owned(), location: location.clone(), times });
-        Ok(location)
+        Ok(self.parent.as_ref().expect("it was entered"))
     }
 
     /// Gives the directory of the last entries its times back.
     fn leave_parent(&mut self) -> io::Result<()> {
-        self.parent.take().map_or(Ok(()), |parent| parent.times.apply(&parent.location))
+        self.parent.take().map_or(Ok(()), |parent| parent.times.apply_to(&parent.handle))
     }
 
-    fn whiteout(&self, location: &Path) -> io::Result<()> {
+    fn remember(&mut self, real: PathBuf) {
+        if self.real.len() >= KNOWN_DIRECTORIES_MAX {
+            self.real.clear();
+        }
+        self.real.insert(real.into());
+    }
+
+    fn remove(&mut self, location: &Path) -> io::Result<()> {
+        self.real.clear();
+        tree::remove(location)
+    }
+
+    fn whiteout(&mut self, location: &Path) -> io::Result<()> {
         // containerd applies the lowest layer without overlayfs.
         if self.layers.len() == 1 {
-            return tree::remove(location);
+            return self.remove(location);
         }
         // A whiteout hides only the files of lower layers.
         match layers::metadata(location)? {
@@ -157,7 +178,7 @@ impl Unpacker<'_> {
     }
 
     fn create(
-        &self,
+        &mut self,
         location: &Path,
         entry: &Entry,
         content: &mut TarReader<impl BufRead>,
@@ -166,7 +187,7 @@ impl Unpacker<'_> {
             Some(meta) if meta.is_dir() && entry.kind == Kind::Directory => {
                 return entry.attributes.apply(location);
             }
-            Some(_) => tree::remove(location)?,
+            Some(_) => self.remove(location)?,
             None => {}
         }
 
@@ -212,7 +233,7 @@ impl Unpacker<'_> {
     /// Returns the path without symlinks of a directory, and creates it if the layer has not listed
     /// it. Only the symlinks of this layer are followed: a directory hides one of a lower layer.
     fn directory(&self, path: &Path) -> io::Result<PathBuf> {
-        if self.real.starts_with(path) {
+        if self.real.contains(path.as_os_str()) {
             return Ok(path.to_owned());
         }
         let root = &self.layers[0];
@@ -264,22 +285,34 @@ impl Unpacker<'_> {
     }
 }
 
-/// Creates a regular file without extended attributes, with fewer system calls than other entries
-/// need. Returns false, and does nothing, for another entry or if the name is taken.
-fn create_plain_file(
-    location: &Path,
+/// Creates a regular file or a directory without extended attributes, with fewer system calls than
+/// other entries need. Returns false, and does nothing, for another entry or if the name is taken.
+fn create_plain(
+    parent: &File,
+    name: &OsStr,
     entry: &Entry,
     content: &mut TarReader<impl BufRead>,
 ) -> io::Result<bool> {
-    if entry.kind != Kind::File || !entry.attributes.extended.is_empty() {
+    if !entry.attributes.extended.is_empty() {
         return Ok(false);
     }
-    let mode = entry.attributes.mode & 0o777;
-    let mut file = match File::options().write(true).create_new(true).mode(mode).open(location) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(false),
-        opened => opened?,
+    let mode = Mode::from_bits_truncate(entry.attributes.mode & 0o777);
+    let open = |flags| openat(parent, name, flags | OFlag::O_CLOEXEC, mode);
+    let opened = match entry.kind {
+        Kind::File => open(OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL),
+        // Without root, only a readable directory can be opened.
+        Kind::Directory => {
+            mkdirat(parent, name, mode | Mode::S_IRWXU).and_then(|()| open(OFlag::O_DIRECTORY))
+        }
+        _ => return Ok(false),
     };
-    content.write_content(&mut file)?;
+    let mut file = match opened {
+        Err(Errno::EEXIST) => return Ok(false),
+        opened => File::from(opened?),
+    };
+    if entry.kind == Kind::File {
+        content.write_content(&mut file)?;
+    }
     entry.attributes.apply_to_new_file(&file)?;
     Ok(true)
 }
