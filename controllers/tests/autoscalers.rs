@@ -449,6 +449,27 @@ fn many_autoscalers_of_one_target_name_only_two_and_a_further_one_rewrites_none(
 }
 
 #[test]
+fn an_autoscaler_does_not_scale_by_the_pods_of_another() {
+    let mut scaled = Scaled::new(2, json!({}));
+    let mut canary = scaled.0.get(DEPLOYMENTS, "default", "web").expect("it exists");
+    canary["metadata"] = json!({"name": "canary", "namespace": "default", "generation": 1});
+    canary["spec"]["selector"]["matchLabels"]["track"] = "canary".into();
+    canary["spec"]["template"]["metadata"]["labels"]["track"] = "canary".into();
+    scaled.0.create(DEPLOYMENTS, canary);
+    let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "canary"});
+    scaled.0.create(RESOURCE, autoscaler("canary", json!({"scaleTargetRef": target})));
+    scaled.0.settle();
+
+    assert_eq!(scaled.after(&[100; 4]), 2);
+    let value = scaled.value();
+    let active = api::kinds::conditions::find(&value, "ScalingActive").expect("a condition");
+    assert_eq!(active["reason"], "AmbiguousSelector");
+
+    scaled.0.delete(RESOURCE, "default", "canary", "");
+    assert!(scaled.after(&[100; 4]) > 2);
+}
+
+#[test]
 fn edited_annotations_cannot_break_the_bounds() {
     let mut web = Scaled::new(2, json!({"maxReplicas": 3}));
     let huge = json!({"pods": u32::MAX, "requests": 0});

@@ -150,7 +150,18 @@ impl AutoscalerSync<'_> {
         } else if let Some(measurement) =
             Measurement::read(self.old).filter(|found| self.is_current(found, current))
         {
-            self.follow(target, &measurement);
+            // The leader tries each measurement, so no other change need wake this check.
+            let rival = |selector| super::target::rival(self.view, self.old, &selector);
+            match target.selector().and_then(rival) {
+                Some(rival) => {
+                    let message = format!(
+                        "the target's selector also selects pods of the autoscaler {rival}; give \
+                         the workloads different labels"
+                    );
+                    self.fail(ACTIVE, "AmbiguousSelector", &message);
+                }
+                None => self.follow(target, &measurement),
+            }
         }
     }
 

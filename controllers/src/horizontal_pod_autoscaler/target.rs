@@ -11,7 +11,7 @@ use api::server_side_apply::schema_path::SchemaPath;
 use api::server_side_apply::{FieldManager, record_update};
 use api::typed::apps_v1::ReplicaSet;
 use api::typed::autoscaling_v2::{CrossVersionObjectReference, HorizontalPodAutoscaler};
-use api::typed::core_v1::ReplicationController;
+use api::typed::core_v1::{Pod, ReplicationController};
 use api::typed::meta_v1::OwnerReference;
 use api::unstructured::{at, bump_generation, set, text};
 use model::command::Write;
@@ -19,6 +19,7 @@ use model::object::Object;
 use model::object::key::Key;
 use model::revision::Millis;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::view::View;
 
@@ -168,6 +169,36 @@ pub(super) fn autoscalers<'v>(view: &'v View, own: HorizontalPodAutoscaler<'_>) 
         .filter(|other| other.facet.deleting.is_none())
         .filter(|other| identity(HorizontalPodAutoscaler::new(&other.value())) == identity(own));
     found.take(2).map(|found| &*found.key.name).collect()
+}
+
+/// Returns another autoscaler whose target has some of the pods that `selector` selects, as a
+/// canary does. Their usage would count for the wrong workload.
+pub(super) fn rival<'v>(
+    view: &'v View,
+    own: HorizontalPodAutoscaler<'_>,
+    selector: &LabelSelector,
+) -> Option<&'v str> {
+    let namespace = own.metadata().namespace();
+    let pods = selectors::selected(view, Pod::RESOURCE, namespace, selector);
+    let controllers = pods.iter().filter_map(|pod| pod.facet.controller());
+    let mut workloads: BTreeSet<(&str, &str)> =
+        controllers.map(|owner| (&*owner.kind, &*owner.name)).collect();
+    for (_, name) in workloads.clone() {
+        let set = view.get(ReplicaSet::RESOURCE, namespace, name);
+        let deployment = set.and_then(|set| set.facet.controller());
+        workloads.extend(deployment.map(|owner| (&*owner.kind, &*owner.name)));
+    }
+
+    let own_target = own.spec().scale_target_ref();
+    workloads.remove(&(own_target.kind(), own_target.name()));
+    let rival = workloads.into_iter().find_map(|(kind, name)| {
+        autoscalers_naming(view, namespace, name).find(|other| {
+            let value = other.value();
+            let target = HorizontalPodAutoscaler::new(&value).spec().scale_target_ref();
+            other.facet.deleting.is_none() && (target.kind(), target.name()) == (kind, name)
+        })
+    });
+    rival.map(|rival| &*rival.key.name)
 }
 
 /// Returns the target's key. An owner reference has the same fields, and some more.
