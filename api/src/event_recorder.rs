@@ -7,6 +7,7 @@ use crate::typed::core_v1::{Event, Namespace};
 use model::cluster::Format;
 use model::command::Write;
 use model::object::Object;
+use model::object::key::Key;
 use model::object::reader::{EVENT_DIGEST_BYTES, ObjectReader};
 use model::revision::Millis;
 use serde_json::{Value, json};
@@ -14,6 +15,14 @@ use serde_json::{Value, json};
 const NAME_BYTES_MAX: usize = 253;
 /// The hexadecimal digits of the time in a name.
 const TIME_DIGITS: usize = 16;
+/// Events in one namespace about writes that a limit on the state has refused.
+pub const LIMIT_EVENTS_MAX: usize = 8;
+
+/// The keys of the Events that say that a limit on the state has refused a write.
+pub fn limit_event_keys(namespace: &str) -> impl Iterator<Item = Key> {
+    let name = |number| format!("insufficient-storage.{number}");
+    (0..LIMIT_EVENTS_MAX).map(move |number| Key::new(Event::RESOURCE, namespace, &name(number)))
+}
 
 /// The parts of an Event's name. It is displayed as the name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,5 +1,5 @@
 //! The error type of all commands: what went wrong and what to do about it, as one line or as JSON.
-use clap::error::{ContextKind, ContextValue};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use std::fmt;
 
 /// The exit code of a command that failed.
@@ -12,6 +12,10 @@ pub(crate) const EXIT_REMOVED: u8 = 3;
 pub(crate) const EXIT_DATA_LOST: u8 = 4;
 /// The exit code of `rutter status`, `why`, `check` and `test` if they find a problem.
 pub(crate) const EXIT_DEGRADED: u8 = 5;
+/// The exit code of a command that has printed its result, but has left out a part of its work.
+const EXIT_INCOMPLETE: u8 = 6;
+/// The exit code of `rutter test run --faults` if a fault has changed the result of only some runs.
+pub(crate) const EXIT_UNCONFIRMED: u8 = 7;
 
 /// How results and failures are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -41,21 +45,24 @@ impl Failure {
         }
     }
 
+    /// For a command that has printed its result. `what` names the part that it has left out.
+    pub(crate) fn incomplete(what: impl fmt::Display, next: impl fmt::Display) -> Self {
+        Self::new(what, next).with_code(EXIT_INCOMPLETE)
+    }
+
     pub(crate) fn with_code(self, code: u8) -> Self {
         Self { code, ..self }
     }
 
     /// Reduces a clap error to its message, without the usage text.
     pub(crate) fn from_clap(error: &clap::Error, program: &str, command: Option<&str>) -> Self {
-        let mut text = error.to_string();
-        // A value is often invalid just because it has the form `user:password@host`.
-        if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue)
-            && let Some((login, host)) = value.rsplit_once('@')
-            && login.contains(':')
+        if let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidArg)
+            && error.kind() == ErrorKind::UnknownArgument
         {
-            text = text.replace(value, &format!("***@{host}"));
+            crate::redaction::note_stray_word(word);
         }
 
+        let text = error.to_string();
         let what = text.split("Usage:").next().unwrap_or_default().replace("error: ", "");
         let what = what.split("For more information").next().unwrap_or_default();
         let parts: Vec<_> = what.split("  tip: ").map(str::trim).collect();
@@ -69,16 +76,16 @@ impl Failure {
     }
 }
 
-fn one_line(text: &str) -> String {
-    let words: Vec<_> = text.split_whitespace().map(without_credentials).collect();
-    crate::escape::escape(&words.join(" "))
+/// For a command that has printed the changes around a damaged part of the log.
+pub(crate) fn damaged_history() -> Failure {
+    Failure::incomplete(
+        "some changes are missing, because the log is damaged",
+        "use another member, or a backup",
+    )
 }
 
-/// Hides the user and the password of a URL, because a service's errors go to the journal.
-fn without_credentials(word: &str) -> String {
-    let hidden = word.split_once("://").and_then(|(scheme, rest)| {
-        let end = rest.split('/').next()?.rfind('@')?;
-        Some(format!("{scheme}://***{}", &rest[end..]))
-    });
-    hidden.unwrap_or_else(|| word.to_owned())
+/// Errors go to the journal and to the logs of CI, so they lose all credentials.
+fn one_line(text: &str) -> String {
+    let text = crate::redaction::redact(text);
+    crate::escape::escape(&Vec::from_iter(text.split_whitespace()).join(" "))
 }

@@ -23,6 +23,14 @@ pub(crate) struct Listed<T> {
     pub(crate) revision: String,
     /// Where the list would continue.
     pub(crate) next: Option<String>,
+    /// Whether a page lacks items. The server's warning has said which.
+    has_omission: bool,
+}
+
+impl<T> Listed<T> {
+    pub(crate) fn require_complete(&self) -> Result<(), Failure> {
+        if self.has_omission { Err(crate::failure::damaged_history()) } else { Ok(()) }
+    }
 }
 
 #[derive(Deserialize)]
@@ -37,6 +45,7 @@ struct PageMetadata {
     revision: String,
     #[serde(rename = "continue")]
     next: Option<String>,
+    omission: Option<String>,
 }
 
 impl Listing<'_> {
@@ -47,7 +56,8 @@ impl Listing<'_> {
         limit: usize,
     ) -> Result<Listed<T>, Failure> {
         let Page { metadata, items } = self.page(server, limit, None).await?;
-        let mut listed = Listed { items, revision: metadata.revision, next: metadata.next };
+        let PageMetadata { revision, next, omission } = metadata;
+        let mut listed = Listed { items, revision, next, has_omission: omission.is_some() };
         let mut empty_pages = 0;
         while listed.next.is_some()
             && listed.items.len() < limit
@@ -57,6 +67,7 @@ impl Listing<'_> {
             empty_pages += usize::from(page.items.is_empty());
             listed.items.extend(page.items);
             listed.next = page.metadata.next;
+            listed.has_omission |= page.metadata.omission.is_some();
         }
         Ok(listed)
     }

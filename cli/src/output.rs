@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Whether this process prints a script for a shell.
 static PRINTS_SCRIPT: AtomicBool = AtomicBool::new(false);
+/// Whether the command has worked on input that may lack a part.
+static IS_INPUT_INCOMPLETE: AtomicBool = AtomicBool::new(false);
 
 /// A JSON field as escaped text; `-` if it is missing.
 pub fn field(value: &Value, name: &str) -> String {
@@ -69,6 +71,23 @@ pub(crate) fn remark(text: &str) {
     } else {
         eprintln!("{line}");
     }
+}
+
+/// Like `remark`, for a part of the input that is missing. The command goes on, and then fails.
+pub(crate) fn remark_missing_input(text: &str) {
+    IS_INPUT_INCOMPLETE.store(true, Relaxed);
+    remark(text);
+}
+
+/// Fails after `remark_missing_input`.
+pub(crate) fn require_whole_input() -> Result<(), Failure> {
+    if IS_INPUT_INCOMPLETE.load(Relaxed) {
+        return Err(Failure::incomplete(
+            "the last changes may be missing",
+            "use another member's log",
+        ));
+    }
+    Ok(())
 }
 
 /// Cuts each command between backticks before its first quoted argument. A note would quote that

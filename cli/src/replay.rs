@@ -3,6 +3,7 @@
 use crate::directory::{self, folders};
 use crate::export;
 use crate::failure::Failure;
+use crate::output::remark_missing_input;
 use control::backup::is_backup;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -82,6 +83,8 @@ pub(crate) fn open_newest(dir: &Path) -> Result<(Log, PathBuf), Failure> {
         }
     }
 
+    // A majority has each committed entry.
+    let has_majority = opened.len() > failures.len();
     let committed = |(log, _): &(Log, PathBuf)| log.committed().map(|position| position.index);
     let Some(newest) = opened.into_iter().max_by_key(committed) else {
         let (_, failure) = failures.pop().expect("at least one directory was tried");
@@ -89,6 +92,14 @@ pub(crate) fn open_newest(dir: &Path) -> Result<(Log, PathBuf), Failure> {
     };
     for (member, failure) in failures {
         report_skipped(&member, &failure.what);
+    }
+    let (log, member) = &newest;
+    if !has_majority {
+        remark_missing_input("warning: only a minority of the members' logs can be read");
+    } else if !may_grow(member)
+        && let Err(error) = log.check_end()
+    {
+        remark_missing_input(&format!("warning: {}: {error}", log_path(member)));
     }
     Ok(newest)
 }
@@ -141,13 +152,6 @@ fn open_member(dir: &Path) -> Result<Log, Failure> {
             format!("{shown}: the log is empty or missing"),
             "use another member's log, which has the same history; `rutter member replace` \
              replaces this member",
-        ));
-    }
-    if !may_grow(dir)
-        && let Err(error) = log.check_end()
-    {
-        crate::output::remark(&format!(
-            "warning: {shown}: {error}; for the last changes, use another member's log"
         ));
     }
     Ok(log)

@@ -71,7 +71,9 @@ fn keys_are_rotated_and_forgotten_while_members_die_and_join() {
     members.start("m1");
     members.await_ready("m1");
     let key = members.rutter("m1", &["secrets", "rotate"])["key"].take();
-    let forgotten = members.rutter("m2", &["secrets", "forget"]);
+    let forgotten = members.try_rutter("m2", &["secrets", "forget"]);
+    assert_eq!(forgotten.status.code(), Some(6), "m3 still has the keys");
+    let forgotten: Value = serde_json::from_slice(&forgotten.stdout).expect("JSON");
     assert_eq!(
         (&forgotten["forgotten"][1], &forgotten["silent"]),
         (&started["key"], &json!(["m3"]))

@@ -1,8 +1,7 @@
 //! Members on a disk that another program fills, a log that outgrows its disk, the limit of a
 //! namespace, and the only member with damaged history.
 use crate::cluster::machines::Machines;
-use crate::cluster::members::replay;
-use crate::cluster::{rutter, text};
+use crate::cluster::{Cluster, any_kubectl, rutter, text};
 use std::path::Path;
 use testing::{Need, eventually, require, seen};
 
@@ -153,16 +152,64 @@ fn the_only_member_serves_and_replays_after_a_bit_has_flipped_in_its_history() {
 
     let log = eventually("the log goes on after a base snapshot", || {
         Some(members.try_rutter("m1", &["log", "--entries", "--since", "0"]))
-            .filter(|log| log.status.success())
+            .filter(|log| log.status.code() == Some(6))
     });
     assert!(text(&log.stdout).contains("default/b-0") && text(&log.stderr).contains("damaged"));
     let (revision, hash) = members.agree("m1", 1);
     members.stop("m1");
-    let replayed = replay(&members.home("m1"), &["--to", &revision.to_string()]).expect("replays");
+    // The index has the intact changes, so these commands must read the log itself.
+    std::fs::remove_dir_all(members.home("m1").join("index")).expect("it exists");
+    let offline = |line: &str, code| {
+        let mut command = std::process::Command::new(rutter());
+        command.args(line.split(' ')).arg("--output=json").arg("--dir").arg(members.home("m1"));
+        let output = command.output().expect("rutter runs");
+        assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
+        let last = text(&output.stderr).lines().last().map(str::to_owned).unwrap_or_default();
+        assert!(code == 0 || last.contains("damaged"), "{line}: {output:?}");
+        text(&output.stdout)
+    };
+    let replayed = offline(&format!("replay --to {revision}"), 6);
+    let replayed: serde_json::Value = serde_json::from_str(&replayed).expect("JSON");
     assert_eq!(
         (&replayed["hash"], replayed["skipped"].as_array().map(Vec::len)),
         (&hash.into(), Some(1))
     );
+    let listed = offline("log configmaps", 6);
+    assert!(listed.contains("configmap/b-0") && listed.contains("configmap/a-0"), "{listed}");
+    offline("blame configmap/b-0", 0);
+    offline("blame configmap/a-9", 1);
+}
+
+#[test]
+fn status_and_why_say_that_a_limit_drops_the_events_of_pods() {
+    let flags = ["--members", "1", "--runtime", "process", "--namespace-bytes", "1MiB"];
+    let cluster = Cluster::start(18_670, &flags);
+    cluster.kubectl(&["cordon", "n1"]);
+    cluster.kubectl(&["run", "web", "--image=rutter.dev/hello"]);
+    let mut number = 0;
+    for bytes in [100_000, 10_000, 1_000, 1] {
+        let value = format!("--from-literal=a={}", "x".repeat(bytes));
+        let mut is_created = true;
+        while is_created {
+            number += 1;
+            let create = ["create", "configmap", &format!("c{number}"), &value];
+            is_created = cluster.try_kubectl(&any_kubectl(), &create).status.success();
+        }
+    }
+
+    // The pod's start has Events.
+    cluster.kubectl(&["uncordon", "n1"]);
+    let printed = |command: &str| {
+        let mut line = std::process::Command::new(rutter());
+        text(&line.arg(command).arg("--dir").arg(cluster.home()).output().expect("runs").stdout)
+    };
+    for command in ["why", "status"] {
+        eventually(command, || {
+            seen(printed(command), |text| {
+                text.contains("may be missing") && text.contains("--namespace-bytes")
+            })
+        });
+    }
 }
 
 #[test]

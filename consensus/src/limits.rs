@@ -223,6 +223,10 @@ pub(crate) const JOINT_MEMBERSHIP_MAX: Duration = Duration::from_secs(3);
 pub(crate) const MEMBERSHIP_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Entries that `Member::log` returns at once.
 pub(crate) const LOG_LINES_MAX: usize = 10_000;
+/// How long `rutter status` names a limit that has refused a write. A pod that fails records an
+/// Event at least every five minutes.
+pub(crate) const REFUSAL_SHOWN_FOR: Duration = Duration::from_mins(10);
+
 /// Events handed to a watch at once.
 pub(crate) const WATCH_BATCH_EVENTS_MAX: usize = 1_024;
 

@@ -18,7 +18,6 @@
 //!   view's revision. If the watch falls behind, the loop begins again.
 //! - A controller's clock is the time of the log, so its decision can be computed again.
 pub(crate) mod autoscaler_metrics;
-mod limit_events;
 mod lost_node_keys;
 mod pacing;
 mod ready_keys;
@@ -31,6 +30,7 @@ pub mod timings;
 mod work_queue;
 
 use crate::leader::{await_earlier_commands, panic_message, submit_decision, tick, while_leading};
+use crate::limit_events::Notice;
 use crate::limits::{
     CLOCK_POLL, CONTROLLER_PAUSE_MAX, DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX,
     EVENTS_BEFORE_TERM_AGE, EVENTS_BEFORE_TERM_MAX, RARE_DELAY, RARE_END_AGE_MIN, SLOW_WORK,
@@ -40,7 +40,6 @@ use apiserver::server::ApiServer;
 use consensus::{Freshness, Leader, Member, SubmitError, Watch};
 use controllers::framework::admission::OpenQuestion;
 use futures::FutureExt;
-use limit_events::Notice;
 use model::answers::Answers;
 use model::command::{Command, CommandId, Outcome};
 use model::decision::{Decision, ProposedCommand};
@@ -738,7 +737,12 @@ async fn submit_all(
         model::mark!("controller-command-found-no-space");
         let notice = Notice { id: unused_id, agent, about, message: &message };
         // Boxed, because few decisions need it.
-        Box::pin(limit_events::record(leader, notice)).await;
+        let command = notice.command(&leader.view());
+        if let Some(command) = command
+            && let Err(error) = Box::pin(leader.submit(command)).await
+        {
+            tracing::debug!(%error, "cannot record the Event about a refused write, will retry");
+        }
     }
     result
 }

@@ -31,6 +31,7 @@ mod format;
 mod join_tokens;
 pub mod kubeconfig;
 mod leader;
+mod limit_events;
 pub mod limits;
 pub mod link_server;
 pub mod member;

@@ -23,8 +23,6 @@ pub(crate) const STANDING_REQUESTS_MAX: usize = 256;
 pub const RESTART_PAUSE: Duration = Duration::from_millis(50);
 /// Decisions whose commands are in flight at once.
 pub const DECISIONS_IN_FLIGHT_MAX: usize = 256;
-/// Events in one namespace about writes that a limit on the state has refused.
-pub(crate) const LIMIT_EVENTS_MAX: usize = 8;
 /// A namespace with at most this many keys that wait for a decision does not wait for busier ones.
 pub(crate) const QUIET_KEYS_MAX: usize = 32;
 /// The keys that lost nodes have affected wait while this many of their writes are in flight.
@@ -289,8 +287,8 @@ pub const BACKUP_WAIT_MAX: Duration = Duration::from_millis(500);
 pub const PASSPHRASE_ITERATIONS: std::num::NonZeroU32 =
     std::num::NonZeroU32::new(600_000).expect("it is not zero");
 pub const PASSPHRASE_ITERATIONS_MAX: u32 = 20_000_000;
-/// How long `rutter recover` waits for an answer of each member. QUIC sends its first packet again
-/// after a second.
+/// How long `rutter recover` and a recovered member wait for a connection to each former member.
+/// QUIC sends its first packet again after a second.
 pub const PEER_ANSWER_WAIT: Duration = Duration::from_millis(1_500);
 /// The member ids that a cluster may have given out without the recovered log knowing it.
 pub const UNKNOWN_MEMBER_IDS_MAX: u64 = 1_000;
@@ -306,8 +304,8 @@ pub const BACKUP_RECORD_INTERVAL: Duration = Duration::from_secs(60);
 pub const FORMER_MEMBER_PAUSES: (Duration, Duration) =
     (Duration::from_secs(1), Duration::from_secs(60));
 pub const FORMER_MEMBERS_TOLD_FOR: Duration = Duration::from_secs(7 * 24 * 3_600);
-/// The attempts after which a recovered member has surely recorded its own address.
-pub const FORMER_MEMBER_ROUNDS_MIN: u32 = 6;
+/// How long a former member may take to answer. It waits up to five seconds for its majority.
+pub const FORMER_MEMBER_ANSWER_WAIT: Duration = Duration::from_secs(10);
 
 /// Keys of controllers that wait for admission webhooks or policies: in all, and in one namespace.
 /// Further keys are decided again after a growing pause.

@@ -1,10 +1,13 @@
 //! Reads the changes that the caller may see, newest first, with bounded work and memory.
+//!
+//! A scan fails when it reaches a damaged part of the log, because an answer that is built on the
+//! remaining changes would be wrong: an undo would miss a conflict, and a blame name another author.
 use crate::limits::{SCAN_BYTES_MAX, SCAN_FIRST_PAGE, SCAN_PAGES_MAX, SCAN_SHORT_PAGES_MAX};
 use crate::past::Past;
-use api::status::Status;
+use api::status::{Reason, Status};
 use model::revision::Revision;
 use std::collections::VecDeque;
-use store::history::query::{ChangeQuery, RecordedChange};
+use store::history::query::{ChangeQuery, DamagedWindow, RecordedChange};
 
 /// The readable changes that match a query. The query's limit counts only those.
 pub struct Scan<'a> {
@@ -18,6 +21,9 @@ pub struct Scan<'a> {
     /// The pages that ended at the history's limit of work or memory.
     short_pages: u32,
     bytes: usize,
+    /// The newest damaged part that the pages have reached.
+    damage: Option<DamagedWindow>,
+    skips_damage: bool,
 }
 
 impl<'a> Scan<'a> {
@@ -33,9 +39,30 @@ impl<'a> Scan<'a> {
         query: ChangeQuery,
         wanted: &'a dyn Fn(&RecordedChange) -> bool,
     ) -> Self {
-        let page = VecDeque::new();
-        let unexamined = Some(query.through);
-        Self { past, query, wanted, page, unexamined, pages: 0, short_pages: 0, bytes: 0 }
+        Self {
+            past,
+            unexamined: Some(query.through),
+            query,
+            wanted,
+            page: VecDeque::new(),
+            pages: 0,
+            short_pages: 0,
+            bytes: 0,
+            damage: None,
+            skips_damage: false,
+        }
+    }
+
+    /// For a list of changes, which is still useful with a gap. The caller must report `damage`.
+    #[must_use]
+    pub fn skipping_damage(self) -> Self {
+        Self { skips_damage: true, ..self }
+    }
+
+    /// The newest damaged part that the scan has reached.
+    #[must_use]
+    pub fn damage(&self) -> Option<DamagedWindow> {
+        self.damage.filter(|damage| self.rest().is_none_or(|rest| rest < damage.through))
     }
 
     /// Returns the `through` of a query for the rest, or `None` if all matches were read. A scan
@@ -48,7 +75,7 @@ impl<'a> Scan<'a> {
     /// Returns the newest change of several scans. It ends as soon as one of them ends early.
     ///
     /// # Errors
-    /// 503 if the log cannot be read.
+    /// 410 at a damaged part of the log, and 503 if the log cannot be read.
     pub fn next_of(scans: &mut [Self]) -> Result<Option<RecordedChange>, Status> {
         // An unread scan goes first, so that each `rest` is below the change that is returned.
         let order = |scan: &&mut Self| (scan.rest(), scan.page.is_empty());
@@ -73,12 +100,16 @@ impl<'a> Scan<'a> {
             && self.bytes < SCAN_BYTES_MAX;
         let Some(through) = self.unexamined.filter(|_| may_continue) else { return Ok(false) };
 
+        // After an error the scan has ended.
+        self.unexamined = None;
+        if let Some(damage) = self.damage.filter(|_| !self.skips_damage) {
+            return Err(Status::new(410, Reason::Expired, describe_damage(damage)));
+        }
+
         let limit = self.query.limit.min(SCAN_FIRST_PAGE << self.pages);
         let wanted = |change: &RecordedChange| {
             self.past.access.may_read(&change.event.object) && (self.wanted)(change)
         };
-        // After an error the scan has ended.
-        self.unexamined = None;
         let page =
             self.past.search(&ChangeQuery { through, limit, ..self.query.clone() }, &wanted)?;
         self.pages += 1;
@@ -86,6 +117,11 @@ impl<'a> Scan<'a> {
         self.bytes += page.items.iter().map(bytes_of).sum::<usize>();
         self.unexamined = page.unexamined;
         self.page = page.items.into();
+        self.damage = self.damage.or(page.damage);
+        if let Some(damage) = page.damage.filter(|_| !self.skips_damage) {
+            self.page.retain(|change| change.event.revision > damage.through);
+            self.unexamined = Some(damage.through);
+        }
         Ok(true)
     }
 }
@@ -96,6 +132,12 @@ impl Iterator for Scan<'_> {
     fn next(&mut self) -> Option<Self::Item> {
         Self::next_of(std::slice::from_mut(self)).transpose()
     }
+}
+
+/// A sentence without a full stop.
+#[must_use]
+pub fn describe_damage(DamagedWindow { after, through }: DamagedWindow) -> String {
+    format!("changes between the revisions {after} and {through} are damaged in this member's log")
 }
 
 /// Returns the size of the object before and after a change.

@@ -36,6 +36,9 @@ pub struct Trace {
     pub spans: Vec<Span>,
     /// Sentences about what the trace lacks.
     pub omissions: Vec<String>,
+    /// Whether spans are missing because the log is damaged, or a limit was reached.
+    #[serde(default)]
+    pub incomplete: bool,
 }
 
 /// Returns the whole trace to which the change at `revision` belongs.
@@ -57,7 +60,7 @@ pub fn around(past: Past<'_>, revision: Revision) -> Result<Trace, Status> {
         ))
     })?;
 
-    let mut trace = Trace { revision, spans: Vec::new(), omissions: Vec::new() };
+    let mut trace = Trace { revision, spans: Vec::new(), omissions: Vec::new(), incomplete: false };
     if !past.access.may_read_all() {
         let sentence = "The trace leaves out the changes that you may not read, and their effects.";
         trace.omissions.push(sentence.into());
@@ -81,6 +84,7 @@ impl Trace {
             self.spans.extend(batch.spans);
             if batch.has_damage {
                 self.omissions.push(format!("The log is damaged before revision {position}."));
+                self.incomplete = true;
             }
 
             if position >= moment::at_time(past, tracer.open_until())? {
@@ -90,6 +94,7 @@ impl Trace {
                 bytes > SCAN_BYTES_MAX || position.0 - root.0 > TRACE_REVISIONS_MAX;
             if has_read_enough || self.spans.len() > TRACE_SPANS_MAX {
                 self.omissions.push(format!("Changes after revision {position} were not read."));
+                self.incomplete = true;
                 return Ok(());
             }
         }
@@ -161,7 +166,7 @@ impl RootSearch<'_> {
         let Some(change) = page.items.first() else {
             let message = "the beginning of this trace is damaged in the log; ask another member";
             let damaged = Status::new(410, Reason::Expired, message);
-            return if page.skipped_damage { Err(damaged) } else { Ok(None) };
+            return if page.damage.is_some() { Err(damaged) } else { Ok(None) };
         };
         let mut read = Steps::read(self.past, change.command.first, change.command.last)?;
         self.bytes += read.bytes;

@@ -53,10 +53,11 @@ use crate::limits::{WHY_REFERENCES_MAX, WHY_VERSIONS_MAX};
 use crate::past::Past;
 use crate::{advice, moment, operation, reference};
 use answer::{Cause, Certainty, Explanation, Question, Repair, Verdict};
+use api::event_recorder::limit_event_keys;
 use api::format::shell::Command;
 use api::selector::LabelSelector;
 use api::status::Status;
-use api::typed::core_v1::{Namespace, Node, PersistentVolumeClaim, Pod, Service};
+use api::typed::core_v1::{Event, Namespace, Node, PersistentVolumeClaim, Pod, Service};
 use api::typed::networking_v1::Ingress;
 use case::Case;
 use diagnosis::Diagnosis;
@@ -174,6 +175,12 @@ fn explain_present(
         }
     };
 
+    if let Some(refusal) = limit_event_keys(namespace).find_map(|key| inquiry.get(&key)) {
+        let message = Event::new(&refusal.value()).message().to_owned();
+        inquiry.omit(format!(
+            "A limit has refused writes in this namespace, so Events may be missing: {message:?}"
+        ));
+    }
     if inquiry.is_exhausted() {
         inquiry.omit("There is too much to read, so this answer may be incomplete.");
     }

@@ -463,7 +463,7 @@ fn damaged_entries_are_left_out_until_they_are_repaired() {
     let page = member.indexed.search(&query, &|_| true).expect("reads");
     let values: Vec<_> =
         page.items.iter().map(|one| one.event.object.value_at(&["value"])).collect();
-    assert!(page.skipped_damage && values.len() < 41);
+    assert!(page.damage.is_some() && values.len() < 41);
     assert_eq!([values.first(), values.last()], [Some(&json!(41)), Some(&json!(1))]);
 
     member.disk = MemoryDisk::from(intact);

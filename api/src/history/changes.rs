@@ -145,6 +145,7 @@ fn trace() -> Value {
         ("revision", "integer", "The revision that was asked for."),
         ("spans", "array", spans),
         ("omissions", "array", "Sentences about what the trace lacks."),
+        ("incomplete", "boolean", "Whether damage or a limit has cost spans."),
     ];
     let mut schema = schema(description, &[&fields]);
     schema["properties"]["omissions"]["items"] = json!({"type": "string"});

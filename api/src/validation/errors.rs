@@ -2,6 +2,9 @@
 use crate::status::{Cause, CauseReason};
 use serde_json::Value;
 
+/// Ends the warning about a field that was not validated.
+pub const TOO_COSTLY: &str = "is too costly to check";
+
 /// The details of the errors with which Rutter refuses work that would take too long. Kubernetes
 /// has none of these limits.
 pub(crate) const EXPRESSIONS_TOO_LARGE: &str = "the expressions of this object are too large to \
@@ -48,7 +51,7 @@ impl FieldErrors {
         let limits = [EXPRESSIONS_TOO_LARGE, RULES_TOO_LARGE, PATTERNS_TOO_LARGE, MATCHES_TOO_LONG];
         let is_cost = |cause: &mut Cause| limits.iter().any(|limit| cause.message.contains(limit));
         let costs = self.causes.extract_if(.., is_cost);
-        costs.map(|cause| format!("{}: is too costly to check", cause.field)).collect()
+        costs.map(|cause| format!("{}: {TOO_COSTLY}", cause.field)).collect()
     }
 
     pub fn required(&mut self, field: impl Into<String>, detail: &str) {

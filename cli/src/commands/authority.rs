@@ -46,6 +46,14 @@ pub(crate) async fn run(command: &AuthorityCommand, output: Output) -> Result<()
         AuthorityCommand::Rotate { cluster, wait_seconds } => {
             let status = rotate(cluster, Duration::from_secs(*wait_seconds), output).await?;
             output::print(output, &status, status_text);
+            // Without time to wait, the command is asked only to begin the rotation.
+            if let Some(lacking) = lacking(&status).filter(|_| *wait_seconds > 0) {
+                let what = format!("the new authority has not reached {lacking}");
+                return Err(Failure::incomplete(
+                    what,
+                    "start them; `rutter authority status` follows it",
+                ));
+            }
         }
         AuthorityCommand::Finish { cluster, force, expect } => {
             let target = cluster.target()?;

@@ -29,7 +29,7 @@ pub(crate) struct CheckFlags {
     /// The namespace of the objects that name none.
     #[arg(short, long, default_value = "default", value_parser = valid_name)]
     namespace: String,
-    /// Skip the objects whose CustomResourceDefinition is missing.
+    /// Skip the objects whose schema is missing, or belongs to an aggregated server.
     #[arg(long)]
     ignore_unknown_kinds: bool,
     /// Also exit with 5 if there are only warnings.
@@ -78,6 +78,12 @@ pub(crate) async fn run(flags: &CheckFlags, output: Output) -> Result<(), Failur
     output::print(output, &json!(report), |_| report.text());
     if report.errors > 0 || (flags.warnings_as_errors && report.warnings > 0) {
         return Err(Failure::new("", "").with_code(EXIT_DEGRADED));
+    }
+    if report.unchecked > 0 {
+        return Err(Failure::incomplete(
+            format!("objects that were not fully checked: {}", report.unchecked),
+            "leave them out, or add --ignore-unknown-kinds for those without a known schema",
+        ));
     }
     Ok(())
 }

@@ -76,7 +76,10 @@ pub(crate) async fn run(flags: &ForecastFlags, output: Output) -> Result<(), Fai
     output::print(output, &json!(status), |_| {
         status.sentences.iter().map(|line| escape(line) + "\n").collect()
     });
-    Ok(())
+    if status.complete {
+        return Ok(());
+    }
+    Err(Failure::incomplete("the forecast is incomplete", "try the change in a fork"))
 }
 
 impl NodeFlags {

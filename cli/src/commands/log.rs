@@ -81,7 +81,7 @@ pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
 
     let mut table = Table { flags, output, widest: Vec::new() };
     table.print(&listed.items);
-    match omitted.or(listed.next) {
+    match omitted.or_else(|| listed.next.clone()) {
         _ if output != Output::Text => {}
         Some(rest) => eprintln!("for earlier changes, add --until {rest}"),
         None if !listed.items.is_empty() || flags.follow => {}
@@ -92,7 +92,7 @@ pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
         hint_at_cluster_changes(flags, &mut server, listed.items.last()).await;
     }
     if !flags.follow {
-        return Ok(());
+        return listed.require_complete();
     }
 
     loop {

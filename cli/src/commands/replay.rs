@@ -1,5 +1,5 @@
 //! `rutter replay`: applies a log offline and prints the resulting revision and state hash.
-use crate::failure::{Failure, Output};
+use crate::failure::{Failure, Output, damaged_history};
 use crate::flags::cluster::ClusterFlags;
 use crate::flags::when::When;
 use crate::log_directory::LogDirectory;
@@ -46,5 +46,6 @@ pub(crate) async fn run(flags: &ReplayFlags, output: Output) -> Result<(), Failu
             result["hash"].as_str().unwrap_or_default()
         )
     });
-    Ok(())
+    let is_whole = result["skipped"].as_array().is_none_or(Vec::is_empty);
+    if is_whole { Ok(()) } else { Err(damaged_history()) }
 }

@@ -74,12 +74,13 @@ async fn forget(target: &ApiClient, output: Output) -> Result<(), Failure> {
         if result["provided"] == true {
             text += "remove the older keys from --encryption-provider-config on each member\n";
         }
-        if let Some(members) = names(&result["silent"]) {
-            text += &format!("not reached, and with the older keys until they return: {members}\n");
-        }
         text
     });
-    Ok(())
+    let Some(members) = names(&result["silent"]) else { return Ok(()) };
+    Err(Failure::incomplete(
+        format!("these members were not reached, and have the older keys: {members}"),
+        "start them, which makes them forget the keys, or destroy their disks",
+    ))
 }
 
 /// Repeats `request` until `count` finds none of `what` in the response, which it returns.

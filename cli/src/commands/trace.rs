@@ -53,6 +53,10 @@ pub(crate) async fn run(flags: &TraceFlags, format: Output) -> Result<(), Failur
             eprintln!("{}", escape(sentence));
         }
     }
+    if trace.incomplete {
+        let next = "`rutter log --all` lists the changes themselves";
+        return Err(Failure::incomplete("the trace is incomplete", next));
+    }
     Ok(())
 }
 

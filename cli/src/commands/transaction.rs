@@ -105,7 +105,8 @@ pub(crate) async fn apply(flags: &Apply, output: Output) -> Result<(), Failure> 
     let mut session = Session::open(&flags.writing, "Transaction", false, output).await?;
     let Some(shown) = session.ask(json!(spec)).await? else { return Ok(()) };
     spec.expect = session.expectation(&shown);
-    session.write(json!(spec)).await.map(drop)
+    session.write(json!(spec)).await?;
+    session.require_complete()
 }
 
 pub(crate) async fn undo(flags: &Undo, output: Output) -> Result<(), Failure> {
@@ -119,7 +120,8 @@ pub(crate) async fn undo(flags: &Undo, output: Output) -> Result<(), Failure> {
         spec.undo = shown.undo;
         wait.record(session.write(json!(spec)).await?);
     }
-    wait.finish(output).await
+    wait.finish(output).await?;
+    session.require_complete()
 }
 
 pub(crate) async fn restore(flags: &Restore, output: Output) -> Result<(), Failure> {
@@ -133,7 +135,10 @@ pub(crate) async fn restore(flags: &Restore, output: Output) -> Result<(), Failu
     let mut session = Session::open(&flags.writing, "Restore", flags.print, output).await?;
     let shown = session.ask(json!(spec)).await?;
     let mut wait = Wait::begin(&flags.waiting, &flags.writing.scope, shown.as_ref()).await;
-    let Some(shown) = shown else { return wait.finish(output).await };
+    let Some(shown) = shown else {
+        wait.finish(output).await?;
+        return session.require_complete();
+    };
     spec.expect = session.expectation(&shown);
     // An age means a later moment each time.
     spec.at = spec.at.and(shown.at.map(|at| at.to_string()));
@@ -149,7 +154,8 @@ pub(crate) async fn restore(flags: &Restore, output: Output) -> Result<(), Failu
         spec.expect = None;
         wait.record(written);
     }
-    wait.finish(output).await
+    wait.finish(output).await?;
+    session.require_complete()
 }
 
 impl Undo {
@@ -197,12 +203,18 @@ async fn resolve_range(
     Ok((first, last))
 }
 
+fn leaves_out(status: &TransactionStatus) -> bool {
+    status.remarks.iter().any(|remark| matches!(remark.topic, Topic::Lost | Topic::Incomplete))
+}
+
 struct Session<'a> {
     flags: &'a WritingFlags,
     connection: ScopedConnection,
     kind: &'static str,
     prints: bool,
     output: Output,
+    /// Whether the printed or written change lacks something that was asked for.
+    has_left_out: bool,
 }
 
 impl<'a> Session<'a> {
@@ -215,7 +227,7 @@ impl<'a> Session<'a> {
         let writes = !prints && !flags.consent.dry_run;
         if writes && flags.scope.cluster.recording_dir().is_some() {
             let next = "add --print to an undo or a restore, or try the change in a fork";
-            return Err(Failure::new("a recording cannot be changed", next));
+            return Err(Failure::new("a recording cannot be changed, nor can an export", next));
         }
         if !prints {
             flags.consent.check(output)?;
@@ -228,7 +240,7 @@ impl<'a> Session<'a> {
             let what = "nothing was written, because no cluster runs in this directory";
             return Err(Failure::new(what, "start it, or try the change in a fork"));
         }
-        Ok(Self { flags, connection, kind, prints, output })
+        Ok(Self { flags, connection, kind, prints, output, has_left_out: false })
     }
 
     /// Shows the result of a dry run, and returns it if it is to be written.
@@ -255,9 +267,13 @@ impl<'a> Session<'a> {
             return Err(Failure::new("nothing was written, because of the conflicts", next));
         }
         if preview::is_all_left_out(&shown) {
-            return Err(Failure::new("no command can repair this", "change the source by hand"));
+            return Err(Failure::new(
+                "no command can repair this",
+                "edit the objects in the recorded cluster",
+            ));
         }
         if is_final {
+            self.has_left_out = !self.flags.consent.dry_run && leaves_out(&shown);
             return Ok(None);
         }
 
@@ -290,7 +306,16 @@ impl<'a> Session<'a> {
     async fn write(&mut self, spec: Value) -> Result<TransactionStatus, Failure> {
         let written = self.send(spec, "").await?;
         output::print(self.output, &json!(written), |_| preview::result(&written));
+        self.has_left_out |= leaves_out(&written);
         Ok(written)
+    }
+
+    fn require_complete(&self) -> Result<(), Failure> {
+        if !self.has_left_out {
+            return Ok(());
+        }
+        let next = "the remarks of the plan name that part; bring it back from a backup";
+        Err(Failure::incomplete("a part of the change is left out", next))
     }
 
     async fn send(&mut self, spec: Value, query: &str) -> Result<TransactionStatus, Failure> {

@@ -29,8 +29,8 @@ pub(crate) struct Verify {
 pub(crate) async fn run(flags: &Verify, output: Output) -> Result<(), Failure> {
     if flags.cluster.recording_dir().is_some() {
         return Err(Failure::new(
-            "a recording has no decisions of Rutter",
-            "give the log of a Rutter cluster",
+            "a recording has no decisions of Rutter, and an export lacks their inputs",
+            "name a Rutter cluster, or its backup",
         ));
     }
     let directory = LogDirectory::open(&flags.cluster, output).await?;
@@ -40,7 +40,15 @@ pub(crate) async fn run(flags: &Verify, output: Output) -> Result<(), Failure> {
         .map_err(|error| Failure::new(format!("{shown}: {}", error.message), next))?;
 
     output::print(output, &json!(result), |_| text(&result));
-    let Some(first) = result.differences.first() else { return Ok(()) };
+    let Some(first) = result.differences.first() else {
+        return match result.skipped {
+            0 => Ok(()),
+            count => Err(Failure::incomplete(
+                format!("{count} decisions were not verified"),
+                "give --since a later moment, or compare the versions on a fork",
+            )),
+        };
+    };
     let mut why = Command::new("rutter why").word(first.revision);
     if let Some(dir) = &flags.cluster.dir {
         why = why.flags(&["--dir"]).path(dir);

@@ -105,6 +105,9 @@ fn report_sizes(report: &mut Report, shared: &MemberState) {
     if let Some(limit) = limits.namespace_bytes.filter(|limit| is_near(bytes, *limit)) {
         report.notice(format!("namespace {name} has {bytes} bytes of objects, of {limit} allowed"));
     }
+    if let Some(reason) = shared.sizes.recent_refusal() {
+        report.notice(format!("writes were refused, so Events of pods may be missing: {reason}"));
+    }
 }
 
 /// Whether `bytes` is at least 95 % of `limit`. Writes are refused before they would exceed a

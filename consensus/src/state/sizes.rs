@@ -10,8 +10,8 @@ pub(crate) mod priority;
 
 use crate::config::WriteLimits;
 use crate::limits::{
-    NODE_PARTS, NOTICE_PARTS, OBJECT_OVERHEAD_BYTES, REPLACED_BYTES_MIN, REPLACED_PARTS,
-    UPKEEP_PARTS,
+    NODE_PARTS, NOTICE_PARTS, OBJECT_OVERHEAD_BYTES, REFUSAL_SHOWN_FOR, REPLACED_BYTES_MIN,
+    REPLACED_PARTS, UPKEEP_PARTS,
 };
 use crate::state::disk_alarms::DiskLevel;
 use crate::state::sizes::priority::{NODE_ACTOR, NODES, Priority};
@@ -40,6 +40,8 @@ struct Sizes {
     /// What each node has lately added through this member, in `written`.
     nodes: BTreeMap<String, Usage>,
     refused_writes: u64,
+    /// When a limit has last refused a write, and its message.
+    last_refusal: Option<(Millis, String)>,
     /// The revision of the newest checkpoint, and the bytes of its objects that were replaced or
     /// deleted since.
     checkpoint: Revision,
@@ -77,6 +79,13 @@ impl StateSizes {
 
     pub(crate) fn refused_writes(&self) -> u64 {
         self.lock().refused_writes
+    }
+
+    /// The message of the last refusal, if that is recent.
+    pub(crate) fn recent_refusal(&self) -> Option<String> {
+        let (time, reason) = self.lock().last_refusal.clone()?;
+        let age_ms = u128::from(rt::wall().0.abs_diff(time.0));
+        (age_ms < REFUSAL_SHOWN_FOR.as_millis()).then_some(reason)
     }
 
     /// The namespace with the most bytes, and their number.
@@ -159,8 +168,7 @@ impl StateSizes {
         if refusal(Priority::Ordinary).is_some()
             && let Some(reason) = refusal(Priority::of(view, command))
         {
-            sizes.refused_writes += 1;
-            return Err(reason);
+            return Err(sizes.refuse(reason));
         }
 
         // Each node also has a daily allowance, so that one node cannot fill the state. Its
@@ -171,11 +179,10 @@ impl StateSizes {
             && !sizes.charge_node(node, added, limit, view.time())
             && Priority::of(view, command) != Priority::Essential
         {
-            sizes.refused_writes += 1;
-            return Err(format!(
+            return Err(sizes.refuse(format!(
                 "node {node} may add {limit} bytes of objects a day: check what it writes, or \
                  raise --state-bytes on all members"
-            ));
+            )));
         }
 
         // Reserve the growth until the caller drops the result.
@@ -200,6 +207,12 @@ impl Drop for Admitted<'_> {
 }
 
 impl Sizes {
+    fn refuse(&mut self, reason: String) -> String {
+        self.refused_writes += 1;
+        self.last_refusal = Some((rt::wall(), reason.clone()));
+        reason
+    }
+
     /// Counts the bytes for the node, unless they exceed its daily limit.
     fn charge_node(&mut self, node: &str, bytes: u64, daily: u64, now: Millis) -> bool {
         let usage = self.nodes.entry(node.to_owned()).or_default();

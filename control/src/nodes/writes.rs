@@ -1,6 +1,7 @@
 //! Submits a node's reports, and retries after conflicts. Those about one object stay in order, so
 //! an older status never overwrites a newer one. `report` decides what each report may write.
 use crate::join_tokens;
+use crate::limit_events::Notice;
 use crate::limits::{DROPPED_EVENT_LINES_A_MINUTE, RARE_DELAY, REPORT_RETRIES, REPORTS_AT_ONCE};
 use crate::nodes::fence::ReportFence;
 use crate::nodes::guard::NodeGuard;
@@ -23,7 +24,7 @@ use futures::future::join_all;
 use link::error::LinkError;
 use link::session::Session;
 use messages::{CsiNodeDriver, FromNode, IssuedToken, ToNode};
-use model::command::{Condition, Outcome, Write};
+use model::command::{CommandId, Condition, Outcome, Write};
 use model::limits::{OBJECT_BYTES_MAX, OWN_NODE_BYTES_MAX};
 use model::object::key::Key;
 use model::revision::Revision;
@@ -194,14 +195,36 @@ impl ReportWriter {
             Ok(_) => {}
             // A limit or a full disk can drop all Events of this node for hours, and the node gets
             // no answer. Other failures concern one Event, such as one in a deleted namespace.
-            Err(ReportError::LogRefused(error)) if self.dropped_events_log.allows(rt::now()) => {
-                tracing::warn!(node, %error, "the Events of a node are being dropped");
+            Err(ReportError::LogRefused(error)) => {
+                if self.dropped_events_log.allows(rt::now()) {
+                    tracing::warn!(node, %error, "the Events of a node are being dropped");
+                }
+                if let (SubmitError::NoSpace(reason), Ok(event)) = (&error, &event) {
+                    Box::pin(self.record_dropped_event(Event::new(event), reason)).await;
+                }
             }
             Err(error) => tracing::debug!(
                 node,
                 error = error.to_string(),
                 "cannot record an Event from a node; dropping it"
             ),
+        }
+    }
+
+    /// Tells a pod's users why they do not get its Events. That of a Node names no pod.
+    async fn record_dropped_event(&self, event: Event<'_>, reason: &str) {
+        let about = event.involved_object();
+        let notice = Notice {
+            id: CommandId(rt::unique()),
+            agent: "rutter",
+            about: &Key::new(Pod::RESOURCE, about.namespace(), about.name()),
+            message: &format!("Events of this pod are dropped: {reason}"),
+        };
+        let command = notice.command(&self.member.view());
+        if let Some(command) = command
+            && let Err(error) = self.member.submit(command).await
+        {
+            tracing::debug!(%error, "cannot record that Events are dropped, will retry");
         }
     }
 

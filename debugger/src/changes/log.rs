@@ -5,7 +5,7 @@ use crate::describe::{self, Author};
 use crate::limits::REQUESTERS_MAX;
 use crate::operation::change_at;
 use crate::past::Past;
-use crate::scan::Scan;
+use crate::scan::{Scan, describe_damage};
 use crate::undo::is_initial;
 use api::status::{Reason, Status};
 use model::object::Object;
@@ -75,7 +75,7 @@ pub fn list(
             without_resources: subjects.without_resources(),
             ..ChangeQuery::newest(scope.clone(), usize::MAX)
         };
-        Scan::filtered(past, query, &wanted)
+        Scan::filtered(past, query, &wanted).skipping_damage()
     };
     let mut scans: Vec<_> = subjects.scopes.iter().map(scan).collect();
 
@@ -96,6 +96,7 @@ pub fn list(
         page.push(item);
     }
     page.next = scans.iter().filter_map(Scan::rest).max().map(|rest| rest.to_string());
+    page.omission = scans.iter().find_map(Scan::damage).map(describe_damage);
     Ok(page)
 }
 

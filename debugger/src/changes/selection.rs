@@ -52,6 +52,8 @@ pub struct Page<T> {
     pub items: Vec<T>,
     /// Continues the list, unless it has ended.
     pub next: Option<String>,
+    /// Says which items are missing.
+    pub omission: Option<String>,
     bytes: usize,
 }
 
@@ -220,7 +222,7 @@ impl<'r> Subjects<'r> {
 
 impl<T: Serialize> Page<T> {
     pub(super) fn new() -> Self {
-        Self { items: Vec::new(), next: None, bytes: 0 }
+        Self { items: Vec::new(), next: None, omission: None, bytes: 0 }
     }
 
     pub(super) fn push(&mut self, item: T) {

@@ -1,7 +1,7 @@
 //! Counts the changes of each minute, newest first: the kind Timeline.
 use crate::changes::selection::{ListRequest, Page, Selection};
 use crate::past::Past;
-use crate::scan::Scan;
+use crate::scan::{Scan, describe_damage};
 use api::status::Status;
 use model::revision::Revision;
 use serde::{Deserialize, Serialize};
@@ -35,22 +35,23 @@ pub fn list(past: Past<'_>, request: &ListRequest) -> Result<Page<Minute>, Statu
     let namespace = request.namespace.as_deref();
 
     // The counts of the history include all objects.
-    let (minutes, rest) = if past.access.may_read_all() {
+    let (minutes, rest, damage) = if past.access.may_read_all() {
         let counted = past.counts_by_minute(namespace, after, through)?;
-        (counted.items, counted.unexamined)
+        (counted.items, counted.unexamined, counted.damage)
     } else {
         let scope = namespace.map(Scope::namespace).unwrap_or_default();
         let query = ChangeQuery { after, through, ..ChangeQuery::newest(scope, usize::MAX) };
-        let mut scan = Scan::new(past, query);
+        let mut scan = Scan::new(past, query).skipping_damage();
         let mut minutes = Vec::new();
         for change in &mut scan {
             MinuteCounts::count(&mut minutes, &change?);
         }
-        (minutes, scan.rest())
+        (minutes, scan.rest(), scan.damage())
     };
 
     let mut page = Page::new();
     page.next = rest.map(|rest| rest.to_string());
+    page.omission = damage.map(describe_damage);
     for counts in minutes {
         page.push(Minute {
             revision: counts.first,

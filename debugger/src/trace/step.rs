@@ -101,7 +101,7 @@ impl Steps {
                     all.add(past, change);
                 }
             }
-            all.has_damage |= page.skipped_damage;
+            all.has_damage |= page.damage.is_some();
             unexamined = page.unexamined;
         }
 

@@ -153,8 +153,15 @@ pub struct Page<T> {
     /// The newest revision that the search has not examined, if it ended before the oldest one. It
     /// is `through` of the next page, which may be empty.
     pub unexamined: Option<Revision>,
-    /// Whether a damaged part of the log was left out.
-    pub skipped_damage: bool,
+    /// The newest damaged part of the log that was left out. The items go on before it.
+    pub damage: Option<DamagedWindow>,
+}
+
+/// Revisions of which some cannot be read: those after `after` up to `through`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DamagedWindow {
+    pub after: Revision,
+    pub through: Revision,
 }
 
 /// The changes of one minute. If the log's time was set back, a minute can occur twice.

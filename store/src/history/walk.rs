@@ -5,7 +5,7 @@ use crate::history::History;
 use crate::history::index::IndexError;
 use crate::history::index::postings::{Posting, Postings};
 use crate::history::index::reader::IndexReader;
-use crate::history::query::{CommandHeader, Page, RecordedChange};
+use crate::history::query::{CommandHeader, DamagedWindow, Page, RecordedChange};
 use crate::limits::{SEARCH_WORK_BYTES, STEP_WORK_BYTES};
 use crate::log::error::LogError;
 use crate::log_replay::HistoryError;
@@ -68,11 +68,12 @@ impl History {
         let after = after.max(self.oldest());
         let through = through.min(self.cache().revision);
         let mut cursor = Cursor { after, through, work_bytes: 0 };
-        let mut skipped_damage = false;
+        let mut damage = None;
         while cursor.goes_on() && !collector.is_full() {
             if self.read_index(|reader| walk_index(reader, &mut cursor, &mut collector)).is_some() {
                 continue;
             }
+            let through = cursor.through;
             match self.fold_window(&mut cursor, &mut collector) {
                 Ok(()) => {}
                 // Retention has deleted the rest meanwhile.
@@ -80,14 +81,16 @@ impl History {
                     HistoryError::NotRetained { .. }
                     | HistoryError::Log(LogError::NotRetained { .. }),
                 ) => cursor.through = after,
-                Err(error) if error.damaged() => skipped_damage = true,
+                Err(error) if error.damaged() => {
+                    damage.get_or_insert(DamagedWindow { after: cursor.through, through });
+                }
                 Err(error) => return Err(error),
             }
             cursor.through = collector.end_window().unwrap_or(cursor.through);
         }
 
         let unexamined = Some(cursor.through).filter(|through| *through > after);
-        Ok(Page { items: collector.into_items(), unexamined, skipped_damage })
+        Ok(Page { items: collector.into_items(), unexamined, damage })
     }
 
     /// Folds the newest window of `cursor`. The cursor moves even if the window is damaged.

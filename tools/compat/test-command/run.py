@@ -48,9 +48,10 @@ def report_of(controller, scenario, *flags):
     ran = subprocess.run(
         [*line, "--", "sh", "-ec", scenario], stdout=subprocess.PIPE, stderr=progress, text=True
     )
-    assert ran.returncode in (0, 5), ran.stderr
+    assert ran.stdout, ran.stderr
     report = json.loads(ran.stdout)
-    equal(ran.returncode, 5 if report["findings"] else 0)
+    codes = {"findings": 5, "unconfirmed": 7, "leftOut": 6}
+    equal(ran.returncode, next((code for name, code in codes.items() if report[name]), 0))
     if sys.argv[1:]:
         print(json.dumps(report, indent=1))
     return report
@@ -107,15 +108,17 @@ def every_kind():
         assert changed in texts, texts
     with step("the values of Secrets and ConfigMaps are compared, whatever their keys are called"):
         for text in (
-            "secrets/each  data.password: bad instead of good",
+            "secrets/each  data.password: one value instead of another",
             "configmaps/each  data.generation: bad instead of good",
             "configmaps/each  data.ca.crt: bad instead of good",
             "configmaps/each  data.server: 192.0.2.8 instead of 192.0.2.7",
         ):
             assert text in texts, (text, texts)
     with step("an empty object is compared, and so is a constant that looks like a time or a uid"):
-        for text in ("ingress[0]: {} instead of nothing", "expires: 1999-", "token: 00000000-"):
+        for text in ("ingress[0]: {} instead of nothing", "expires: 1999-", "token: one value"):
             assert text in str(texts), (text, texts)
+    with step("a finding has no value of a Secret"):
+        assert "-0000-4000-8000-" not in str(report), report
 
 
 def other_node():
@@ -133,11 +136,15 @@ def other_node():
         flags = ["--fault=refused:create:configmaps:1", "--nodes=2", "--settle=10s", "--quiet=2s"]
         report = report_of(controller, "kubectl wait pod/db --for condition=Ready", *flags)
         equal((report["findings"], report["unconfirmed"]), ([], []))
-        assert report["controllerHasWritten"]
-    with step("the report says if the controller has written nothing"):
+    with step("the search fails if the controller has written nothing"):
         flags = ["--fault=lag:watch:configmaps:1", "--nodes=0", "--settle=1s", "--quiet=1s"]
-        report = report_of("kubectl get configmaps --watch", "kubectl create configmap a", *flags)
-        assert not report["controllerHasWritten"]
+        search_line = [RUTTER, "test", "run", *flags, "--controller"]
+        scenario = ["--", "kubectl", "create", "configmap", "a"]
+        watching = "kubectl get configmaps --watch"
+        assert "wrote nothing" in run(*search_line, watching, *scenario, code=1)
+    with step("the search fails if it cannot try one of the named faults"):
+        writing = [f"kubectl create configmap b; {watching}", "--fault=lost:create:secrets:1"]
+        assert "not tried: lost:create:secrets:1" in run(*search_line, *writing, *scenario, code=6)
 
 
 def skipped_version():

@@ -17,6 +17,7 @@ use api::typed::apiregistration_v1::APIService;
 use api::typed::apps_v1::StatefulSet;
 use api::typed::core_v1::{Namespace, PersistentVolumeClaim, Pod, Secret};
 use api::unstructured::{at, items, set, text, unset};
+use api::validation::errors::TOO_COSTLY;
 use control::single::origin::TestOrigin;
 use control::single::test_cluster::{Reply, TestCluster, TestConfig};
 use debugger::forecast::external::{self, External, Role};
@@ -138,6 +139,8 @@ impl Checker {
 
         let existing = self.cluster.member.view().get_key(&key).cloned();
         let reply = self.write(&kind, &namespace, existing.as_ref(), &mut object).await;
+        let is_too_costly = reply.warnings.iter().any(|warning| warning.ends_with(TOO_COSTLY));
+        self.report.unchecked += usize::from(is_too_costly && !self.is_earlier);
         for warning in reply.warnings {
             self.warn(manifest, FieldMessage::of_warning(warning));
         }
@@ -317,10 +320,9 @@ impl Checker {
     fn lacks_values(&self, existing: &Object) -> bool {
         let Some(origin) = &self.options.origin else { return false };
         let Some(original) = origin.view.get_key(&existing.key) else { return false };
-        if &*existing.key.resource == Secret::RESOURCE {
-            return self.recording.is_some() || origin.keys.keys.open(original).is_err();
-        }
-        self.recording.is_some() && original.mentions(&[], CONCEALED)
+        let is_hidden_secret = &*existing.key.resource == Secret::RESOURCE
+            && (self.recording.is_some() || origin.keys.keys.open(original).is_err());
+        is_hidden_secret || original.mentions(&[], CONCEALED)
     }
 
     /// Waits until the kind of a new definition is served, or reports why it never will be.
@@ -396,6 +398,8 @@ impl Checker {
     }
 
     fn skip_kind(&mut self, manifest: &Manifest, reason: &str) {
+        let is_excused = self.is_earlier || self.options.ignores_unknown_kinds;
+        self.report.unchecked += usize::from(!is_excused);
         let [version, kind] = ["apiVersion", "kind"].map(|field| text(&manifest.value, field));
         self.report.skipped.insert(format!("Skipping the kind {kind} of {version}: {reason}."));
     }

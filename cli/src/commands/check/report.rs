@@ -14,6 +14,8 @@ pub(super) struct CheckReport {
     pub(super) objects: usize,
     pub(super) errors: usize,
     pub(super) warnings: usize,
+    /// The number of objects of which a part was not checked, and that no flag excuses.
+    pub(super) unchecked: usize,
     problems: Vec<Problem>,
     /// Sentences about what was not checked, or was assumed.
     pub(super) skipped: BTreeSet<String>,

@@ -1,7 +1,7 @@
 //! `rutter log --entries`: prints log entries with their authors, causes and changes.
 use crate::client::ApiClient;
 use crate::entry_text;
-use crate::failure::{Failure, Output};
+use crate::failure::{Failure, Output, damaged_history};
 use crate::flags::cluster::ClusterFlags;
 use crate::flags::when::When;
 use crate::output::{self, field};
@@ -54,6 +54,7 @@ pub(super) async fn run(
             "--since must be before --until",
         ));
     }
+    let mut has_skipped = false;
     if let Some(dir) = cluster.dir.as_deref().filter(|dir| !replay::in_use(dir)) {
         if follow {
             return Err(Failure::new(
@@ -63,7 +64,7 @@ pub(super) async fn run(
         }
         let mut shown = false;
         replay::entries(dir, range.from, range.to, &mut |entry| {
-            report_skipped(entry);
+            has_skipped |= report_skipped(entry);
             output::print(output, entry, entry_text::format_entry);
             shown = true;
         })?;
@@ -73,7 +74,7 @@ pub(super) async fn run(
                 Command::new("rutter replay --dir").path(dir)
             );
         }
-        return Ok(());
+        return if has_skipped { Err(damaged_history()) } else { Ok(()) };
     }
     let mut target = cluster.target()?;
     let mut from = range.from;
@@ -91,7 +92,7 @@ pub(super) async fn run(
             if shown == 0 && range.from.is_none() {
                 hint_at_earlier_entries(entry, output);
             }
-            report_skipped(entry);
+            has_skipped |= report_skipped(entry);
             output::print(output, entry, entry_text::format_entry);
             after = entry["index"].as_u64().or(after);
             from = entry["last"].as_u64().or(from);
@@ -107,7 +108,7 @@ pub(super) async fn run(
     if shown == 0 && output == Output::Text {
         eprintln!("no entries in this range; `rutter status` shows the newest revision");
     }
-    Ok(())
+    if has_skipped { Err(damaged_history()) } else { Ok(()) }
 }
 
 /// Fetches one page of entries, from revision `from` or after the log index `after`.
@@ -138,11 +139,14 @@ fn hint_at_earlier_entries(entry: &Value, output: Output) {
     }
 }
 
-fn report_skipped(entry: &Value) {
-    if let Some(count) = entry["damagedBefore"].as_u64() {
+/// Returns whether entries before this one are missing.
+fn report_skipped(entry: &Value) -> bool {
+    let skipped = entry["damagedBefore"].as_u64();
+    if let Some(count) = skipped {
         eprintln!(
             "{count} entries before index {} cannot be shown: the log is damaged",
             entry["index"]
         );
     }
+    skipped.is_some()
 }

@@ -74,6 +74,12 @@ pub(super) fn plan(runs: &[Activity]) -> Vec<Fault> {
     faults
 }
 
+impl Activity {
+    pub(super) fn has_request_of(&self, fault: &Fault) -> bool {
+        self.counts.get(&fault.operation).is_some_and(|count| *count >= fault.occurrence)
+    }
+}
+
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (verb, resource) = &self.operation;

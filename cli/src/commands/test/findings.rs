@@ -8,6 +8,7 @@ use super::trial::Trial;
 use crate::escape::escape;
 use crate::failure::Failure;
 use api::format::shell;
+use api::typed::core_v1::Secret;
 use control::single::test_cluster::TestCluster;
 use debugger::describe::{program, short_user};
 use model::object::Object;
@@ -52,6 +53,14 @@ impl Symptom {
         cluster: &TestCluster,
     ) -> Self {
         let Difference { place: (group, path), found, expected } = difference;
+        // A finding goes into the log of a CI job, and `--from` can bring real Secrets.
+        let is_secret = path.starts_with("data.")
+            && group.split(['/', ' ']).any(|word| word == Secret::RESOURCE);
+        let shown = |one: &[String], other: &[String]| match [one.is_empty(), other.is_empty()] {
+            _ if !is_secret => shown(one, other),
+            [false, false] => ["one value".into(), "another".into()],
+            empty => empty.map(|is_empty| if is_empty { "nothing" } else { "a value" }.into()),
+        };
         let mut text = match (found.len(), expected.len()) {
             _ if path != COUNT => {
                 let [found, expected] = shown(found, expected);

@@ -1,7 +1,7 @@
 //! `rutter test run --faults`: learns how a test ends without faults, and then tries each fault.
 use super::cluster::Preparation;
 use super::end_state::{Expectation, Place};
-use super::fault::{self, Fault};
+use super::fault::{self, Activity, Fault};
 use super::findings::{self, FaultFinding, Symptom};
 use super::flags::RunFlags;
 use super::ignore::IgnoreRule;
@@ -9,7 +9,7 @@ use super::limits::{DIFFERENCES_MAX, FURTHER_REPEATS, PROGRESS_EVERY, REPEATS, S
 use super::proxy::USER;
 use super::trial::Trial;
 use crate::escape::escape;
-use crate::failure::{EXIT_DEGRADED, Failure, Output};
+use crate::failure::{EXIT_DEGRADED, EXIT_UNCONFIRMED, Failure, Output};
 use crate::{output, program};
 use api::format::shell;
 use api::typed::core_v1::PersistentVolumeClaim;
@@ -33,6 +33,8 @@ struct Search<'a> {
     /// Of the runs without faults: whether all became quiet, and the most claims that one deleted.
     becomes_quiet: bool,
     deleted_claims: usize,
+    /// The requests of the runs without faults.
+    activities: Vec<Activity>,
     report: RefCell<SearchReport>,
 }
 
@@ -54,8 +56,8 @@ struct SearchReport {
     uncompared_writes: BTreeSet<String>,
     /// The values of `--ignore`.
     ignored: Vec<String>,
-    /// Whether the controller has written a compared object in any run without faults.
-    controller_has_written: bool,
+    /// Those of `not_reached` that `--fault` names, or whose request each run without faults has.
+    left_out: Vec<String>,
 }
 
 pub(super) async fn run(flags: &RunFlags, output: Output) -> Result<(), Failure> {
@@ -83,11 +85,6 @@ pub(super) async fn run(flags: &RunFlags, output: Output) -> Result<(), Failure>
                 flags.settle.as_secs()
             );
         }
-        if !report.controller_has_written {
-            patience += "Warning: without faults, the controller wrote nothing that is compared, \
-                so these runs may have ended too early. Let the command wait for the result, or \
-                raise --quiet.\n";
-        }
         random
             + &list("Written by the controller, but not compared", &written)
             + &list("Not compared because of --ignore", &report.ignored)
@@ -96,16 +93,31 @@ pub(super) async fn run(flags: &RunFlags, output: Output) -> Result<(), Failure>
             + &patience
             + &format!("Faults tried: {}. Findings: {}.\n", report.tried, report.findings.len())
     });
-    if report.not_reached.len() == report.tried {
-        return Err(Failure::new(
-            "no fault was injected",
-            "check that the command makes the controller act, and any --fault",
-        ));
-    }
-    if report.findings.is_empty() {
+    report.verdict()
+}
+
+impl SearchReport {
+    fn verdict(&self) -> Result<(), Failure> {
+        if self.not_reached.len() == self.tried {
+            let next = "check that the command makes the controller act, and any --fault";
+            return Err(Failure::new("no fault was injected", next));
+        }
+        if !self.findings.is_empty() {
+            return Err(Failure::new("", "").with_code(EXIT_DEGRADED));
+        }
+        if let Some(fault) = self.unconfirmed.first() {
+            let next =
+                format!("repeat it with --fault {fault}, and raise --settle on a busy machine");
+            let failure = Failure::new("a fault has changed the result of some runs", next);
+            return Err(failure.with_code(EXIT_UNCONFIRMED));
+        }
+        if !self.left_out.is_empty() {
+            return Err(Failure::incomplete(
+                format!("these faults were not tried: {}", self.left_out.join(" ")),
+                "check that the command makes the controller send their requests",
+            ));
+        }
         Ok(())
-    } else {
-        Err(Failure::new("", "").with_code(EXIT_DEGRADED))
     }
 }
 
@@ -118,6 +130,7 @@ async fn search(flags: &RunFlags, output: Output) -> Result<SearchReport, Failur
         expectation: Expectation::default(),
         becomes_quiet: true,
         deleted_claims: 0,
+        activities: Vec::new(),
         report: RefCell::default(),
     };
     eprintln!("Running {REPEATS} times without faults.");
@@ -184,6 +197,7 @@ impl Search<'_> {
             eprintln!("They end differently. Running {FURTHER_REPEATS} more times.");
             trials.extend(self.plain_trials(FURTHER_REPEATS).await?);
         }
+        let mut has_controller_written = false;
         for trial in &trials {
             if let Some(failure) = &trial.end.failure {
                 let dir = trial.keep(&self.flags.keep).await?;
@@ -196,10 +210,16 @@ impl Search<'_> {
             self.becomes_quiet &= trial.end.is_quiet;
             let changes = findings::changes(trial).await?;
             self.deleted_claims = self.deleted_claims.max(deleted_claims(&changes, rules));
-            self.report.get_mut().controller_has_written |=
-                changes.iter().any(|change| &*change.command.actor == USER);
+            has_controller_written |= changes.iter().any(|change| &*change.command.actor == USER);
             let uncompared = findings::uncompared_writes(trial).await?;
             self.report.get_mut().uncompared_writes.extend(uncompared);
+        }
+        // Every fault would then seem harmless.
+        if !has_controller_written {
+            return Err(Failure::new(
+                "without faults, the controller wrote nothing that is compared",
+                "let the command wait for the result, or raise --quiet",
+            ));
         }
         self.expectation = expect(&trials);
 
@@ -219,15 +239,32 @@ impl Search<'_> {
         report.unsteady =
             announce("These differ in some runs, perhaps by a race", &self.expectation.unsteady);
         let activities = trials.iter().map(|trial| trial.proxy.state.lock().activity.clone());
-        Ok(fault::plan(&Vec::from_iter(activities)))
+        self.activities = activities.collect();
+        Ok(fault::plan(&self.activities))
+    }
+
+    /// A run in which the fault has happened; `None` if its request does not come.
+    async fn injected_trial(&self, fault: &Fault) -> Result<Option<Trial>, Failure> {
+        // A request that only some runs have, such as a retry after a conflict, cannot be demanded.
+        let is_expected = !self.flags.fault.is_empty()
+            || self.activities.iter().all(|run| run.has_request_of(fault));
+        for _ in 0..if is_expected { REPEATS } else { 1 } {
+            let trial = self.trial(Some(fault)).await?;
+            if trial.proxy.state.lock().injected.is_some() {
+                return Ok(Some(trial));
+            }
+        }
+
+        let mut report = self.report.borrow_mut();
+        report.not_reached.push(fault.to_string());
+        if is_expected {
+            report.left_out.push(fault.to_string());
+        }
+        Ok(None)
     }
 
     async fn try_fault(&self, fault: &Fault) -> Result<Option<FaultFinding>, Failure> {
-        let first = self.trial(Some(fault)).await?;
-        if first.proxy.state.lock().injected.is_none() {
-            self.report.borrow_mut().not_reached.push(fault.to_string());
-            return Ok(None);
-        }
+        let Some(first) = self.injected_trial(fault).await? else { return Ok(None) };
         let uncompared = findings::uncompared_writes(&first).await?;
         self.report.borrow_mut().uncompared_writes.extend(uncompared);
         let mut symptoms = self.symptoms(&first).await?;
@@ -293,4 +330,26 @@ fn announce(title: &str, places: &BTreeSet<Place>) -> Vec<String> {
         eprintln!("  {}", escape(text));
     }
     texts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_search_that_has_tried_all_and_found_nothing_succeeds() {
+        let code = |unconfirmed: usize, left_out: usize, not_reached: usize| {
+            let names = |count| vec!["lost:create:secrets:1".to_owned(); count];
+            let report = SearchReport {
+                tried: 3,
+                unconfirmed: names(unconfirmed),
+                left_out: names(left_out),
+                not_reached: names(not_reached),
+                ..SearchReport::default()
+            };
+            report.verdict().map_or_else(|failure| failure.code, |()| 0)
+        };
+        let codes = [code(0, 0, 0), code(0, 0, 1), code(0, 1, 1), code(1, 1, 1), code(0, 3, 3)];
+        assert_eq!(codes, [0, 0, 6, 7, 1]);
+    }
 }

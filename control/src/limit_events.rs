@@ -1,12 +1,12 @@
-//! Records an Event on the object of a controller whose write a limit on the state has refused.
+//! Records an Event on an object if a limit on the state has refused its controller's write, or its
+//! node's Event.
 //!
 //! These Events may exceed the limit a little. Each namespace has only a few names for them, and
 //! none is ever updated, so more objects or more retries do not take more space.
-use crate::limits::LIMIT_EVENTS_MAX;
-use api::event_recorder::{KubernetesEvent, reference};
+use api::event_recorder::{KubernetesEvent, limit_event_keys, reference};
 use api::typed::AnyObject;
 use api::typed::core_v1::Event;
-use consensus::{Leader, NOTICE_ACTOR};
+use consensus::NOTICE_ACTOR;
 use controllers::framework::events;
 use model::command::{Command, CommandId, Write};
 use model::object::key::Key;
@@ -15,24 +15,22 @@ use store::view::View;
 const REASON: &str = "InsufficientStorage";
 
 /// A refusal to report.
-pub(super) struct Notice<'a> {
+pub(crate) struct Notice<'a> {
     /// An unused id for the command.
-    pub(super) id: CommandId,
-    pub(super) agent: &'a str,
-    /// The key that the controller has reconciled.
-    pub(super) about: &'a Key,
-    pub(super) message: &'a str,
+    pub(crate) id: CommandId,
+    pub(crate) agent: &'a str,
+    /// The key that the controller has reconciled, or that the node's Event is about.
+    pub(crate) about: &'a Key,
+    pub(crate) message: &'a str,
 }
 
-/// Submits the Event, if one is due.
-pub(super) async fn record(leader: &Leader, notice: Notice<'_>) {
-    let Notice { id, agent, about, message } = notice;
-    let Some(write) = write(&leader.view(), about, message) else { return };
-    let actor = NOTICE_ACTOR.into();
-    let agent = agent.into();
-    let command = Command { id, actor, agent, writes: vec![write], ..Command::default() };
-    if let Err(error) = leader.submit(command).await {
-        tracing::debug!(%error, "cannot record the Event about a refused write, will retry");
+impl Notice<'_> {
+    /// The command that creates the Event; `None` if none is due.
+    pub(crate) fn command(self, view: &View) -> Option<Command> {
+        let Self { id, agent, about, message } = self;
+        let writes = vec![write(view, about, message)?];
+        let actor = NOTICE_ACTOR.into();
+        Some(Command { id, actor, agent: agent.into(), writes, ..Command::default() })
     }
 }
 
@@ -49,8 +47,7 @@ fn write(view: &View, about: &Key, message: &str) -> Option<Write> {
 
     let uid = object.uid.to_string();
     let mut free = None;
-    for number in 0..LIMIT_EVENTS_MAX {
-        let key = Key::new(Event::RESOURCE, &namespace, &format!("insufficient-storage.{number}"));
+    for key in limit_event_keys(&namespace) {
         let Some(old) = view.get_key(&key).map(|old| old.value()) else {
             free = free.or(Some(key));
             continue;
@@ -70,6 +67,7 @@ fn write(view: &View, about: &Key, message: &str) -> Option<Write> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use api::event_recorder::LIMIT_EVENTS_MAX;
     use consensus::Member;
     use model::command::{Change, Condition};
     use serde_json::json;
@@ -91,11 +89,10 @@ mod tests {
             create(&member, &about, "Service").await;
             for _ in 0..2 {
                 let id = CommandId(rt::unique());
-                record(
-                    &member.as_leader().expect("it leads"),
-                    Notice { id, agent: "a", about: &about, message: "full" },
-                )
-                .await;
+                let notice = Notice { id, agent: "a", about: &about, message: "full" };
+                if let Some(command) = notice.command(&member.view()) {
+                    member.submit(command).await.expect("it is written");
+                }
             }
             let events = member.view().count(Event::RESOURCE, Some("shop"));
             assert_eq!(events, count.min(LIMIT_EVENTS_MAX));
