@@ -23,6 +23,8 @@ pub const INGRESS_IMAGE: &str = "ingress-image";
 pub const INGRESS_HOSTS: &str = "ingress-hosts";
 /// The key for the largest number of paths in one Ingress.
 pub const INGRESS_PATHS_MAX: &str = "ingress-paths-max";
+/// The choice for [`Part::StateFile`] with which nodes also save the Secrets and tokens of pods.
+pub const WITH_SECRETS: &str = "with-secrets";
 /// Values that look like a switch or like the default. They would otherwise count as the names of
 /// other implementations.
 const AMBIGUOUS: [&str; 11] = [
@@ -104,7 +106,11 @@ impl Part {
 
     /// The other implementations that Rutter runs itself. The user installs any that is not listed.
     pub(crate) fn alternatives(self) -> &'static [&'static str] {
-        if self == Self::Ingress { &["haproxy", "nginx"] } else { &[] }
+        match self {
+            Self::Ingress => &["haproxy", "nginx"],
+            Self::StateFile => &[WITH_SECRETS],
+            _ => &[],
+        }
     }
 
     /// Reads the part's setting. A missing ConfigMap or key selects the built-in implementation.
@@ -132,6 +138,14 @@ impl FromStr for Part {
         part.ok_or_else(|| {
             format!("there is no such part: choose from {}", Self::ALL.map(Self::name).join(", "))
         })
+    }
+}
+
+impl Choice {
+    /// Whether this choice for [`Part::StateFile`] lets nodes keep Secrets on their disks.
+    #[must_use]
+    pub fn saves_secrets(&self) -> bool {
+        matches!(self, Self::Named(name) if name == WITH_SECRETS)
     }
 }
 

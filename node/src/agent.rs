@@ -58,8 +58,11 @@ mod pull_records;
 mod registration;
 mod resolver;
 pub mod resource_settings;
+mod restored;
+mod restrictions;
 mod save_schedule;
 mod saved_state;
+mod second_writer;
 mod service_cache;
 mod service_sync;
 mod session;
@@ -472,7 +475,9 @@ impl Agent {
             let mut connected = false;
             let monitor = &SessionMonitor::default();
             let revision = revision.load(Ordering::SeqCst);
-            let seen = Seen { revision, features: &mut features, log, monitor };
+            let needs_namespaces = self.interfaces.runtime.info().plain_processes;
+            log.other_members = self.members.addresses().len().saturating_sub(1);
+            let seen = Seen { revision, features: &mut features, needs_namespaces, log, monitor };
             let running = run_session(session, self.name(), seen, inbox, outgoing, || {
                 if let Some(port) = &self.kubelet_port {
                     port.set_member(session.clone());

@@ -15,8 +15,8 @@ pub enum StateFileError {
     Change { operation: &'static str, path: PathBuf, source: io::Error },
 }
 
-/// Stores one byte string, which contains Secrets, across reboots. Calls may block. The agent never
-/// runs two changes at once.
+/// Stores one byte string, which may contain Secrets, across reboots. Calls may block. The agent
+/// never runs two changes at once.
 pub trait StateFile: Send + Sync {
     /// Returns the content, or `None` if there is no file.
     fn read(&self) -> BoxFuture<'_, Result<Option<Vec<u8>>, StateFileError>>;

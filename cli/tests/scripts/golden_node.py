@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Starts a member and a node from the directories that an earlier version has left after a power
-loss. The node must start its pods without the member, with their volumes and an imported image.
+loss. The node must read its state file without the member, and remove the Secrets from it. Its pod
+must then start with its volumes and an imported image.
 
 usage, as root, with `rutter` and kubectl on PATH:
     unshare --net --pid --mount-proc --fork golden_node.py EMPTY-DIRECTORY VERSION [--write]
@@ -126,11 +127,14 @@ def check():
     shell(f"tar --extract --file {ARCHIVE}")
     before = json.loads(Path("identities.json").read_text())
     with start("node", *NODE):
-        root = container_root()
-        assert {name: (root / name).read_text() for name in FILES} == FILES
-        within("the Service", lambda: "db-0" in shell(f"rutter hello {before['service']}:8080"))
+        within("the pod waits", lambda: "belongs to a StatefulSet" in Path("node.log").read_text())
+        state = Path("cluster/state").read_text()
+        assert "db-0" in state and '["secrets",' not in state and '"token":"' not in state
 
         with start("control", *MEMBER):
+            root = container_root()
+            assert {name: (root / name).read_text() for name in FILES} == FILES
+            within("the Service", lambda: "db-0" in shell(f"rutter hello {before['service']}:8080"))
             within("exec", lambda: "db-0" in kubectl("exec db-0 -- /rutter hello db:8080"))
             assert identities() == before
             assert container_root() == root

@@ -9,7 +9,8 @@ use api::cluster_network::ClusterNetwork;
 use api::format::shell::Command;
 use api::kinds::core::service;
 use api::kinds::networking::ingress::route_table::{
-    HTTP_PORT, HTTPS_PORT, IPV6_VARIABLE, PROXY_NAME, PROXY_NAMESPACE, STATE_DIR, TABLE_VERSION,
+    HTTP_PORT, HTTPS_PORT, IPV6_VARIABLE, KEYS_DIR, PROXY_NAME, PROXY_NAMESPACE, STATE_DIR,
+    TABLE_VERSION,
 };
 use api::parts::{self, Choice, Part};
 use api::typed::ConditionStatus;
@@ -34,6 +35,9 @@ const GENERATED_FOR: &str = "rutter.dev/ingress-proxy";
 /// The annotation of the pods with the version of the table. A new version replaces them, because a
 /// running pod keeps its program through an upgrade.
 const TABLE_VERSION_ANNOTATION: &str = "rutter.dev/ingress-table";
+/// The annotation that says if the volume [`KEYS_VOLUME`] was generated for `memory` or `disk`.
+const KEYS_IN: &str = "rutter.dev/ingress-keys";
+const KEYS_VOLUME: &str = "keys";
 /// The conventional user and group of images that run without root.
 const USER: u32 = 65_532;
 /// Where in their ranges the search for a cluster IP and node ports starts. The first node port is
@@ -51,7 +55,7 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
     let has_service = view.get(Service::RESOURCE, PROXY_NAMESPACE, PROXY_NAME).is_some();
     let mut writes = if has_service { Vec::new() } else { create_service(context)? };
 
-    // Two annotations say whether the Deployment is current. A comparison of its spec would take
+    // Annotations say whether the Deployment is current. A comparison of its spec would take
     // the edits of users for differences.
     let generated_for = format!("{program} {image}");
     let existing = view
@@ -61,7 +65,12 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
     let same_program = stored.metadata().annotations().get(GENERATED_FOR) == Some(&*generated_for);
     let version = TABLE_VERSION.to_string();
     let pod_annotations = stored.spec().template().metadata().annotations();
-    if same_program && pod_annotations.get(TABLE_VERSION_ANNOTATION) == Some(&*version) {
+    let saves_keys = Part::StateFile.choice(view.get_key(&parts::key())).saves_secrets();
+    let (keys_in, keys_source) =
+        if saves_keys { ("disk", json!({})) } else { ("memory", json!({"medium": "Memory"})) };
+    let same_keys = stored.metadata().annotations().get(KEYS_IN) == Some(keys_in);
+    let same_version = pod_annotations.get(TABLE_VERSION_ANNOTATION) == Some(&*version);
+    if same_program && same_keys && same_version {
         return Ok(writes);
     }
 
@@ -70,7 +79,7 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
         "apiVersion": "apps/v1", "kind": "Deployment",
         "metadata": {
             "name": PROXY_NAME, "namespace": PROXY_NAMESPACE, "labels": labels(), "generation": 1,
-            "annotations": {GENERATED_FOR: generated_for},
+            "annotations": {GENERATED_FOR: generated_for, KEYS_IN: keys_in},
         },
         "spec": {
             "selector": {"matchLabels": labels()},
@@ -84,6 +93,7 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
         },
         "status": {},
     });
+    set_keys_volume(&mut desired, &keys_source);
     admit(context, Deployment::RESOURCE, PROXY_NAME, &mut desired)?;
 
     let write = match existing {
@@ -93,6 +103,10 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
             if !same_program {
                 fields::copy(template.spec().containers(), &desired, &mut value);
                 fields::copy(template.spec().init_containers(), &desired, &mut value);
+            }
+            if !same_program || !same_keys {
+                set_keys_volume(&mut value, &keys_source);
+                Deployment::FIELD.metadata().annotations().insert(&mut value, KEYS_IN, keys_in);
             }
 
             // A new version changes the template, and so replaces the pods. A running pod would
@@ -109,6 +123,27 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
     };
     writes.extend(write.map_err(|error| error.to_string())?);
     Ok(writes)
+}
+
+/// Gives the proxy's container the `emptyDir` for private keys, and keeps all other edits.
+fn set_keys_volume(deployment: &mut Value, empty_dir: &Value) {
+    let field = Deployment::FIELD.spec().template().spec();
+    let spec = Deployment::new(deployment).spec().template().spec();
+    let others = spec.volumes().iter().filter(|volume| volume.name() != KEYS_VOLUME);
+    let mut volumes: Vec<Value> = others.map(|volume| volume.json().clone()).collect();
+    volumes.push(json!({"name": KEYS_VOLUME, "emptyDir": empty_dir}));
+
+    let mut containers = spec.containers().as_slice().to_vec();
+    for container in &mut containers {
+        let typed = Container::new(container);
+        let is_mounted = typed.volume_mounts().iter().any(|mount| mount.name() == KEYS_VOLUME);
+        if typed.name() == "proxy" && !is_mounted {
+            let mount = json!({"name": KEYS_VOLUME, "mountPath": KEYS_DIR});
+            Container::FIELD.volume_mounts().push(container, mount);
+        }
+    }
+    field.volumes().set(deployment, volumes);
+    field.containers().set(deployment, containers);
 }
 
 /// Returns the writes that delete the proxy.

@@ -4,10 +4,10 @@ use super::config::ListenAddresses;
 use super::embedded::EmbeddedProxy;
 use super::external::{ExternalProxy, HAPROXY, NGINX};
 use super::limits::CONNECTIONS_MAX;
-use super::store::SavedConfigFile;
+use super::store::SavedConfigFiles;
 use super::{IngressProxy, ProxyError, sync};
 use api::kinds::networking::ingress::route_table::{
-    HTTP_PORT, HTTPS_PORT, IPV6_VARIABLE, STATE_DIR,
+    HTTP_PORT, HTTPS_PORT, IPV6_VARIABLE, KEYS_DIR, STATE_DIR,
 };
 use futures::future::{BoxFuture, Either, select};
 use model::ip_family::IpFamily;
@@ -57,7 +57,9 @@ pub fn run<'a>(name: &'a str, stopped: BoxFuture<'a, ()>) -> BoxFuture<'a, Resul
             next: 0.into(),
             credentials: mounted(client::SERVICE_ACCOUNT_DIR),
         };
-        let dir = mounted(STATE_DIR);
+        let state = mounted(STATE_DIR);
+        // During an upgrade, the leader may not have added this volume to the Deployment yet.
+        let dir = if mounted(KEYS_DIR).is_dir() { mounted(KEYS_DIR) } else { state.clone() };
         let has_ipv6 = std::env::var_os(IPV6_VARIABLE).is_some();
         let any = if has_ipv6 { IpFamily::Ipv6 } else { IpFamily::Ipv4 }.unspecified();
         let listen = ListenAddresses {
@@ -66,7 +68,7 @@ pub fn run<'a>(name: &'a str, stopped: BoxFuture<'a, ()>) -> BoxFuture<'a, Resul
             connections_max: CONNECTIONS_MAX,
         };
         let proxy = open_proxy(name, listen, &dir)?;
-        let store = SavedConfigFile(dir.join("config.json"));
+        let store = SavedConfigFiles::new(&dir, &state);
         let delayed = async {
             stopped.await;
             rt::sleep(STOP_DELAY).await;

@@ -20,6 +20,7 @@ pub mod image;
 mod kubelet_port;
 mod limit_meter;
 pub mod limits;
+mod memory_dir;
 pub mod meter;
 mod metrics;
 pub mod network;

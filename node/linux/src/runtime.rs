@@ -18,6 +18,7 @@ pub mod oci;
 pub mod process;
 mod se_linux;
 mod seccomp;
+mod secret_files;
 mod shim_client;
 pub(crate) mod shim_program;
 pub(crate) mod stats;

@@ -125,7 +125,7 @@ impl Volumes for Directory {
             let base = match &volume.host_path {
                 Some(host) => home.host_path(host),
                 None if volume.is_published() => published_path(volume, &home)?,
-                None => home.volume(volume)?,
+                None => home.files(volume)?,
             };
             let mut sub_path = sub_path(volume_mount, environment)?;
             if is_projected(volume) {
@@ -181,7 +181,7 @@ impl Volumes for Directory {
     }
 
     fn read_file(&self, pod: &Pod, volume: &str, path: &str) -> Result<String, VolumeError> {
-        let base = PodHome::of(&self.layout, &pod.metadata.uid)?.volume(find(pod, volume)?)?;
+        let base = PodHome::of(&self.layout, &pod.metadata.uid)?.files(find(pod, volume)?)?;
         let found = subpath::open(&base, path, false)
             .map_err(|source| VolumeError::SubPath { volume: volume.into(), source })?;
         // The handle stays with this file, whatever a container does to the path.
@@ -211,6 +211,7 @@ impl Volumes for Directory {
         mount::unmount_below(&home.sub_paths())?;
         remove_leaves(&home.sub_paths())
             .cannot(format_args!("remove the subPaths of pod {uid}"))?;
+        home.free_memory()?;
         for own in home.own_trees() {
             mount::unmount_below(&own)?;
             tree::remove(&own).cannot(format_args!("remove the volumes of pod {uid}"))?;
@@ -340,7 +341,8 @@ fn make_one(
     layout::create(location.parent().unwrap_or(location))?;
     if let Some(files) = volume_files::render(pod, volume, sources).map_err(VolumeError::Content)? {
         if volume.secret.is_some() || volume.projected.is_some() {
-            atomic_writer::keep_off_disk(location)?;
+            let in_memory = atomic_writer::keep_off_disk(location)?;
+            return atomic_writer::write(&in_memory, &files, group(pod));
         }
         return atomic_writer::write(location, &files, group(pod));
     }

@@ -29,6 +29,12 @@ pub(crate) fn of_volume(volume: PersistentVolume<'_>) -> ObjectKey {
     ObjectKey::new(CLAIMS, claim.namespace(), claim.name())
 }
 
+/// Returns the PersistentVolume that the claim `key` names, without the checks of [`resolve`].
+pub(crate) fn named_volume<'a>(cache: &'a ObjectCache, key: &ObjectKey) -> Option<&'a Value> {
+    let name = PersistentVolumeClaim::new(cache.get(key)?).spec().volume_name();
+    cache.get(&ObjectKey::new(VOLUMES, "", name))
+}
+
 /// Returns the volume of the claim `key`. It repeats the scheduler's checks, which a pod with
 /// `nodeName` has bypassed. `owner` is the uid of the pod if the claim is ephemeral, and `in_use`
 /// says whether another pod has the claim.

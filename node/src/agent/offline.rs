@@ -18,8 +18,8 @@ pub(crate) enum OfflineEvent {
     MemberAnswered,
     /// The file's content, and the uids of the pods that have a sandbox.
     Read(Result<Option<SavedState>, String>, BTreeSet<String>),
-    /// The uids of the pods that the last shutdown has ended, according to the file.
-    Interrupted(BTreeSet<String>),
+    /// The file as the last agent has left it; empty if it is missing or unreadable.
+    Opened(SavedState),
     PauseEnded,
     Saved(SaveResult),
     ClusterPauseEnded,

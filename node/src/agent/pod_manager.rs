@@ -11,6 +11,7 @@ use super::orphans::Orphans;
 use super::pod_state::PodState;
 use super::policy_sync::PolicySync;
 use super::predecessors::{Wait, reason_to_wait};
+use super::restored::without_default_token;
 use super::volume_requests::{self, Unavailable, VolumeRequests};
 use super::{claims, clock, pod_worker};
 use crate::limits::ATTACH_WAIT_SILENT;
@@ -84,6 +85,38 @@ impl PodManager {
         self.is_after_recovery = false;
         if orphans.has_searched() {
             self.iter_mut().for_each(|state| state.is_established = true);
+        }
+    }
+
+    /// Ends the restrictions of the pods from the state file, because a leader has sent all pods.
+    pub(super) fn confirm_restored(&mut self, context: &mut NodeContext) {
+        for state in self.iter_mut() {
+            let Some(restored) = state.restored.take() else { continue };
+            // No member could have stored this Event earlier.
+            if let Some(wait) = restored.wait
+                && !state.deleted
+            {
+                let message = format!("The pod had to wait for a leader, because {wait}");
+                let event = Event::warning("WaitedForLeader", "", message);
+                context.outbox.record_pod_event(state, &event);
+            }
+            pod_worker::request_sync(state, context);
+        }
+    }
+
+    /// Removes the actions that a pod from the state file must not take, and logs why.
+    fn await_leader(&mut self, pod: &Pod, actions: &mut Vec<Action>, context: &NodeContext) {
+        let uid = &pod.metadata.uid;
+        if self.pods[uid].restored.is_none() {
+            return;
+        }
+        self.note_driver_tokens(uid, context);
+
+        let Some(state) = self.pods.get_mut(uid) else { return };
+        let name = state.full_name();
+        let PodState { restored: Some(restored), observed, tokens, .. } = state else { return };
+        if let Some(reason) = restored.hold_back(actions, pod, observed, tokens, &context.cache) {
+            tracing::warn!(pod = name, %reason, "the pod waits for a leader");
         }
     }
 
@@ -226,6 +259,7 @@ impl PodManager {
             interfaces.plugins.has_pod(uid) || interfaces.pods_with_devices().contains(uid);
         state.notice_used_volumes(pod);
         let has_adopted = state.adopt_volumes();
+        let lacks_token = state.restored.is_some() && !state.tokens.complete(pod);
         let mut plan = plan(pod, &state.observed, now);
         if let Some(wake_at) = plan.wake_at {
             state.sync_at = state.sync_at.min(wake_at);
@@ -242,6 +276,8 @@ impl PodManager {
             self.note_driver_tokens(uid, context);
         }
 
+        self.await_leader(pod, &mut plan.actions, context);
+
         // Nothing begins to run while an earlier pod with the same name or claim may still run.
         let begins_to_run =
             |action: &Action| matches!(action, Action::RunSandbox { .. } | Action::Start { .. });
@@ -252,7 +288,9 @@ impl PodManager {
         // The volumes wait for their tokens and attachments. Preparing them shows which tokens
         // their drivers need, so the tokens are requested after that.
         let sets_up = plan.actions.contains(&Action::Volumes);
-        let mut volumes = if sets_up { self.prepare_setup(pod, context, now) } else { None };
+        let to_set_up =
+            if sets_up && lacks_token { Arc::new(without_default_token(pod)) } else { pod.clone() };
+        let mut volumes = if sets_up { self.prepare_setup(&to_set_up, context, now) } else { None };
         let Some(state) = self.pods.get_mut(uid) else { return };
         if volumes.is_none() {
             plan.actions.retain(|action| *action != Action::Volumes);
@@ -271,7 +309,10 @@ impl PodManager {
             state.begin(action, now);
         }
         for action in plan.actions {
-            let volumes = if action == Action::Volumes { volumes.take() } else { None };
+            let (pod, volumes) = match action {
+                Action::Volumes => (&to_set_up, volumes.take()),
+                _ => (pod, None),
+            };
             pod_worker::spawn_action(state, pod, action, volumes.unwrap_or_default(), context);
         }
     }

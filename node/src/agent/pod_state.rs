@@ -12,6 +12,7 @@ use super::actions::ActionResult;
 use super::claims::{self, VolumeHealth};
 use super::listing::Listing;
 use super::object_cache::ObjectKey;
+use super::restored::Restored;
 use super::saved_state::SavedPod;
 use super::tokens::Tokens;
 use crate::facts::FactConditions;
@@ -83,6 +84,8 @@ pub(crate) struct PodState {
     /// The pod is from the state file, or the agent has known all other pods of the machine at some
     /// time since this one came. So no pod that is still unknown can be its predecessor.
     pub(crate) is_established: bool,
+    /// Set while the agent works from the state file.
+    pub(crate) restored: Option<Restored>,
     pub(crate) listing: Listing,
     /// A source of the volumes' files has changed since they were last written.
     pub(crate) volumes_stale: bool,
@@ -130,6 +133,7 @@ impl PodState {
             deleted: false,
             removed: false,
             is_established: false,
+            restored: None,
             listing: Listing::default(),
             volumes_stale: false,
             refresh_failed: false,
@@ -385,6 +389,11 @@ impl PodState {
         self.tokens.restore(saved.tokens);
     }
 
+    /// Returns whether the agent works from a state file without Secrets and tokens.
+    pub(crate) fn lacks_secrets(&self) -> bool {
+        self.restored.as_ref().is_some_and(|restored| restored.lacks_secrets)
+    }
+
     /// Records the time at which the pod began to terminate.
     pub(crate) fn record_termination(&mut self, now: Millis) {
         let Ok(pod) = &self.pod else { return };
@@ -416,14 +425,19 @@ impl PodState {
         }
     }
 
-    /// Takes over the volumes of a pod that an earlier agent has started, and that is now ending.
-    /// Such a pod gets no further setup, but its running containers prove that it has had one.
+    /// Takes over the volumes that an earlier agent has set up, if this agent cannot do so again.
     /// Returns whether the volumes were taken over.
     pub(crate) fn adopt_volumes(&mut self) -> bool {
+        // An ending pod gets no further setup, but its running containers prove that it had one.
+        let is_ending =
+            self.observed.terminating_since.is_some() && self.observed.running().next().is_some();
+        // A setup without Secrets would remove their files. A sandbox comes after the setup, and no
+        // sandbox outlives a reboot.
+        let keeps_secrets = self.lacks_secrets()
+            && self.observed.sandbox.as_ref().is_some_and(|sandbox| sandbox.ready);
         let is_needed = !self.observed.volumes_ready
             && !self.observed.is_busy(&ActionKey::Volumes)
-            && self.observed.terminating_since.is_some()
-            && self.observed.running().next().is_some();
+            && (is_ending || keeps_secrets);
         if is_needed {
             self.observed.volumes_ready = true;
             self.volumes_stale = true;
@@ -458,11 +472,12 @@ impl PodState {
     }
 
     /// Returns the pod if its volumes must be refreshed now. A refresh never overlaps the setup or
-    /// the removal of the volumes.
+    /// the removal of the volumes, and waits until the agent has the pod's Secrets.
     pub(crate) fn begin_volume_refresh(&mut self) -> Option<Arc<Pod>> {
         let busy =
             self.observed.is_busy(&ActionKey::Volumes) || self.observed.is_busy(&ActionKey::Remove);
-        let due = self.volumes_stale && self.observed.volumes_ready && !busy;
+        let due =
+            self.volumes_stale && self.observed.volumes_ready && !busy && !self.lacks_secrets();
         let pod = self
             .live_pod()
             .filter(|pod| due && !pod.spec.volumes.is_empty() && self.tokens.complete(pod))?;

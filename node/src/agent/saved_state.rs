@@ -1,6 +1,7 @@
 //! The content of the state file: a line with the format and a CRC-32C of the rest, then one line
 //! of JSON with the facts that no object holds, then one line for each object. Pure.
 use super::tokens::SavedTokens;
+use api::typed::core_v1::Secret;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,9 @@ pub(crate) struct SavedState {
     /// The Services, slices and routes are in the second file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_split: bool,
+    /// The operator has asked for the pods' Secrets and tokens, and the file has them all.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_secrets: bool,
     /// The resource and the JSON of each object, as the member sent them.
     #[serde(skip)]
     pub(crate) objects: Vec<(String, Arc<str>)>,
@@ -33,6 +37,22 @@ pub(crate) struct SavedPod {
 }
 
 impl SavedState {
+    /// Removes the Secrets and tokens unless the operator has asked for them. Returns whether there
+    /// were any.
+    pub(crate) fn remove_unwanted_secrets(&mut self) -> bool {
+        if self.has_secrets {
+            return false;
+        }
+        let count = self.objects.len();
+        self.objects.retain(|(resource, _)| resource != Secret::RESOURCE);
+
+        let mut has_removed = self.objects.len() < count;
+        for pod in self.pods.values_mut() {
+            has_removed |= std::mem::take(&mut pod.tokens) != SavedTokens::default();
+        }
+        has_removed
+    }
+
     /// Returns the content of the file. It copies the objects without parsing them.
     pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
         let facts = serde_json::to_string(self).map_err(|error| error.to_string())?;
@@ -96,6 +116,7 @@ mod tests {
             pods: [("u".into(), pod)].into(),
             interrupted: ["job".into()].into(),
             is_split: true,
+            has_secrets: true,
             objects,
         };
         let content = state.encode().expect("encodes");

@@ -2,8 +2,9 @@
 //! starts. The Services, slices and routes of a large cluster go to a second file, which has its
 //! own schedule.
 //!
-//! Restored objects may be outdated. They start only pods that already have a sandbox here, and the
-//! agent removes no orphan and reports no status until a member has sent all objects again.
+//! Restored objects may be outdated. They start only pods that already have a sandbox here and that
+//! `restored.rs` allows. The agent removes no orphan and reports no status until a member has sent
+//! all objects again.
 use super::context::NodeContext;
 use super::events::Event;
 use super::loop_event::LoopEvent;
@@ -88,7 +89,7 @@ impl StateFileSync {
         context.tasks.spawn("state file read", async move {
             // An unreadable file is reported if the agent needs its objects.
             let saved = read(&*file).await.ok().flatten().unwrap_or_default();
-            LoopEvent::Offline(OfflineEvent::Interrupted(saved.interrupted))
+            LoopEvent::Offline(OfflineEvent::Opened(saved))
         });
         self.wait_for_member(Duration::ZERO, context);
     }
@@ -127,7 +128,7 @@ impl StateFileSync {
                     replaced; check the node's disk";
                 self.warn("StateFileUnreadable", &error, effect);
             }
-            OfflineEvent::Interrupted(uids) => self.interrupted = Some(uids),
+            OfflineEvent::Opened(saved) => self.open(saved, context),
             OfflineEvent::PauseEnded => self.saves.end_pause(),
             OfflineEvent::Saved(result) => return self.finish_save(&result),
             OfflineEvent::ClusterPauseEnded => self.cluster_saves.end_pause(),
@@ -141,6 +142,26 @@ impl StateFileSync {
             }
         }
         FollowUp::None
+    }
+
+    /// Takes over the file of the last agent. That agent may have saved Secrets without being asked
+    /// to, and they must go even if no member ever answers.
+    fn open(&mut self, mut saved: SavedState, context: &NodeContext) {
+        self.interrupted = Some(saved.interrupted.clone());
+        if saved.remove_unwanted_secrets() {
+            self.saves.begin(saved.pods.keys().cloned().collect());
+            // This save lacks the objects that have arrived meanwhile.
+            self.saves.record_change();
+            self.start_save(Some(saved), context);
+        }
+    }
+
+    fn start_save(&mut self, saved: Option<SavedState>, context: &NodeContext) {
+        self.saving_since = Some(rt::now());
+        let file = self.files.node.clone();
+        context.tasks.spawn("state file save", async move {
+            LoopEvent::Offline(OfflineEvent::Saved(save(&*file, saved).await))
+        });
     }
 
     /// Waits one more step, or reads the file if the agent has waited long enough.
@@ -197,7 +218,8 @@ impl StateFileSync {
         }
 
         // If the operator has switched the file off, a save without content removes it.
-        let enabled = context.cache.choice(Part::StateFile) == Choice::Builtin;
+        let choice = context.cache.choice(Part::StateFile);
+        let enabled = choice == Choice::Builtin || choice.saves_secrets();
         let saved = enabled.then(|| state_to_save(pods, interrupted, context, now));
 
         // When the Services move to or from the second file, that file must follow at once.
@@ -214,11 +236,7 @@ impl StateFileSync {
         }
 
         self.switched_off = !enabled;
-        self.saving_since = Some(rt::now());
-        let file = self.files.node.clone();
-        context.tasks.spawn("state file save", async move {
-            LoopEvent::Offline(OfflineEvent::Saved(save(&*file, saved).await))
-        });
+        self.start_save(saved, context);
         FollowUp::None
     }
 
@@ -278,8 +296,8 @@ fn send_after(pause: Duration, event: OfflineEvent, context: &NodeContext) {
 }
 
 /// Collects what an agent needs to run the node's pods without a member. It leaves out the pods
-/// that have ended or are terminating, so that they never start again. It also leaves out the
-/// Secrets that no saved pod and no volume needs, because the file is not encrypted.
+/// that have ended or are terminating, so that they never start again. The file is not encrypted,
+/// so it gets Secrets only if the operator asks, and only those that a saved pod or a volume needs.
 fn state_to_save(
     pods: &PodManager,
     interrupted: &BTreeSet<String>,
@@ -309,6 +327,10 @@ fn state_to_save(
     };
     let objects = context.cache.texts().filter(|(key, _)| is_needed(key));
     saved.objects = objects.map(|(key, json)| (key.resource.clone(), json.clone())).collect();
+
+    saved.has_secrets = context.cache.choice(Part::StateFile).saves_secrets()
+        && !pods.iter().any(PodState::lacks_secrets);
+    saved.remove_unwanted_secrets();
 
     // Many Services get a file of their own, so that a change of a pod does not write them again.
     saved.is_split = context.cache.cluster_wide_bytes() > SAVE_TOGETHER_BYTES_MAX;

@@ -44,6 +44,7 @@ use super::pod_manager::PodManager;
 use super::pod_state::PodState;
 use super::pressure::ResourceMeter;
 use super::registration::Registration;
+use super::restored::Restored;
 use super::saved_state::SavedState;
 use super::state_file_sync::{FollowUp, StateFileSync};
 use super::status_manager::StatusManager;
@@ -370,6 +371,7 @@ impl SyncLoop {
         self.registration.start();
         if !self.context.cache_synced {
             self.context.cache_synced = true;
+            self.pods.confirm_restored(&mut self.context);
             self.network.schedule(&NetworkPart::ALL, clock::now());
             self.orphans.schedule_search(Millis::EPOCH);
         }
@@ -549,6 +551,9 @@ impl SyncLoop {
             }
         }
 
+        for state in self.pods.iter_mut() {
+            state.restored = Some(Restored::new(!saved.has_secrets));
+        }
         self.state_file.record_read(saved.pods.keys().cloned().collect(), saved.is_split);
         for (uid, pod) in saved.pods {
             self.with_pod(&uid, |state, _| state.restore(pod));

@@ -1,6 +1,6 @@
 //! Tracks the service account tokens of one pod's volumes, and decides when to request them
-//! (kubelet: token manager). Pure. Tokens are stored in memory, in the pod's volumes and in the
-//! state file.
+//! (kubelet: token manager). Pure. Tokens are kept in memory and in the pod's volumes. The state
+//! file has them only if the operator asks.
 use crate::limits::{
     REPORT_AGAIN_AFTER, TOKEN_AGE_MAX, TOKEN_AGE_MIN, TOKEN_ASK_AGAIN, TOKEN_CLOCK_TOLERANCE,
 };

@@ -21,7 +21,7 @@ use crate::volume::driver::{self, Purge};
 use crate::volume::{DriverError, VolumeError};
 use api::facts::FactKind;
 use api::kinds::core::pod::references;
-use api::typed::core_v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Secret};
+use api::typed::core_v1::{ConfigMap, Node, PersistentVolume, Secret};
 use api::typed::storage_v1::{CSIDriver, VolumeAttachment};
 use messages::FromNode;
 use model::backoff::doubling;
@@ -215,6 +215,13 @@ pub(super) fn invalidate(state: &mut PodState, context: &NodeContext) {
 
 /// Writes the files of the pod's volumes again if they are outdated.
 pub(super) fn refresh(state: &mut PodState, context: &NodeContext) {
+    // The files stay outdated, so an approval of their source refreshes them.
+    if state.volumes_stale
+        && let Some(pod) = state.live_pod()
+        && super::restrictions::volume_refusal(state, &pod, context).is_some()
+    {
+        return;
+    }
     let Some(pod) = state.begin_volume_refresh() else { return };
     let volumes = context.interfaces.volumes.clone();
     let sources = context.sources(state);
@@ -297,7 +304,8 @@ fn check_published_volumes(pods: &mut PodManager, context: &NodeContext, now: Mi
         state.volume_health.checking = true;
         state.volume_health.unfinished = 0;
 
-        let may_change = state.volume_health.retry_at <= now;
+        // A driver that lacked its tokens could replace a volume's content with nothing.
+        let may_change = state.volume_health.retry_at <= now && !state.lacks_secrets();
         let tasks = volume_upkeep::plan(&context.cache, requests, may_change);
         let interfaces = context.interfaces.clone();
         context.tasks.spawn("volume check", async move {
@@ -338,10 +346,8 @@ pub(super) fn finish_check(state: &mut PodState, upkeep: Upkeep, context: &mut N
 
 /// Returns the names of the CSI and flex drivers of the pod's volumes.
 fn plugin_drivers(pod: &Pod, cache: &ObjectCache) -> BTreeSet<String> {
-    let claimed = claims::of_pod(pod).filter_map(|(_, key)| {
-        let name = PersistentVolumeClaim::new(cache.get(&key)?).spec().volume_name();
-        cache.get(&ObjectKey::new(PersistentVolume::RESOURCE, "", name)).cloned()
-    });
+    let claimed =
+        claims::of_pod(pod).filter_map(|(_, key)| claims::named_volume(cache, &key).cloned());
     let inline = pod.spec.volumes.iter().filter_map(|volume| volume_requests::inline(pod, volume));
     let drivers = claimed.chain(inline).flat_map(|volume| {
         let spec = PersistentVolume::new(&volume).spec();

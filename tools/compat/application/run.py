@@ -3,6 +3,7 @@
 every member, breaks the containers, and reboots the node. OUTAGE_SECONDS sets how long every
 request must succeed without members before that. Standard library only."""
 
+import base64
 import contextlib
 import os
 import re
@@ -107,6 +108,22 @@ def follow_the_page(book):
         )
 
 
+def ask_for_a_start_without_members(book):
+    """By default, the database and the certificate would wait for a leader after a reboot."""
+    with required("by default, the node's disk has no private key of the Ingress"):
+        key = book.run("kubectl get secret guestbook-tls -o jsonpath='{.data.tls\\.key}'")
+        patterns = f"-e {key} -e {base64.b64decode(key).decode().splitlines()[1]}"
+        # A plain bind mount shows the disk without the volumes in memory.
+        search = f"mount --bind .rutter/nodes/n1 /mnt; grep -rlF -D skip {patterns} /mnt || true"
+        equal(book.run(f"unshare --mount sh -ec {shlex.quote(search)}"), "")
+    with required("the operator lets the node save Secrets, and start the database alone"):
+        patch = shlex.quote('{"data": {"state-file": "with-secrets"}}')
+        book.run("kubectl annotate pod guestbook-database-0 rutter.dev/start-without-leader=true")
+        book.run(f"kubectl -n kube-system patch configmap parts -p {patch}")
+        medium = "kubectl -n kube-system get pods -o jsonpath={..medium}"
+        eventually("the proxy is replaced", lambda: "Memory" not in book.run(medium), PATIENCE)
+
+
 def without_members(book):
     """No member runs from the first step until the last."""
     machine = book.machine
@@ -184,6 +201,7 @@ def main(home):
     try:
         book = Guestbook(machine)
         follow_the_page(book)
+        ask_for_a_start_without_members(book)
         without_members(book)
         with step("the state file has mode 0600"):
             equal(state_file.stat().st_mode & 0o777, 0o600)

@@ -169,6 +169,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("node/src/agent/machine.rs", "Pod", "`pods` is an allocatable resource of a node"),
     ("node/src/agent/object_cache.rs", "EndpointSlice NetworkPolicy Service",
         "lists the resources that stay text, and those that each session sends again"),
+    ("node/src/agent/saved_state.rs", "Secret", "removes the Secrets from the state file"),
+    ("node/src/agent/second_writer.rs", "StatefulSet", "its pods must not run twice"),
     ("node/src/agent/state_file_sync.rs", "Pod Secret",
         "saves only running pods and their Secrets"),
     ("control/src/controller_manager.rs", "ResourceQuota", "the writers of a quota take turns"),

@@ -40,7 +40,7 @@ pub const TOKEN_SECRET: &str = "kubernetes.io/service-account-token";
 pub const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
 pub const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 /// The name prefix of token volumes.
-const VOLUME: &str = "kube-api-access-";
+pub const VOLUME: &str = "kube-api-access-";
 
 /// The ServiceAccount `default` of a namespace.
 #[must_use]

@@ -9,7 +9,7 @@ use crate::runtime::handler::{self, DEFAULT_HANDLER, Handler};
 use crate::runtime::shim_client::{self, read_line, wait_for_exit};
 use crate::runtime::{
     cgroup, container_id, container_view, embedded_storage, gvisor, gvisor_root, image_volumes,
-    mounts, oci, process, stats,
+    mounts, oci, process, secret_files, stats,
 };
 use crate::shim::protocol::{
     self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, ProcessSpec, SANDBOX_FILE,
@@ -48,6 +48,8 @@ pub struct Embedded {
     /// The program of the built-in image. It is also the shim, unless `small_shim` can be started.
     binary: PathBuf,
     small_shim: Option<PathBuf>,
+    /// Whether the node runs only the commands that an administrator has approved.
+    pub(crate) needs_approval: bool,
     /// The names in `dir`, so that a call about one pod need not list all. Only this process
     /// changes them.
     known_ids: Mutex<BTreeSet<String>>,
@@ -95,6 +97,7 @@ impl Embedded {
             dir,
             binary: binary.to_owned(),
             small_shim: None,
+            needs_approval: false,
             known_ids: Mutex::default(),
             engine,
             handlers: BTreeMap::new(),
@@ -107,6 +110,9 @@ impl Embedded {
         };
         for id in runtime.ids()? {
             runtime.known_ids.lock().insert(id.clone());
+            if let Err(error) = secret_files::convert(&runtime.sandbox_dir(&id)) {
+                tracing::warn!(id, %error, "cannot convert a sandbox; mend it, and restart");
+            }
             match runtime.find_sandbox(&id) {
                 Ok(Some(record)) => runtime.watch_shim(&id, &record.spec),
                 Err(error) => tracing::warn!(id, %error, "cannot read a sandbox; will retry"),
@@ -186,6 +192,7 @@ impl Embedded {
     }
 
     fn remove_sandbox_dir(&self, id: &str) -> Result<(), RuntimeError> {
+        secret_files::release_sandbox(&self.sandbox_dir(id))?;
         remove_tree(&self.sandbox_dir(id))?;
         self.known_ids.lock().remove(id);
         Ok(())
@@ -304,6 +311,7 @@ impl Embedded {
                 record.netns = Some(attachment.netns);
             }
             if self.engine == Engine::Oci {
+                secret_files::prepare_sandbox(&dir)?;
                 oci::write_pod_files(&dir, &record).map_err(RuntimeError::Failed)?;
             }
             if record.is_gvisor() {
@@ -368,6 +376,7 @@ impl Embedded {
             Engine::Oci => oci::reclaim(Driver::Cgroupfs, &record.spec.cgroup)?,
             Engine::Process => process::reclaim(&dir)?,
         }
+        secret_files::release_sandbox(&dir)?;
         for file in mounts::POD_FILES {
             // The pod may have filled the disk through these files, and the record needs space.
             remove_tree(&dir.join(file))?;
@@ -425,6 +434,7 @@ impl Embedded {
                 .inspect_err(|_| tree::remove_or_warn(&dir))?;
             oci::add_pod_files(&mut spec, &self.sandbox_dir(sandbox), &dir, &record);
         }
+        secret_files::prepare_container(&dir).inspect_err(|_| discard_container(&dir))?;
         let log = record.spec.log_dir.join(&spec.log_path);
         let made = match self.engine {
             Engine::Oci => oci::resolve(&record, &spec, &image).and_then(|run| {
@@ -457,15 +467,8 @@ impl Embedded {
                 })
             }
         };
-        let written = made.and_then(|container| {
-            protocol::write_file(&dir.join(CONTAINER_FILE), &container)
-                .cannot("save the container's record")?;
-            Ok(())
-        });
-        if let Err(error) = written {
-            tree::remove_or_warn(&dir);
-            return Err(error);
-        }
+        let written = made.and_then(|container| Ok(secret_files::write_record(&dir, container)?));
+        written.inspect_err(|_| discard_container(&dir))?;
         Ok(id)
     }
 
@@ -599,22 +602,18 @@ impl Embedded {
         }
         container.spec.set_limits(limits);
         protocol::write_file(&path, &container).cannot("save the container's record")?;
-        self.limit_pod(&sandbox);
-        Ok(())
+        self.limit_pod(&sandbox)
     }
 
     /// Updates the pod's cgroup, which exists once its first container has started.
-    fn limit_pod(&self, sandbox: &str) {
+    fn limit_pod(&self, sandbox: &str) -> Result<(), RuntimeError> {
         if self.engine != Engine::Oci {
-            return;
+            return Ok(());
         }
-        match self.find_sandbox(sandbox).and_then(|record| Ok(record.zip(self.view(sandbox)?))) {
-            Ok(Some((record, view))) => {
-                cgroup::limit_pod(Driver::Cgroupfs, &record.spec, &view.containers)
-            }
-            Ok(None) => {}
-            Err(error) => tracing::warn!(sandbox, %error, "cannot update the limits of a pod"),
-        }
+        let pod = self.sandbox(sandbox)?.spec;
+        let containers = self.view(sandbox)?.map(|view| view.containers).unwrap_or_default();
+        cgroup::limit_pod(Driver::Cgroupfs, &pod, &containers)?;
+        Ok(cgroup::limit_pod_pids(&pod)?)
     }
 
     async fn remove_container(&self, id: &str) -> Result<(), RuntimeError> {
@@ -628,7 +627,16 @@ impl Embedded {
         if let Some(record) = protocol::read_record::<ContainerRecord>(&dir.join(CONTAINER_FILE))? {
             container_log::remove(&record.log)?;
         }
+        secret_files::release_container(&dir)?;
         remove_tree(&dir)
+    }
+}
+
+/// Removes the directory of a container that could not be created.
+fn discard_container(dir: &Path) {
+    match secret_files::release_container(dir) {
+        Ok(()) => tree::remove_or_warn(dir),
+        Err(error) => tracing::warn!(%error, "a container's files stay until its sandbox goes"),
     }
 }
 
@@ -661,6 +669,7 @@ impl Runtime for Embedded {
         let runc = self.handlers.values().filter_map(|handler| handler.runc_version.as_ref());
         let runc: std::collections::BTreeSet<_> =
             runc.map(|version| format!("+runc-{version}")).collect();
+        let user = nix::unistd::geteuid();
         RuntimeInfo {
             hollow: false,
             name: name.into(),
@@ -670,6 +679,8 @@ impl Runtime for Embedded {
             events: true,
             foreign_addresses: false,
             plain_processes: self.engine == Engine::Process,
+            fixed_user: (!user.is_root()).then(|| (user.as_raw(), nix::unistd::getegid().as_raw())),
+            needs_approval: self.needs_approval,
             recursive_read_only: true,
             groups_policy: self.engine == Engine::Oci,
             handlers: self.handlers.keys().cloned().collect(),
@@ -752,9 +763,12 @@ impl Runtime for Embedded {
         self.starting(Box::pin(async move {
             let (sandbox, _) = self.container(container)?;
             self.call_shim(&sandbox, &ShimRequest::Start { id: container.to_owned() }).await?;
-            self.limit_pod(&sandbox);
-            cgroup::limit_pod_pids(&self.sandbox(&sandbox)?.spec)?;
-            Ok(())
+            let limited = self.limit_pod(&sandbox);
+            if limited.is_err() {
+                // The container must not run without the limits of its pod.
+                self.stop_container(container, Duration::ZERO).await?;
+            }
+            limited
         }))
     }
 

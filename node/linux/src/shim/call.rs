@@ -2,6 +2,7 @@
 //! of the shim, so the event loop goes on meanwhile.
 use super::child::{reset_signals, send_signal};
 use super::error::ShimError;
+use super::protocol::RUNTIME_STATE;
 use super::stdio::Pipes;
 use crate::context::Context as _;
 use crate::limits::{RUNTIME_CALL_WAIT, TERMINATION_MESSAGE_BYTES};
@@ -15,8 +16,6 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Where the runtime keeps its own state, relative to the sandbox's directory.
-const STATE: &str = "oci";
 const LOG_FILE: &str = "log.json";
 
 /// A directory for the files of a call. Dropping it removes them.
@@ -56,7 +55,7 @@ pub(super) fn command(
     verb: &str,
 ) -> Command {
     let mut command = Command::new(&handler.program);
-    command.args(&handler.flags).arg("--root").arg(sandbox_dir.join(STATE));
+    command.args(&handler.flags).arg("--root").arg(sandbox_dir.join(RUNTIME_STATE));
     command.arg("--log").arg(log_dir.join(LOG_FILE)).args(["--log-format", "json", verb]);
     command.env("PATH", SYSTEM_PATH).stdin(Stdio::null()).stdout(Stdio::null());
     // SAFETY: the shim has one thread, so the child inherits no lock that is taken.

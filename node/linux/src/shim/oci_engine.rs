@@ -59,7 +59,8 @@ pub(super) struct Operation {
 enum Step {
     Create(ProcessIo, NewContainer),
     Start(ProcessIo, NewContainer),
-    Exec(ProcessIo),
+    /// The directory holds the command's spec.
+    Exec(ProcessIo, Scratch),
     /// A call that starts no process.
     Other,
 }
@@ -161,7 +162,10 @@ impl OciEngine {
         }
 
         let scratch = Scratch::create(&self.dir)?;
-        let file = scratch.0.join("process.json");
+        // The command's spec has the container's variables, so it stays beside them in memory.
+        let in_memory = config.canonicalize().at(&config)?;
+        let arguments = Scratch::create(in_memory.parent().unwrap_or(dir))?;
+        let file = arguments.0.join("process.json");
         protocol::write_argument(&file, &process).cannot_on("write", &file)?;
         let streams = ProcessIo::open(&self.sandbox, &scratch, exec.stdin, exec.tty)?;
         let mut command = self.command(&scratch, "exec");
@@ -171,7 +175,7 @@ impl OciEngine {
         }
         streams.add_to(&mut command, &scratch)?;
         command.arg(id);
-        run(command, scratch, Step::Exec(streams))
+        run(command, scratch, Step::Exec(streams, arguments))
     }
 
     pub(super) fn update(&self, id: &str, limits: Limits) -> Result<Progress, ShimError> {
@@ -209,7 +213,7 @@ impl OciEngine {
         let Operation { call, scratch, step } = operation;
         if exit.code != 0 {
             let pipes = match &step {
-                Step::Create(streams, _) | Step::Start(streams, _) | Step::Exec(streams) => {
+                Step::Create(streams, _) | Step::Start(streams, _) | Step::Exec(streams, _) => {
                     Some(&streams.pipes)
                 }
                 Step::Other => None,
@@ -231,7 +235,8 @@ impl OciEngine {
                 };
                 Ok(Progress::Started(streams.into_child(pid)?))
             }
-            Step::Exec(streams) => {
+            Step::Exec(streams, arguments) => {
+                drop(arguments);
                 let mut child = streams.into_child(scratch.read_pid(PID_FILE)?)?;
                 if self.handler.gvisor {
                     child.inner_pid = Some(scratch.read_pid(INNER_PID_FILE)?);

@@ -21,7 +21,12 @@ use std::path::{Path, PathBuf};
 pub const SANDBOX_FILE: &str = "sandbox.json";
 pub const LOCK_FILE: &str = "shim.lock";
 pub const SOCKET: &str = "shim.sock";
-pub const CONTAINER_FILE: &str = "container.json";
+/// A container's record without its variables and arguments.
+pub const CONTAINER_FILE: &str = "record.json";
+/// The whole record, from which the shim starts the container. It is a symlink into memory.
+pub const START_FILE: &str = "container.json";
+/// Where the OCI runtime keeps its own state, relative to the sandbox's directory.
+pub const RUNTIME_STATE: &str = "oci";
 pub const STATE_FILE: &str = "state.json";
 /// Created when the agent first finds a container whose shim died without recording its exit.
 pub const LOST_FILE: &str = "lost";

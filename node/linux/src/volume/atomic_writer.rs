@@ -4,6 +4,7 @@
 use super::mount;
 use super::subpath::PointKind;
 use crate::context::Context as _;
+use crate::{memory_dir, tree};
 use node::pod::volume_files::{File, Files};
 use node::volume::VolumeError;
 use std::collections::BTreeSet;
@@ -24,17 +25,24 @@ pub(super) fn write(location: &Path, files: &Files, group: Option<u32>) -> Resul
     Ok(update(location, files, group).cannot_on("write", location)?)
 }
 
-/// Mounts a tmpfs for Secrets and tokens, if mounting is allowed and the directory is empty.
+/// Returns a directory in memory for the Secrets and tokens of the volume at `location`. That is a
+/// tmpfs of its own if mounting is allowed, and otherwise `location` becomes a symlink.
 ///
 /// # Errors
-/// If a system call fails.
-pub(super) fn keep_off_disk(location: &Path) -> Result<(), VolumeError> {
-    mount::directory(location, 0o755).at(location)?;
-    let empty = std::fs::read_dir(location).at(location)?.next().is_none();
-    if mount::is_root() && empty && !mount::mounted(location)? {
-        mount::tmpfs(location, 0o755, None, None)?;
+/// If the machine has no tmpfs for it, or a system call fails.
+pub(super) fn keep_off_disk(location: &Path) -> Result<PathBuf, VolumeError> {
+    if !location.is_symlink() && mount::is_root() {
+        mount::directory(location, 0o755).at(location)?;
+        if mount::mounted(location)? {
+            return Ok(location.to_owned());
+        }
+        // A mount would only hide the files that an agent has left on disk.
+        tree::empty(location).at(location)?;
+        if mount::tmpfs(location, 0o755, None, None)? {
+            return Ok(location.to_owned());
+        }
     }
-    Ok(())
+    Ok(memory_dir::create(location)?)
 }
 
 /// Creates the mount point `path` in the volume (kubelet: `MakeNestedMountpoints`). It and its

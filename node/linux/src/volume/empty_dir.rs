@@ -1,6 +1,7 @@
 //! `emptyDir` volumes on disk or in memory. An existing volume is never changed, not even its mode.
 use super::mount;
 use crate::context::Context as _;
+use crate::{memory_dir, tree};
 use node::pod::resources::thousandths;
 use node::pod::spec::{EmptyDir, Quantity};
 use node::volume::VolumeError;
@@ -11,7 +12,8 @@ use std::path::Path;
 /// it.
 const STICKY: u32 = 0o1000;
 
-/// Creates an emptyDir volume. One in memory is no larger than `memory_bytes_max`.
+/// Creates an emptyDir volume. One in memory is no larger than `memory_bytes_max`, if mounting is
+/// allowed.
 ///
 /// # Errors
 /// If the medium is unsupported, the size limit is invalid, or a system call fails.
@@ -21,24 +23,27 @@ pub(super) fn make(
     group: Option<u32>,
     memory_bytes_max: Option<u64>,
 ) -> Result<(), VolumeError> {
-    let fresh = std::fs::symlink_metadata(mount_point).is_err();
     let made = || directory(mount_point, group).at(mount_point);
     match empty.medium.as_str() {
         "" => Ok(made()?),
         "Memory" => {
             let limit = empty.size_limit.as_ref().map(bytes).transpose()?;
             let limit = limit.into_iter().chain(memory_bytes_max).filter(|bytes| *bytes > 0).min();
-            made()?;
-            if mount::is_root()
-                && !mount::mounted(mount_point)?
-                && !mount::tmpfs(mount_point, mode(group) | STICKY, group, limit)?
-                && fresh
-            {
-                tracing::warn!(
-                    volume = %mount_point.display(),
-                    "mounting tmpfs is not permitted: an emptyDir with medium Memory is stored on \
-                     disk"
-                );
+            if !mount_point.is_symlink() {
+                made()?;
+                if mount::mounted(mount_point)?
+                    || mount::tmpfs(mount_point, mode(group) | STICKY, group, limit)?
+                {
+                    return Ok(());
+                }
+                // Only a mount has a size limit. And data that is on disk already must stay there.
+                if empty.size_limit.is_some() || !tree::entries(mount_point)?.is_empty() {
+                    return Err(VolumeError::UnsupportedMedium("Memory".into()));
+                }
+            }
+            if memory_dir::find(mount_point).is_none() {
+                let dir = memory_dir::create(mount_point)?;
+                set_access(&dir, group).at(&dir)?;
             }
             Ok(())
         }
@@ -68,9 +73,13 @@ pub(super) fn directory(mount_point: &Path, group: Option<u32>) -> io::Result<()
     let name = mount_point.file_name().unwrap_or_default().to_string_lossy();
     let temporary = mount_point.with_file_name(format!(".{name}.new"));
     mount::directory(&temporary, 0o755)?;
-    if group.is_some() {
-        std::os::unix::fs::lchown(&temporary, None, group)?;
-    }
-    mount::directory(&temporary, mode(group))?;
+    set_access(&temporary, group)?;
     std::fs::rename(&temporary, mount_point)
+}
+
+fn set_access(dir: &Path, group: Option<u32>) -> io::Result<()> {
+    if group.is_some() {
+        std::os::unix::fs::lchown(dir, None, group)?;
+    }
+    mount::directory(dir, mode(group))
 }

@@ -1,5 +1,6 @@
 //! The paths of one pod's volumes, which are those of a kubelet.
 use super::layout::{Layout, path_component};
+use crate::{memory_dir, tree};
 use node::pod::spec::{HostPath, Volume};
 use node::volume::VolumeError;
 use std::path::{Path, PathBuf};
@@ -42,6 +43,24 @@ impl<'a> PodHome<'a> {
             None => self.dir.join(PUBLISHED),
         };
         Ok(parent.join(path_component(&volume.name)?))
+    }
+
+    /// The directory with the files of a volume that the agent creates itself.
+    pub(super) fn files(&self, volume: &Volume) -> Result<PathBuf, VolumeError> {
+        let location = self.volume(volume)?;
+        Ok(memory_dir::find(&location).unwrap_or(location))
+    }
+
+    /// Removes the volumes that are symlinks into memory.
+    pub(super) fn free_memory(&self) -> Result<(), VolumeError> {
+        for kind in OWN {
+            for location in tree::entries(&self.dir.join(kind))? {
+                if location.is_symlink() {
+                    memory_dir::remove(&location)?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The directory of the subPath bind mounts.

@@ -63,8 +63,8 @@ pub(super) async fn ensure(
         warn("InspectFailed", format!("Failed to inspect image \"{image}\": {error}"));
     })?;
     if let Some(present) = &inspection.present
-        && inspection.is_allowed
         && policy != "Always"
+        && (inspection.is_allowed || keeps_access(request, image, &inspection).await)
     {
         let state = "already present on machine and can be accessed by the pod";
         inform("Pulled", format!("Container image \"{image}\" {state}"));
@@ -159,6 +159,15 @@ async fn pull(
             return result;
         }
     }
+}
+
+/// Returns whether the pod goes on with its private image although the node lacks its pull Secret,
+/// as it does after a start from the state file.
+async fn keeps_access(request: &ImageRequest<'_>, image: &str, inspection: &Inspection) -> bool {
+    let Some(present) = &inspection.present else { return false };
+    request.offline
+        && !inspection.credentials.missing.is_empty()
+        && has_used(request, image, present).await
 }
 
 /// Returns whether the pod has used the image here before. If not, `Always` must still check its

@@ -21,6 +21,8 @@ pub const HTTP_PORT: u16 = 18_080;
 pub const HTTPS_PORT: u16 = 18_443;
 /// Where the proxy's pod mounts the volume that holds its last configuration.
 pub const STATE_DIR: &str = "/state";
+/// Where it mounts the volume for all files with private keys, which is in memory by default.
+pub const KEYS_DIR: &str = "/keys";
 /// The environment variable that makes the proxy listen on IPv6 too.
 pub const IPV6_VARIABLE: &str = "INGRESS_LISTENS_ON_IPV6";
 

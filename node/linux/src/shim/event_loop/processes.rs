@@ -9,7 +9,7 @@ use crate::shim::log::LogWriter;
 use crate::shim::oci;
 use crate::shim::oci_engine::Progress;
 use crate::shim::protocol::{
-    self, CONTAINER_FILE, CONTAINERS, ContainerRecord, STATE_FILE, ShimReply, StateRecord,
+    self, CONTAINERS, ContainerRecord, START_FILE, STATE_FILE, ShimReply, StateRecord,
 };
 use model::revision::Millis;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
@@ -25,7 +25,7 @@ impl EventLoop {
         if self.ending {
             return Err(ShimReply::State("the sandbox is stopping".into()));
         }
-        let record: ContainerRecord = protocol::read_file(&dir.join(CONTAINER_FILE))
+        let record: ContainerRecord = protocol::read_file(&dir.join(START_FILE))
             .map_err(|error| ShimReply::NotFound(format!("container {id}: {error}")))?;
         if dir.join(STATE_FILE).exists() || self.has_processes(id) {
             return Err(ShimReply::State(format!("container {id} was already started")));
