@@ -55,6 +55,7 @@ mod log_linearizable;
 mod log_matching;
 mod log_watch;
 mod lost_pods_unready;
+mod manifest_edits;
 mod membership_settles;
 mod no_late_write;
 mod no_lost_update;
@@ -65,6 +66,7 @@ mod node_heard;
 pub(crate) mod node_termination;
 mod node_view_monotonic;
 mod objects_valid;
+mod original_survives;
 mod outage_evicts_nothing;
 mod pod_bound_once;
 mod pod_group;
@@ -219,7 +221,7 @@ pub const ALL: &[Invariant] = &[
     invariant!(
         pod_stays_ended,
         "no container of a pod starts after its node has reported the pod's final phase or its \
-         removal"
+         removal, nor one of a StatefulSet's pod on a machine that has booted after its deletion"
     ),
     invariant!(
         no_lost_update,
@@ -420,6 +422,11 @@ pub const ALL: &[Invariant] = &[
         "a controller overwrites no unread change, and deletes nothing that is still needed"
     ),
     invariant!(pod_summaries, "endpoints, budgets and ReplicaSets count only ready pods as ready"),
+    invariant!(original_survives, "a recovered copy stops no member of the cluster beside it"),
+    invariant!(
+        manifest_edits,
+        "no edit of a manifest replaces a later one, and no restart brings a deleted object back"
+    ),
 ];
 
 /// Runs every check, and returns one violation for each invariant that does not hold.

@@ -17,6 +17,7 @@ mod custom_resources;
 pub(crate) mod daemon_sets;
 mod disruption_budgets;
 mod drain;
+mod fencing;
 pub(crate) mod forecasts;
 mod history;
 mod hogs;
@@ -34,6 +35,7 @@ mod lists;
 mod load_balancers;
 pub(crate) mod log;
 pub(crate) mod log_watch;
+pub(crate) mod manifests;
 pub(crate) mod metrics;
 mod namespaces;
 pub(crate) mod network_policies;
@@ -73,7 +75,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 51] = [
+pub const ALL: [&Workload; 53] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -125,13 +127,15 @@ pub const ALL: [&Workload; 51] = [
     &audited_writes::WORKLOAD,
     &late_pods::WORKLOAD,
     &node_deletions::WORKLOAD,
+    &fencing::WORKLOAD,
+    &manifests::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.
 pub const ALWAYS: &str = "rollouts";
 
 /// The workloads that no ordinary seed adds to a cluster with nodes.
-pub(crate) const NEVER_DRAWN: [&str; 22] = [
+pub(crate) const NEVER_DRAWN: [&str; 24] = [
     log::WORKLOAD.name,
     forecasts::WORKLOAD.name,
     bindings::WORKLOAD.name,
@@ -154,17 +158,20 @@ pub(crate) const NEVER_DRAWN: [&str; 22] = [
     audited_writes::WORKLOAD.name,
     late_pods::WORKLOAD.name,
     node_deletions::WORKLOAD.name,
+    fencing::WORKLOAD.name,
+    manifests::WORKLOAD.name,
 ];
 
 /// The workloads that a search does not mix with others. `log` has its own kind of cluster,
 /// `hostile` is too costly, and the others need a cluster that nothing else disturbs.
-pub(crate) const NEVER_SEARCHED: [&str; 6] = [
+pub(crate) const NEVER_SEARCHED: [&str; 7] = [
     log::WORKLOAD.name,
     hostile::WORKLOAD.name,
     forecasts::WORKLOAD.name,
     incidents::WORKLOAD.name,
     late_pods::WORKLOAD.name,
     node_deletions::WORKLOAD.name,
+    fencing::WORKLOAD.name,
 ];
 
 /// Looks up a workload by its name.

@@ -57,6 +57,8 @@ pub struct ContainerRun {
     pub container: String,
     /// The id of its sandbox.
     pub sandbox: String,
+    /// When the first agent since the machine's last boot started.
+    pub booted: Nanos,
     pub from: Nanos,
     /// `None` while it is running.
     pub to: Option<Nanos>,
@@ -98,6 +100,8 @@ pub(crate) struct MachineState {
     pub(crate) random: RandomStream,
     pub(crate) rates: FailureRates,
     pub(crate) boots: u32,
+    /// When the first agent of this boot started; `None` while the machine is off.
+    booted: Option<Nanos>,
     /// The number of reinstalls.
     installs: u32,
     pub(crate) images: BTreeSet<String>,
@@ -145,6 +149,7 @@ impl Machine {
             random: world.stream(&format!("machine {}", host.0)),
             rates,
             boots: 1,
+            booted: Some(0),
             installs: 0,
             images: BTreeSet::new(),
             pull: Arc::default(),
@@ -203,11 +208,17 @@ impl Machine {
         self.lock().boots
     }
 
+    /// Whether the machine has lost power, and no agent has started since.
+    pub(crate) fn is_off(&self) -> bool {
+        self.lock().booted.is_none()
+    }
+
     /// Stops all sandboxes and containers, as a power cycle does. The caller must kill the agent.
     pub fn reboot(&self) {
         let (world, host) = {
             let mut state = self.lock();
             state.boots += 1;
+            state.booted = None;
             state.isolated.clear();
             state.changed = None;
             let ids: Vec<String> = state.sandboxes.keys().cloned().collect();
@@ -289,10 +300,13 @@ impl Machine {
         Arc::strong_count(&self.lock().pull) > 1
     }
 
-    /// Subscribes to the uids of changed pods, replacing the previous subscriber.
+    /// Subscribes to the uids of changed pods, replacing the previous subscriber. Each agent calls
+    /// it when it starts.
     pub(crate) fn listen(&self) -> UnboundedReceiver<String> {
         let (sender, receiver) = unbounded_channel();
-        self.lock().changed = Some(sender);
+        let mut state = self.lock();
+        state.changed = Some(sender);
+        state.booted = state.booted.or(Some(state.world.time()));
         receiver
     }
 
@@ -389,6 +403,7 @@ impl Machine {
             uid: uid.clone(),
             pod: format!("{}/{}", sandbox.spec.namespace, sandbox.spec.name),
             container: name,
+            booted: state.booted.unwrap_or_default(),
             from: now,
             to: None,
             exit_code: None,

@@ -25,6 +25,8 @@ pub(crate) const SOURCES: [&str; 3] = ["flexVolume", "csi", "nfs"];
 #[derive(Clone, Debug)]
 pub struct MountEvent {
     pub time: Nanos,
+    /// When the first agent since the machine's last boot started.
+    pub booted: Nanos,
     pub node: String,
     pub volume: String,
     pub mounted: bool,
@@ -51,6 +53,8 @@ struct PluginState {
     targets: BTreeSet<PathBuf>,
     fault: Option<VolumeFault>,
     boots: u32,
+    /// When the first agent of this boot started.
+    booted: Option<Nanos>,
 }
 
 impl PluginState {
@@ -66,6 +70,9 @@ impl SimulatedPlugin {
 
     /// What a new agent of this machine gets.
     pub async fn open(&self) -> PluginVolumes {
+        if self.lock().boots > 0 {
+            self.lock().booted.get_or_insert_with(task_time);
+        }
         let boot = self.lock().boots.to_string();
         let records = Arc::new(self.records.clone());
         let plugins = SOURCES.map(|source| Arc::new(Self { source, ..self.clone() }) as Arc<_>);
@@ -82,9 +89,10 @@ impl SimulatedPlugin {
     pub fn reboot(&self) {
         let mut state = self.lock();
         state.boots += 1;
+        state.booted = None;
         state.targets.clear();
         for volume in std::mem::take(&mut state.mounted) {
-            self.record(volume, false);
+            self.record(&state, volume, false);
         }
     }
 
@@ -112,21 +120,23 @@ impl SimulatedPlugin {
         self.state.lock()
     }
 
-    fn record(&self, volume: String, mounted: bool) {
-        let event = MountEvent { time: task_time(), node: self.node.clone(), volume, mounted };
+    fn record(&self, state: &PluginState, volume: String, mounted: bool) {
+        let booted = state.booted.unwrap_or_default();
+        let node = self.node.clone();
+        let event = MountEvent { time: task_time(), booted, node, volume, mounted };
         self.log.lock().push(event);
     }
 
     fn mount(&self, state: &mut PluginState, at: &Location, request: &VolumeRequest) {
         let has_one_writer = !request.inline && is_for_one_node(&request.volume);
         if state.mounted.insert(at.handle.clone()) && has_one_writer {
-            self.record(at.handle.clone(), true);
+            self.record(state, at.handle.clone(), true);
         }
     }
 
     fn unmount(&self, state: &mut PluginState, at: &Location) {
         if state.mounted.remove(&at.handle) {
-            self.record(at.handle.clone(), false);
+            self.record(state, at.handle.clone(), false);
         }
     }
 

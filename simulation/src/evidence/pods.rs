@@ -1,4 +1,7 @@
 //! Facts about pods and their owners that several checks read, without any code of the controllers.
+use super::Evidence;
+use super::counterexample::{Onset, Timeline};
+use crate::world::clock::Nanos;
 use api::kinds::conditions::is_true;
 use model::object::Object;
 use model::watch_event::{EventType, WatchEvent};
@@ -23,6 +26,23 @@ pub(crate) fn is_serving(pod: &Object) -> bool {
 pub(crate) fn begins_deletion(event: &WatchEvent) -> bool {
     event.before.as_ref().is_some_and(|before| before.facet.deleting.is_none())
         && (event.event_type == EventType::Deleted || event.object.facet.deleting.is_some())
+}
+
+/// Returns the deleted objects of `resource` in order, each with a time by which it was gone.
+pub(crate) fn deletions<'a>(
+    evidence: &'a Evidence,
+    resource: &'a str,
+) -> impl Iterator<Item = (&'a Object, Nanos)> {
+    let timeline = std::cell::LazyCell::new(|| Timeline::of(&evidence.members));
+    let changes = evidence.commands.iter().flat_map(|command| &command.changes);
+    changes
+        .filter(move |event| {
+            event.event_type == EventType::Deleted && &*event.object.key.resource == resource
+        })
+        .map(move |event| {
+            let observed = timeline.resolve(Onset::Revision(event.revision)).nanos;
+            (&*event.object, observed.unwrap_or(Nanos::MAX))
+        })
 }
 
 /// Returns the object's controller, if it exists and belongs to `resource`.

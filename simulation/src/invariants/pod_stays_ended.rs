@@ -1,12 +1,36 @@
 //! No container of a pod starts after its node has reported the pod's end, whatever the node's
-//! state file holds. The cluster reuses the pod's resources and name from then on. A forced
-//! deletion promises nothing: the node may not know of it.
+//! state file holds. The cluster reuses the pod's resources and name from then on.
+//!
+//! A running node may not have heard of a forced deletion. But a machine that boots after it starts
+//! no container of a StatefulSet's pod, because that is how an operator fences a dead node.
 use crate::evidence::Evidence;
-use crate::evidence::counterexample::{Counterexample, WithOnset as _};
+use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
+use crate::evidence::pods::deletions;
 use model::watch_event::EventType;
 use std::collections::BTreeMap;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
+    earliest(&evidence.members, [check_reported(evidence), check_fenced(evidence)])
+}
+
+fn check_fenced(evidence: &Evidence) -> Result<(), Counterexample> {
+    let of_sets = deletions(evidence, "pods").filter(|(pod, _)| {
+        pod.facet.controller().is_some_and(|owner| &*owner.kind == "StatefulSet")
+    });
+    let deleted: BTreeMap<_, _> = of_sets.map(|(pod, time)| (pod.uid.to_string(), time)).collect();
+    let revived = evidence.lives.iter().filter_map(|life| {
+        let time = deleted.get(&life.uid).filter(|time| **time < life.booted)?;
+        Some((life, time))
+    });
+    let Some((life, time)) = revived.min_by_key(|(life, _)| life.from) else { return Ok(()) };
+    Err(format!(
+        "{} was gone at {time}, but its machine booted at {} and started it at {}",
+        life.pod, life.booted, life.from
+    ))
+    .at_time(life.from)
+}
+
+fn check_reported(evidence: &Evidence) -> Result<(), Counterexample> {
     let reports =
         evidence.commands.iter().filter(|command| command.actor.starts_with("system:node:"));
     let changes = reports
@@ -44,7 +68,7 @@ mod tests {
     use super::*;
     use crate::adapters::machine::ContainerRun;
     use crate::evidence::log_calls::ObservedState;
-    use crate::invariants::api_example::{LogBuilder, pod, uid};
+    use crate::invariants::api_example::{LogBuilder, owner, pod, uid};
     use crate::world::trace::Node;
 
     #[test]
@@ -53,7 +77,13 @@ mod tests {
         let uid = uid(&created.clone().build(), "pods", "d", "a");
         let mut finished = pod("a", "n1", 1);
         finished["status"]["phase"] = "Succeeded".into();
+        let mut of_set = pod("a", "n1", 1);
+        of_set["metadata"]["ownerReferences"] =
+            owner("StatefulSet", "db", "00000000-0000-8000-8000-000000000001");
+        let forced =
+            LogBuilder::default().put("user", "pods", of_set).delete("user", "pods", "d", "a");
         for (log, reported) in [
+            (forced, true),
             (created.clone().put("system:node:n1", "pods", finished), true),
             (created.clone().delete("system:node:n1", "pods", "d", "a"), true),
             (created.delete("user", "pods", "d", "a"), false),
@@ -83,10 +113,10 @@ mod tests {
                 ..ContainerRun::default()
             }];
             assert_eq!(check(&evidence), Ok(()));
+            evidence.lives[0].booted = 21;
             evidence.lives[0].from = 21;
             assert_eq!(
-                check(&evidence)
-                    .is_err_and(|found| found.text_at_time(21).contains("had ended at 20")),
+                check(&evidence).is_err_and(|found| found.text_at_time(21).contains(" at 20, but")),
                 reported
             );
         }

@@ -1,24 +1,25 @@
 //! A volume for one writer is never mounted on two machines (Kubernetes: `ReadWriteOnce`). An
-//! operator who deletes a Node declares that its machine is off, so its mounts do not count.
+//! operator who deletes a Node declares that its machine is off. If it is not, its mounts do not
+//! count until it boots again.
 use crate::adapters::volume_plugin::MountEvent;
 use crate::evidence::Evidence;
 use crate::evidence::counterexample::{Counterexample, WithOnset as _};
-use model::watch_event::EventType;
-use std::collections::BTreeSet;
+use crate::evidence::pods::deletions;
+use crate::world::clock::Nanos;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
-    let changes = evidence.commands.iter().flat_map(|command| &command.changes);
-    let deleted: BTreeSet<&str> = changes
-        .filter(|event| event.event_type == EventType::Deleted)
-        .filter(|event| &*event.object.key.resource == "nodes")
-        .map(|event| &*event.object.key.name)
-        .collect();
+    let deleted = deletions(evidence, "nodes").map(|(node, time)| (&*node.key.name, time));
+    let last_deletions: BTreeMap<&str, Nanos> = deleted.collect();
+    let was_declared_off = |event: &MountEvent| {
+        last_deletions.get(&*event.node).is_some_and(|deletion| event.booted <= *deletion)
+    };
 
     let mut current: BTreeSet<(&str, &str)> = BTreeSet::new();
-    let events = evidence.mounts.iter().filter(|event| !deleted.contains(&*event.node));
-    for MountEvent { time, node, volume, mounted } in events {
+    for event in &evidence.mounts {
+        let MountEvent { time, node, volume, mounted, .. } = event;
         current.remove(&(volume.as_str(), node.as_str()));
-        if !mounted {
+        if !mounted || was_declared_off(event) {
             continue;
         }
         if let Some((_, other)) = current.iter().find(|(name, _)| name == volume) {
@@ -39,6 +40,7 @@ mod tests {
         let run = |events: &[(&str, bool)]| {
             let event = |(time, &(node, mounted)): (u64, &(&str, bool))| MountEvent {
                 time,
+                booted: 0,
                 node: node.into(),
                 volume: "v".into(),
                 mounted,

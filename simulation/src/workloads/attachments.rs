@@ -14,11 +14,11 @@ pub(super) const WORKLOAD: Workload = Workload {
 };
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
-const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
+pub(super) const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
 const VOLUMES: &str = "/api/v1/persistentvolumes";
 const DRIVERS: &str = "/apis/storage.k8s.io/v1/csidrivers";
 /// The name of the pod, the claim, the volume and its driver.
-const NAME: &str = "mover";
+pub(super) const NAME: &str = "mover";
 /// The longest time that a pod gets to mount the volume.
 const PAUSE_MILLIS_MAX: u64 = 2_500;
 
@@ -31,7 +31,7 @@ async fn act(worker: &mut WorkloadClient) {
 }
 
 /// Creates the claim only when the volume is known to exist.
-async fn create_claim(worker: &mut WorkloadClient) {
+pub(super) async fn create_claim(worker: &mut WorkloadClient) {
     let kind = *worker.random.pick(&SOURCES);
     let source = match kind {
         "nfs" => json!({"server": NAME, "path": "/"}),

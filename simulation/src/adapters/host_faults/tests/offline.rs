@@ -4,6 +4,7 @@ use super::{TestCluster, simulate, simulate_reaching, sleep};
 use crate::adapters::state_file::SimulatedStateFile;
 use crate::faults::{AGENTS, FaultTarget as _};
 use crate::world::trace::Node;
+use api::unstructured::elements;
 use model::ip_family::IpFamily;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -11,37 +12,76 @@ use std::collections::BTreeMap;
 const N1: Node = Node(AGENTS + 1);
 
 impl TestCluster {
-    /// Starts a pod on `n1` that needs its own Secret, a token and the registry. Its container has
-    /// the pod's name.
+    async fn choose_state_file(&mut self, choice: &str) {
+        let patch = json!({"data": {"state-file": choice}});
+        self.client.ask("PATCH", "/api/v1/namespaces/kube-system/configmaps/parts", patch).await;
+        sleep(2).await;
+    }
+
+    /// Starts a pod on `n1` that needs the registry. Its container has the pod's name, and mounts
+    /// the pod's volumes. `edit` changes the pod first.
+    async fn start_edited(&mut self, name: &str, command: &str, edit: impl FnOnce(&mut Value)) {
+        let command: Vec<&str> = command.split(' ').collect();
+        let container =
+            json!({"name": name, "image": "app", "imagePullPolicy": "Always", "command": command});
+        let spec = json!({
+            "nodeName": "n1", "restartPolicy": "OnFailure", "terminationGracePeriodSeconds": 2,
+            "containers": [container],
+        });
+        let mut pod = json!({"metadata": {"name": name, "labels": {"app": name}}, "spec": spec});
+        edit(&mut pod);
+
+        let volumes = elements(&pod["spec"]["volumes"]).iter().enumerate();
+        let mounts = volumes
+            .map(|(at, volume)| json!({"name": volume["name"], "mountPath": format!("/{at}")}));
+        pod["spec"]["containers"][0]["volumeMounts"] = mounts.collect();
+        self.send("POST", "pods", pod).await;
+        sleep(3).await;
+    }
+
     async fn start_pod(&mut self, name: &str, command: &str) {
+        self.start_edited(name, command, |_| ()).await;
+    }
+
+    /// Starts a pod that mounts its own Secret and a token besides the default one.
+    async fn start_with_secrets(&mut self, name: &str, command: &str) {
         self.send(
             "POST",
             "secrets",
             json!({"metadata": {"name": name}, "stringData": {"key": "value"}}),
         )
         .await;
-        let command: Vec<&str> = command.split(' ').collect();
-        let container =
-            json!({"name": name, "image": "app", "imagePullPolicy": "Always", "command": command});
-        let volumes = [
-            json!({"name": "secret", "secret": {"secretName": name}}),
-            json!({
-                "name": "token",
-                "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]},
-            }),
-        ];
-        let spec = json!({
-            "nodeName": "n1", "restartPolicy": "OnFailure", "terminationGracePeriodSeconds": 2,
-            "containers": [container],
-            "volumes": volumes,
-        });
-        self.send(
-            "POST",
-            "pods",
-            json!({"metadata": {"name": name, "labels": {"app": name}}, "spec": spec}),
-        )
-        .await;
-        sleep(3).await;
+        let token = json!({"serviceAccountToken": {"path": "own-token"}});
+        let volumes = json!([
+            {"name": "secret", "secret": {"secretName": name}},
+            {"name": "token", "projected": {"sources": [token]}},
+        ]);
+        self.start_edited(name, command, |pod| pod["spec"]["volumes"] = volumes).await;
+    }
+
+    /// Returns the text of a file in one of the pod's volumes.
+    fn mounted(&self, pod: &str, path: &str) -> Option<String> {
+        let sandbox = self.machine.views(None).into_iter().find(|view| view.name == pod)?;
+        self.harness.volumes()["n1"].file(&sandbox.uid, path)
+    }
+
+    fn file_has_secrets(&self) -> bool {
+        self.file_mentions("[\"secrets\",") || self.file_mentions("\"token\":\"")
+    }
+
+    /// Returns when the new agent has given up waiting for a leader.
+    async fn restart_agent_without_members(&self, meanwhile: impl FnOnce()) {
+        self.kill_members();
+        self.harness.down(N1, false);
+        meanwhile();
+        self.harness.up(N1);
+        sleep(12).await;
+    }
+
+    fn crash(&self, pod: &str) {
+        for container in self.machine.started_containers("default", pod) {
+            self.machine.end(&container.id, 1, "Error");
+        }
     }
 
     fn kill_members(&self) {
@@ -92,10 +132,11 @@ impl TestCluster {
 #[test]
 fn pods_and_their_network_return_after_a_reboot_during_ten_minutes_without_members_and_registry() {
     simulate(|mut cluster| async move {
+        cluster.choose_state_file("with-secrets").await;
         let spec = json!({"selector": {"app": "web"}, "ports": [{"port": 80}]});
         cluster.send("POST", "services", json!({"metadata": {"name": "web"}, "spec": spec})).await;
-        cluster.start_pod("web", "run").await;
-        cluster.start_pod("crashing", "exit 1 60000").await;
+        cluster.start_with_secrets("web", "run").await;
+        cluster.start_with_secrets("crashing", "exit 1 60000").await;
         let network = |cluster: &TestCluster| {
             let harness = &cluster.harness;
             let rules = harness.services()["n1"].applied();
@@ -107,7 +148,7 @@ fn pods_and_their_network_return_after_a_reboot_during_ten_minutes_without_membe
             )
         };
         let before = network(&cluster);
-        cluster.start_pod("finishing", "exit 0 30000").await;
+        cluster.start_with_secrets("finishing", "exit 0 30000").await;
         cluster.kill_members();
         cluster.machine.faults().lock().no_registry = true;
         sleep(100).await;
@@ -137,6 +178,129 @@ fn pods_and_their_network_return_after_a_reboot_during_ten_minutes_without_membe
         );
         assert_eq!(cluster.get("pods", "default", "finishing")["status"]["phase"], "Succeeded");
         assert_eq!(["web", "finishing"].map(|pod| cluster.starts(pod)), [3, 1]);
+    });
+}
+
+#[test]
+fn after_a_reboot_only_the_pods_without_secrets_start_and_get_their_token_later() {
+    simulate(|mut cluster| async move {
+        cluster.start_pod("plain", "run").await;
+        cluster.start_with_secrets("mounting", "run").await;
+        let optional = json!([{"secretRef": {"name": "mounting", "optional": true}}]);
+        let reading = |pod: &mut Value| pod["spec"]["containers"][0]["envFrom"] = optional;
+        cluster.start_edited("reading", "run", reading).await;
+        let token = json!({"serviceAccountToken": {"path": "own-token", "audience": "vault"}});
+        let volumes = json!([{"name": "v", "projected": {"sources": [token]}}]);
+        cluster.start_edited("vault", "run", |pod| pod["spec"]["volumes"] = volumes).await;
+        assert!(cluster.file_mentions("vault") && !cluster.file_has_secrets());
+
+        let pods = ["plain", "mounting", "reading", "vault"];
+        cluster.reboot_without_members().await;
+        assert_eq!(pods.map(|pod| cluster.starts(pod)), [2, 1, 1, 1]);
+        assert!(cluster.mounted("plain", "ca.crt").is_some());
+        assert_eq!(cluster.mounted("plain", "token"), None);
+
+        cluster.harness.heal();
+        sleep(30).await;
+        assert_eq!(pods.map(|pod| cluster.starts(pod)), [2; 4]);
+        assert!(cluster.mounted("plain", "token").is_some() && !cluster.file_has_secrets());
+        assert!(cluster.has_event("it needs the Secret") && cluster.has_event("it needs a token"));
+    });
+}
+
+#[test]
+fn running_pods_keep_their_secrets_while_an_agent_restarts_without_members() {
+    simulate(|mut cluster| async move {
+        cluster.start_with_secrets("mounting", "run").await;
+        let optional = json!({"name": "v", "secret": {"secretName": "mounting", "optional": true}});
+        let edit = |pod: &mut Value| {
+            pod["spec"]["automountServiceAccountToken"] = false.into();
+            pod["spec"]["volumes"] = json!([optional]);
+        };
+        cluster.start_edited("optional", "run", edit).await;
+        let source = json!([{"secretRef": {"name": "mounting", "optional": true}}]);
+        let reading = |pod: &mut Value| pod["spec"]["containers"][0]["envFrom"] = source;
+        cluster.start_edited("reading", "run", reading).await;
+        let files = |cluster: &TestCluster| {
+            [("mounting", "key"), ("mounting", "token"), ("optional", "key")]
+                .map(|(pod, path)| cluster.mounted(pod, path).expect("the file exists"))
+        };
+        let before = files(&cluster);
+
+        let pods = ["mounting", "optional", "reading"];
+        cluster.restart_agent_without_members(|| ()).await;
+        for pod in pods {
+            cluster.crash(pod);
+        }
+        sleep(60).await;
+        assert_eq!((pods.map(|pod| cluster.starts(pod)), files(&cluster)), ([2, 2, 1], before));
+
+        cluster.harness.heal();
+        sleep(30).await;
+        assert_eq!(pods.map(|pod| cluster.starts(pod)), [2; 3]);
+        assert_eq!(cluster.mounted("optional", "key").as_deref(), Some("value"));
+    });
+}
+
+#[test]
+fn a_file_of_an_earlier_version_starts_its_pods_and_loses_its_secrets_without_members() {
+    simulate(|mut cluster| async move {
+        cluster.choose_state_file("with-secrets").await;
+        cluster.start_pod("plain", "run").await;
+        cluster.start_with_secrets("mounting", "run").await;
+        cluster.kill_members();
+        cluster.power_off();
+
+        // Such a file differs in lacking the operator's consent.
+        let text = String::from_utf8(cluster.file().lock().content.clone().expect("a file"));
+        let text = text.expect("the file is text").replace(",\"has_secrets\":true", "");
+        let (_, body) = text.split_once('\n').expect("it has a first line");
+        let header = format!("rutter-node-state 1 {:08x}", crc32c::crc32c(body.as_bytes()));
+        cluster.file().lock().content = Some(format!("{header}\n{body}").into_bytes());
+        assert!(cluster.file_has_secrets());
+
+        cluster.harness.up(N1);
+        sleep(1).await;
+        assert!(cluster.file_mentions("mounting") && !cluster.file_has_secrets());
+        sleep(12).await;
+        assert_eq!(["plain", "mounting"].map(|pod| cluster.starts(pod)), [2, 1]);
+    });
+}
+
+#[test]
+fn a_second_writer_starts_without_a_leader_only_if_it_asks_or_has_kept_running() {
+    simulate(|mut cluster| async move {
+        let of_set = |pod: &mut Value| {
+            pod["metadata"]["labels"]["statefulset.kubernetes.io/pod-name"] = "db-0".into();
+        };
+        let shared = |pod: &mut Value| {
+            pod["spec"]["volumes"] = json!([{"name": "v", "nfs": {"server": "s", "path": "/"}}]);
+        };
+        let asking = |pod: &mut Value| {
+            of_set(pod);
+            pod["metadata"]["annotations"] = json!({"rutter.dev/start-without-leader": "true"});
+        };
+        cluster.start_edited("running", "run", of_set).await;
+        cluster.start_edited("stopped", "run", of_set).await;
+        cluster.start_edited("writer", "run", shared).await;
+        cluster.start_edited("asking", "run", asking).await;
+
+        let pods = ["running", "stopped", "writer", "asking"];
+        cluster.restart_agent_without_members(|| cluster.crash("stopped")).await;
+        cluster.crash("running");
+        sleep(30).await;
+        assert_eq!(pods.map(|pod| cluster.starts(pod)), [2, 1, 1, 1]);
+
+        // One member answers, but it has no majority, and so its view may be stale.
+        cluster.reboot_without_members().await;
+        cluster.harness.up(cluster.harness.members()[0]);
+        sleep(60).await;
+        assert_eq!(pods.map(|pod| cluster.starts(pod)), [2, 1, 1, 2]);
+
+        cluster.harness.heal();
+        sleep(30).await;
+        assert_eq!(pods.map(|pod| cluster.starts(pod)), [3, 2, 2, 2]);
+        assert!(cluster.has_event("belongs to a StatefulSet") && cluster.has_event("may write to"));
     });
 }
 
@@ -261,12 +425,7 @@ fn disabling_the_part_removes_the_state_file_and_enabling_it_writes_the_file() {
     simulate(|mut cluster| async move {
         cluster.start_pod("web", "run").await;
         for (choice, saved) in [("off", false), ("builtin", true)] {
-            let patch = json!({"data": {"state-file": choice}});
-            cluster
-                .client
-                .ask("PATCH", "/api/v1/namespaces/kube-system/configmaps/parts", patch)
-                .await;
-            sleep(2).await;
+            cluster.choose_state_file(choice).await;
             assert_eq!(cluster.file().lock().content.is_some(), saved);
         }
     });
