@@ -28,6 +28,7 @@ const REPORT_OF_BACKUP: &str = "\
     A lost pod runs until its node reaches the recovered cluster. Another node may start a \
     pod with its name or claim before it has stopped.\n\
     m1, m2 and m3 can never come back: keep them stopped.\n\
+    The former members are stopped for good, even if they run with a majority.\n\
     Start m4 with --dir m4, then add members with `rutter member add`.\n\
     Clients will list anew.\n";
 
@@ -183,7 +184,8 @@ fn a_backup_follows_through_kills_and_is_recovered_at_a_new_address() {
     } else {
         std::fs::remove_dir_all(dir.join("m4")).expect("the recovery has ended");
     }
-    assert_eq!(general(&run(dir, &restore, "").expect("recovers")), REPORT_OF_BACKUP);
+    let replace = format!("{restore} --replace-running");
+    assert_eq!(general(&run(dir, &replace, "").expect("recovers")), REPORT_OF_BACKUP);
 
     members.start("m2");
     members.start("m3");

@@ -84,6 +84,12 @@ pub enum ControlError {
          only copy of the newest writes"
     )]
     Superseded { time: String },
+    /// This member belongs to a recovered cluster, and a former member has objected.
+    #[error(
+        "this is a recovered copy of a cluster that was found running with a majority (its member \
+         {member})"
+    )]
+    OriginalRuns { member: String },
     /// The join did not complete.
     #[error("cannot join the cluster: {0}; check `rutter status`, then start this member again")]
     JoinFailed(#[source] Cause),
@@ -133,6 +139,12 @@ impl ControlError {
                 recovered members and run `rutter recover --dir` here; otherwise move it away, and \
                 use `rutter member add`"
                 .to_owned(),
+            Self::OriginalRuns { .. } => {
+                "the original goes on; for a drill, use `rutter fork`; to \
+                stop the original and lose what this copy lacks, run `rutter recover \
+                --replace-running --dir` here, and start this member again"
+                    .to_owned()
+            }
             Self::Directory(_) => {
                 "check the directory's permissions and free disk space, then start it again"
                     .to_owned()

@@ -23,6 +23,7 @@ use crate::nodes::log_rate::LogRate;
 use crate::nodes::{Nodes, admit_machine};
 use crate::peers::addresses;
 use crate::peers::{CONSENSUS, CONSENSUS_STANDING, Peers, standing_stream};
+use crate::recovery::former_members::Succession;
 use crate::stop::Stop;
 use crate::submit::Actor;
 use api::cluster_network::{ClusterNetwork, NetworkChoice};
@@ -52,6 +53,7 @@ pub struct LinkServer {
     pub member: Member,
     pub cluster: Arc<str>,
     pub encryption: Encryption,
+    pub succession: Succession,
     peers: Peers,
     pid: u32,
     /// The runtime of all work but Raft's, wherever its session was accepted.
@@ -96,7 +98,8 @@ fn is_open_to_all(request: &MemberRequest) -> bool {
         request,
         MemberRequest::Join { .. }
             | MemberRequest::Status
-            | MemberRequest::Recovered { .. }
+            | MemberRequest::Objection(_)
+            | MemberRequest::Recovered(_)
             | MemberRequest::Clock
             | MemberRequest::Keys(_)
     )
@@ -130,12 +133,14 @@ impl LinkServer {
         member: Member,
         cluster: &str,
         encryption: Encryption,
+        succession: Succession,
         peers: Peers,
         pid: u32,
     ) -> Self {
         Self {
             member,
             encryption,
+            succession,
             cluster: cluster.into(),
             pid,
             peers,
@@ -300,12 +305,15 @@ impl LinkServer {
 
     /// Answers a message of Raft, unless it is meant for another member that had this address.
     async fn answer_raft(&self, from: u64, to: u64, request: Bytes) -> Bytes {
-        // A member from before a recovery learns here that it is removed.
-        if to == self.member.id() || self.member.was_removed(from) {
-            self.member.serve(from, request).await
-        } else {
-            consensus::wrong_member_response(to)
+        // A member learns here that it is removed, even if it has called one that is gone.
+        if to != self.member.id() {
+            let is_dismissed =
+                self.member.was_removed(from) && self.succession.note_stray_message(from);
+            if !is_dismissed {
+                return consensus::wrong_member_response(to);
+            }
         }
+        self.member.serve(from, request).await
     }
 
     /// Serves a stream whose `first` frame is a `MemberRequest`. `from` is the name in the peer's
@@ -319,6 +327,10 @@ impl LinkServer {
     ) -> Result<(), LinkError> {
         let request: MemberRequest =
             serde_json::from_slice(first).map_err(|why| FrameError::Malformed(why.to_string()))?;
+
+        if let MemberRequest::Announce { id, link } = &request {
+            self.succession.note_caller(*id, link);
+        }
 
         // A certificate does not prove membership: its holder may be joining, or may be removed.
         // Such a peer may still join, ask for the status or the clock, report a recovery, and send
@@ -338,9 +350,17 @@ impl LinkServer {
             }
             MemberRequest::Status => MemberResponse::Status(Box::new(self.status())),
             MemberRequest::Clock => MemberResponse::Clock(rt::wall()),
-            MemberRequest::Recovered { generation, survivors } => {
-                crate::recovery::former_members::hear(&self.member, from, generation, &survivors);
-                MemberResponse::Status(Box::new(self.status()))
+            MemberRequest::Objection(claim) => {
+                MemberResponse::Objection(self.succession.objects_to(&claim).await)
+            }
+            MemberRequest::Recovered(claim) => {
+                if self.succession.objects_to(&claim).await {
+                    tracing::warn!(by = from, "a recovered copy of this cluster runs; ignoring it");
+                    MemberResponse::Objection(true)
+                } else {
+                    self.succession.give_way(from, &claim);
+                    MemberResponse::Status(Box::new(self.status()))
+                }
             }
             MemberRequest::Keys(request) => self.encryption.serve(from, request).await,
             MemberRequest::Nodes => MemberResponse::Nodes(self.node_sessions()),
@@ -551,6 +571,7 @@ impl LinkServer {
             health: describe(status.health),
             version: env!("CARGO_PKG_VERSION").into(),
             format_max: self.member.format_max(),
+            can_object: true,
             pid: self.pid,
             nodes: self.node_services().map_or(0, |node_services| node_services.nodes.count())
                 as u64,

@@ -2,7 +2,7 @@
 //! and passes them to `wiring`.
 mod audit;
 pub mod machines;
-mod manifests;
+pub mod manifests;
 pub mod traces;
 
 use crate::admin_kubeconfig::AdminKubeconfig;
@@ -30,6 +30,7 @@ use futures::future::BoxFuture;
 use link::error::LinkError;
 use link::quic::Endpoint;
 use manifests::ManifestDirectory;
+use manifests::files::ManifestFiles;
 use model::revision::Millis;
 use pki::authority::{Authority, CertificateSubject, Identity};
 use pki::error::PkiError;
@@ -143,7 +144,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
                 directory.reset()?;
                 return Err(ControlError::JoinRefused(error));
             }
-            wired => wired?,
+            wired => wired.inspect_err(|error| remember_original(&directory, error))?,
         };
 
         // 4. Save what the next start must know even without a quorum: the cluster's ranges, the
@@ -202,15 +203,19 @@ impl RunningMember {
         &self.wired.member
     }
 
-    /// Applies the manifests in the directory `path` now, and whenever they change.
-    pub fn follow_manifests(&mut self, path: PathBuf) {
+    /// Applies the manifests in the directory `path` now, and whenever they change. The
+    /// member's `settings` come first, because they decide how the objects are admitted.
+    pub fn follow_manifests(&mut self, path: PathBuf, settings: Vec<api::parts::settings::Entry>) {
         let directory = ManifestDirectory {
-            path,
+            source: Arc::new(ManifestFiles(path)),
             member: self.wired.member.clone(),
             member_name: self.identity.name.clone(),
             api: self.wired.api.clone(),
         };
-        self.wired.spawn("manifests", directory.run());
+        self.wired.spawn("manifests", async move {
+            crate::bootstrap::parts::set(&directory.member, &settings).await;
+            directory.run().await;
+        });
     }
 
     /// Sends the traces of all changes to `collector`, whenever this member leads.
@@ -228,6 +233,10 @@ impl RunningMember {
     /// replacement of the member.
     pub async fn failed(&self) -> ControlError {
         loop {
+            if let Some(error) = self.wired.operator.link_server.succession.refusal() {
+                remember_original(&self.directory, &error);
+                return error;
+            }
             match self.wired.member.status().health {
                 Health::Healthy => rt::sleep(HEALTH_POLL).await,
                 Health::Disk(why) => {
@@ -305,6 +314,15 @@ impl RunningMember {
         member.stop().await;
         self.endpoint.close("the member is shutting down").await;
         drop(self.raft);
+    }
+}
+
+/// Keeps a refused copy from starting again. It could take over while the original restarts.
+fn remember_original(directory: &Directory, error: &ControlError) {
+    if let ControlError::OriginalRuns { member } = error
+        && let Err(error) = directory.mark_original_runs(member)
+    {
+        tracing::warn!(%error, "cannot record that the original runs; stopping anyway");
     }
 }
 

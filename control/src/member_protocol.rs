@@ -1,9 +1,12 @@
 //! Requests and responses between members, other than Raft's. Each request has its own stream.
+pub mod standing;
+
 use messages::NodeStream;
 use model::cluster::Format;
 use model::revision::Millis;
 use model::usage::{TimedSample, UsageSubject};
 use serde::{Deserialize, Serialize};
+use standing::RecoveryClaim;
 use std::fmt;
 
 /// The first message of a stream between members.
@@ -45,14 +48,11 @@ pub enum MemberRequest {
     State { index: u64 },
     /// Requests the receiver's newest usage samples. Answered by `MemberResponse::Usage`.
     Usage(Vec<UsageSubject>),
+    /// Asks whether the receiver would refuse `Recovered`. Answered by `MemberResponse::Objection`.
+    Objection(RecoveryClaim),
     /// The cluster was recovered, so members of earlier generations are removed. Answered by
-    /// `MemberResponse::Status`.
-    Recovered {
-        generation: u64,
-        /// The IDs of the members from whose directories it was recovered, oldest first.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        survivors: Vec<u64>,
-    },
+    /// `MemberResponse::Status`, or by `MemberResponse::Objection` if the receiver refuses.
+    Recovered(RecoveryClaim),
     /// Exchanges encryption keys. Answered by `MemberResponse::Keys`.
     Keys(KeyRequest),
 }
@@ -66,6 +66,8 @@ pub enum MemberResponse {
     /// The time that the member's own wall clock shows.
     Clock(Millis),
     Keys(KeyResponse),
+    /// Whether the receiver's cluster runs, and does not give way to the recovered one.
+    Objection(bool),
     /// The receiver's own ID.
     Announced {
         id: u64,
@@ -156,6 +158,9 @@ pub struct MemberStatus {
     pub version: String,
     /// The highest format that the member reads.
     pub format_max: Format,
+    /// Whether the member knows `MemberRequest::Objection`.
+    #[serde(default)]
+    pub can_object: bool,
     pub pid: u32,
     /// The number of nodes that have a session with the member.
     pub nodes: u64,

@@ -7,7 +7,7 @@
 pub mod corrections;
 pub mod directory;
 pub mod fork;
-pub(crate) mod former_members;
+pub mod former_members;
 pub mod moved_pods;
 pub mod secret_keys;
 
@@ -15,6 +15,7 @@ use crate::limits::{
     CORRECTIONS_AN_ENTRY, FLOOR_REVISIONS_A_MILLISECOND, FORMER_MEMBERS_TOLD_FOR,
     UNKNOWN_MEMBER_IDS_MAX,
 };
+use crate::member_protocol::standing::Standing;
 use api::typed::core_v1::Node;
 pub use consensus::{Extent, Moment};
 use consensus::{MemberInfo, Recovery};
@@ -39,6 +40,11 @@ struct FormerMembers {
     /// Empty after a recovery from a backup.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     survivors: Vec<u64>,
+    /// The generation of the log that was recovered.
+    #[serde(default)]
+    source: u64,
+    #[serde(default)]
+    standing: Standing,
 }
 
 impl FormerMembers {
@@ -47,10 +53,20 @@ impl FormerMembers {
         serde_json::from_slice(&view.cluster_object(FORMER_MEMBERS)?.bytes).ok()
     }
 
+    /// Whether the members are still called at `time`. A copy never ceases to look for them.
+    fn is_called_at(&self, time: Millis) -> bool {
+        let since = match self.standing {
+            Standing::Copy => return true,
+            Standing::TookOver(since) => since,
+            Standing::Replaces => Millis(self.time),
+        };
+        time.since(since) <= FORMER_MEMBERS_TOLD_FOR
+    }
+
     /// Returns the record of another recovery at `time`. It also keeps the members from before the
-    /// previous recovery, if those are still being told to stop.
+    /// previous recovery, if those are still being called.
     fn followed_by(self, time: Millis, links: impl Iterator<Item = String>) -> Self {
-        let is_recent = time.since(Millis(self.time)) <= FORMER_MEMBERS_TOLD_FOR;
+        let is_recent = self.is_called_at(time);
         let mut next = Self { time: time.0, ..if is_recent { self } else { Self::default() } };
         for link in links {
             if !next.links.contains(&link) {
@@ -83,7 +99,13 @@ impl Plan {
     /// The member `name` keeps the addresses of its predecessor, until it starts at others.
     /// `survivor` is the id of the member whose log was read, or `None` for a backup.
     #[must_use]
-    pub fn new(recovery: &Recovery, name: &str, survivor: Option<u64>, now: Millis) -> Self {
+    pub fn new(
+        recovery: &Recovery,
+        name: &str,
+        survivor: Option<u64>,
+        standing: Standing,
+        now: Millis,
+    ) -> Self {
         // `view` is the state to recover. It is older than `newest` if a past moment was chosen.
         let view = recovery.view();
         let newest = recovery.newest();
@@ -111,6 +133,8 @@ impl Plan {
         // Former members may return as a majority, so the new cluster calls them to stop them.
         let links = members.into_iter().map(|member| member.link);
         let mut former = FormerMembers::of(&newest).unwrap_or_default().followed_by(time, links);
+        former.source = newest.cluster().generation;
+        former.standing = standing;
         match survivor {
             Some(id) => former.survivors.push(id),
             None => former.survivors.clear(),
@@ -269,9 +293,11 @@ mod tests {
     #[test]
     fn a_repeated_recovery_keeps_recent_former_members() {
         let links = |names: [&str; 2]| names.map(str::to_owned).into_iter();
-        let first = || FormerMembers::default().followed_by(Millis(1), links(["a", "b"]));
+        let copy = || FormerMembers::default().followed_by(Millis(1), links(["a", "b"]));
+        let first = || FormerMembers { standing: Standing::TookOver(Millis(1)), ..copy() };
         assert_eq!(first().followed_by(Millis(2), links(["a", "c"])).links, ["a", "b", "c"]);
         let late = Millis(2) + FORMER_MEMBERS_TOLD_FOR;
         assert_eq!(first().followed_by(late, links(["a", "c"])).links, ["a", "c"]);
+        assert_eq!(copy().followed_by(late, links(["a", "c"])).links, ["a", "b", "c"]);
     }
 }

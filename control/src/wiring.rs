@@ -27,7 +27,7 @@ use crate::nodes::Nodes;
 use crate::operator::Operator;
 use crate::peers::Peers;
 use crate::peers::addresses::OwnAddresses;
-use crate::recovery::former_members;
+use crate::recovery::former_members::Succession;
 use crate::stop::Stop;
 use apiserver::aggregation;
 use apiserver::authentication::authenticator::Authenticator;
@@ -115,7 +115,7 @@ pub struct WiredMember {
 ///
 /// # Errors
 /// If its log or its CA is unusable, if Raft cannot start, if a copy of this member still runs at
-/// its recorded address, or if the join fails.
+/// its recorded address, if it was recovered from a cluster that still runs, or if the join fails.
 pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, ControlError>> {
     Box::pin(async move {
         let info = parts.info;
@@ -138,6 +138,11 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             tuning: parts.tuning,
         };
         let member = Member::start(options).await?;
+        let succession = Succession::new(&member, &peers, &info.link);
+        if let Err(error) = succession.check_at_start().await {
+            member.stop().await;
+            return Err(error);
+        }
         let own_addresses =
             OwnAddresses::announce(&member, &peers, &info, &addresses.hints).await?;
 
@@ -149,8 +154,14 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         let encryption =
             Encryption::new(parts.keys, member.clone(), peers.clone(), parts.tuning.keep.age);
         let cluster = &identity.cluster;
-        let link_server =
-            LinkServer::new(member.clone(), cluster, encryption, peers.clone(), parts.pid);
+        let link_server = LinkServer::new(
+            member.clone(),
+            cluster,
+            encryption,
+            succession,
+            peers.clone(),
+            parts.pid,
+        );
         // A founder or a restarted member has the CA already, and serves nodes at once.
         if let Some(authority) = &parts.authority {
             link_server.open(&nodes, authority);
@@ -226,8 +237,7 @@ impl WiredMember {
         self.begin_nodes_and_keys();
         self.begin_controllers(parts);
         self.spawn("aggregation", aggregation::run(self.api.clone()));
-        let peers = self.operator.peers.clone();
-        self.spawn("former members", former_members::tell(self.member.clone(), peers));
+        self.begin_succession();
 
         let metrics = AutoscalerMetrics { api: self.api.clone(), source: self.metrics.clone() };
         self.lead("autoscaler metrics", metrics, |task, leader| task.lead(leader).boxed());
@@ -244,6 +254,13 @@ impl WiredMember {
             authority: self.authority.clone(),
         };
         self.lead("bootstrap", bootstrap, |task, leader| task.lead(leader).boxed());
+    }
+
+    /// Starts to call the members from before a recovery. `begin` includes this.
+    pub fn begin_succession(&mut self) {
+        let link_server = self.operator.link_server.clone();
+        let succession = link_server.succession.clone();
+        self.spawn("former members", succession.run(move || link_server.node_sessions()));
     }
 
     /// Sends clients and nodes to the other members, before this one stops.

@@ -119,7 +119,7 @@ async fn serve(
     let mut running =
         control::member::start(config).await.map_err(|error| failure(&error, &flags.name))?;
     if let Some(path) = &flags.tasks.manifests_dir {
-        running.follow_manifests(path.clone());
+        running.follow_manifests(path.clone(), config.parts.clone());
     }
     if let Some(collector) = collector {
         running.export_traces(collector);
@@ -206,9 +206,9 @@ fn check_addresses(flags: &Control) -> Result<(), Failure> {
 fn failure(error: &ControlError, name: &str) -> Failure {
     let failure = Failure::new(error, error.next(name));
     match error {
-        ControlError::Removed { .. } | ControlError::Superseded { .. } => {
-            failure.with_code(EXIT_REMOVED)
-        }
+        ControlError::Removed { .. }
+        | ControlError::Superseded { .. }
+        | ControlError::OriginalRuns { .. } => failure.with_code(EXIT_REMOVED),
         ControlError::Network(_) => failure.with_code(EXIT_USAGE),
         ControlError::Lost(_) => failure.with_code(EXIT_DATA_LOST),
         _ => failure,

@@ -11,6 +11,7 @@ use crate::output;
 use api::as_of::AsOf;
 use api::format::shell;
 use control::backup::Access;
+use control::member_protocol::standing::Standing;
 use control::recovery::directory::{Prepared, RecoverError, check_target};
 use control::recovery::moved_pods::MovedPod;
 use control::recovery::{Extent, LeftOut, Moment, Report};
@@ -53,6 +54,10 @@ pub(crate) struct Recover {
     /// longer.
     #[arg(long)]
     all_history: bool,
+    /// Let the recovered member stop the former members even if they run with a majority. Their
+    /// newer writes are lost. Without this flag, the recovered member stops itself then.
+    #[arg(long)]
+    replace_running: bool,
     #[command(flatten)]
     passphrase: PassphraseFlag,
     #[command(flatten)]
@@ -89,12 +94,16 @@ pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> 
              entries are not split.\n"
         );
     }
+    if flags.replace_running {
+        losses += "The former members are stopped for good, even if they run with a majority.\n";
+    }
     if flags.consent.dry_run {
         output::print(output, &json!(report), |_| format!("{losses}Nothing was changed.\n"));
         return verify_backup(&prepared, &report);
     }
 
-    prepared.check_peers().await?;
+    let standing = if flags.replace_running { Standing::Replaces } else { Standing::Copy };
+    prepared.check_peers(standing).await?;
     if output == Output::Text {
         output::write(output, &losses);
     }
@@ -102,12 +111,12 @@ pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> 
         flags.consent.check(output)?;
         output::confirm("Go on?")?;
         // A member may have started meanwhile.
-        prepared.check_peers().await?;
+        prepared.check_peers(standing).await?;
     }
     if let Some(local) = &target.local {
         local.move_members_aside(&target.dir, flags.from.is_some())?;
     }
-    let plan = prepared.write(&target.dir, &target.name).await?;
+    let plan = prepared.write(&target.dir, &target.name, standing).await?;
 
     let start = match &target.local {
         Some(local) => {

@@ -11,6 +11,8 @@ use std::path::Path;
 const RECOVERING: &str = "recovering";
 /// Exists if the cluster was recovered without this member, and has the time of that recovery.
 const SUPERSEDED: &str = "superseded";
+/// Names the member of the original cluster that has objected to this recovered copy.
+const ORIGINAL_RUNS: &str = "original-runs";
 /// The files that a backup needs beside the log. A member may lack some of them.
 const KEY_FILES: [&str; 4] = [AUTHORITY, AUTHORITY_KEY, AUTHORITIES, "encryption.yaml"];
 
@@ -167,7 +169,15 @@ impl Directory {
         self.write(SUPERSEDED, time)
     }
 
+    pub(crate) fn mark_original_runs(&self, member: &str) -> Result<(), ControlError> {
+        self.write(ORIGINAL_RUNS, member)
+    }
+
+    /// Fails if this member has given way to another generation of its cluster.
     pub(crate) fn check_not_superseded(&self) -> Result<(), ControlError> {
+        if let Some(member) = self.read(ORIGINAL_RUNS)? {
+            return Err(ControlError::OriginalRuns { member });
+        }
         self.read(SUPERSEDED)?.map_or(Ok(()), |time| Err(ControlError::Superseded { time }))
     }
 
@@ -190,6 +200,7 @@ impl Directory {
 
     pub(crate) fn end_recovery(&self) -> Result<(), ControlError> {
         self.remove(SUPERSEDED)?;
+        self.remove(ORIGINAL_RUNS)?;
         self.remove(RECOVERING)
     }
 

@@ -10,6 +10,7 @@ use crate::directory::wait_for_release::retry_while_in_use;
 use crate::directory::{Credentials, Directory, MemberIdentity};
 use crate::error::ControlError;
 use crate::limits::PEER_ANSWER_WAIT;
+use crate::member_protocol::standing::Standing;
 use consensus::{Extent, MemberInfo, Recovery, RecoveryError};
 use futures::future::join_all;
 use link::error::LinkError;
@@ -61,7 +62,8 @@ impl RecoverError {
             Self::Running(_) => "stop it first",
             Self::PeerAnswers { .. } => {
                 "if a majority runs, use `rutter member replace`; otherwise stop all members, and \
-                 recover the one with the highest revision"
+                 recover the one with the highest revision; to give up a cluster that you cannot \
+                 stop, add --replace-running"
             }
             Self::UnknownPeer { .. } => "check this machine's clock, and stop that member",
             Self::Backup(error) => error.next(),
@@ -203,11 +205,15 @@ impl Prepared {
         Report { truncated_from, ..Report::new(&self.recovery, &self.cluster, name) }
     }
 
-    /// Checks that nothing answers at the link address of any member.
+    /// Checks that nothing answers at the link address of any member, unless the recovery may
+    /// replace a running cluster.
     ///
     /// # Errors
     /// If something does, or no connection can be tried.
-    pub async fn check_peers(&self) -> Result<(), RecoverError> {
+    pub async fn check_peers(&self, standing: Standing) -> Result<(), RecoverError> {
+        if standing == Standing::Replaces {
+            return Ok(());
+        }
         let subject = CertificateSubject::Member { name: self.name() };
         let identity = self.authority.issue(&subject, rt::wall());
         let identity = identity.map_err(ControlError::from)?;
@@ -238,13 +244,18 @@ impl Prepared {
     /// # Errors
     /// If a disk fails, if another process keeps the log locked, or if `check_target` refuses the
     /// directory. The recovery can be repeated.
-    pub async fn write(self, path: &Path, name: &str) -> Result<Plan, RecoverError> {
+    pub async fn write(
+        self,
+        path: &Path,
+        name: &str,
+        standing: Standing,
+    ) -> Result<Plan, RecoverError> {
         let Self { recovery, cluster, authority, origin, disk, .. } = self;
         let survivor = match &origin {
             Origin::Member { id, .. } => Some(*id),
             Origin::Backup(_) => None,
         };
-        let plan = Plan::new(&recovery, name, survivor, rt::wall());
+        let plan = Plan::new(&recovery, name, survivor, standing, rt::wall());
         let directory = Directory::open(path)?;
         let options = log_options(&cluster);
         let open = |name: &str| RealDisk::open(&path.join(name));

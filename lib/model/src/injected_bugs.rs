@@ -278,6 +278,14 @@ bugs! {
         "an agent does not repeat a pod's status after a late, older report has replaced it",
     RepeatedInitFailureIgnored "repeated-init-failure-ignored"
         "a pod that never restarts stays Pending if an init container fails in a new sandbox",
+    SecondWriterStartedAtBoot "second-writer-started-at-boot"
+        "a node that boots without a leader starts a deleted pod beside its replacement",
+    LiveClusterYields "live-cluster-yields"
+        "a member with a live majority stops when a recovered copy of its cluster calls it",
+    FailedManifestEditWins "failed-manifest-edit-wins"
+        "an edit of a manifest that has failed overwrites a later edit when its member restarts",
+    ManifestAppliedAtEachStart "manifest-applied-at-each-start"
+        "a member's start applies an unchanged manifest, and brings back a deleted object",
 }
 
 thread_local! {

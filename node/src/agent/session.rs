@@ -32,6 +32,8 @@ pub(crate) struct Seen<'a> {
     pub(crate) revision: u64,
     /// The features of which the node has all objects. The session updates them.
     pub(crate) features: &'a mut Features,
+    /// Whether the node asks for [`Features::NAMESPACES`].
+    pub(crate) needs_namespaces: bool,
     pub(crate) log: &'a mut KnownLog,
     /// Takes the messages of the new session.
     pub(crate) monitor: &'a SessionMonitor,
@@ -73,7 +75,10 @@ async fn exchange_messages(
         node: node.into(),
         seen: if seen.log.is_past_position { 0 } else { seen.revision },
         version: env!("CARGO_PKG_VERSION").into(),
-        features: Features::supported(),
+        features: match seen.needs_namespaces {
+            true => Features::supported().with(Features::NAMESPACES),
+            false => Features::supported(),
+        },
         seen_features: seen.features.clone(),
         position: seen.log.position.clone(),
         generation: seen.log.generation,
@@ -93,6 +98,7 @@ async fn exchange_messages(
         }
         ToNode::Welcome { features, generation, .. } => {
             seen.log.check(*generation)?;
+            seen.log.prefer_own_generation(*generation)?;
             seen.log.follow(*generation).await;
             features.clone()
         }
@@ -198,6 +204,7 @@ mod tests {
         let seen = Seen {
             revision: 1,
             features: seen,
+            needs_namespaces: false,
             log: &mut KnownLog::default(),
             monitor: &SessionMonitor::default(),
         };
@@ -223,6 +230,7 @@ mod tests {
         let seen = Seen {
             revision: 1,
             features: &mut Features::default(),
+            needs_namespaces: false,
             log,
             monitor: &SessionMonitor::default(),
         };
@@ -253,6 +261,16 @@ mod tests {
             let (_, end) = hear(&mut log, &[first]).await;
             let refused = matches!(end, SessionEnd::Failed(LinkError::ForeignCluster(_)));
             assert_eq!(refused, is_refused, "{shown}: {end:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_recovery_is_followed_only_if_no_other_member_welcomes_the_node() {
+        let mut log = KnownLog::default();
+        log.other_members = 2;
+        for (offered, followed) in [(5, 0), (5, 0), (0, 0), (5, 0), (5, 0), (5, 5)] {
+            hear(&mut log, &[welcome(offered)]).await;
+            assert_eq!(log.generation, followed);
         }
     }
 

@@ -21,6 +21,10 @@ pub(crate) struct KnownLog {
     pub(crate) generation: u64,
     /// The generation in the file.
     saved: u64,
+    /// The number of members that the node can try instead of the present one.
+    pub(crate) other_members: usize,
+    /// The welcomes of a later generation that the node has declined since its last session.
+    declined: usize,
     /// The position of the last bookmark.
     pub(crate) position: Option<LogPosition>,
     /// Objects have arrived since then, so the position does not cover all that the node has.
@@ -59,6 +63,20 @@ impl KnownLog {
              `rutter recover --dir` on it, or delete this node's folder `generation`",
             self.generation
         )))
+    }
+
+    /// Lets the node try its other members before it follows a recovery. A welcome proves a
+    /// majority, so the node stays with its cluster if that still runs beside a recovered copy.
+    ///
+    /// # Errors
+    /// If the node must try another member first.
+    pub(crate) fn prefer_own_generation(&mut self, generation: u64) -> Result<(), LinkError> {
+        if generation == self.generation || self.declined >= self.other_members {
+            self.declined = 0;
+            return Ok(());
+        }
+        self.declined += 1;
+        Err(LinkError::Closed("the member was recovered; trying the other members first".into()))
     }
 
     /// Accepts the member's generation, and saves it.

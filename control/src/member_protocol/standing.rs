@@ -1,0 +1,102 @@
+//! Decides whether a recovered cluster or its former members must give way. Pure.
+//!
+//! A recovery may be a drill, while the original cluster is only out of reach. And former members
+//! may boot long after a real recovery. Their logs do not tell these cases apart, because both
+//! sides may have writes that the other lacks. So a recovered cluster counts as a mere copy until
+//! it has visibly taken the place of the original.
+use model::revision::Millis;
+use serde::{Deserialize, Serialize};
+
+/// What a recovered cluster may do to its former members.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Standing {
+    /// It may be a drill, so it stops no member.
+    #[default]
+    Copy,
+    /// Since this time it has the address of a former member, or one of the original's nodes.
+    TookOver(Millis),
+    /// The operator has asked to stop even a cluster that runs.
+    Replaces,
+}
+
+/// What a recovered cluster tells a former member.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RecoveryClaim {
+    pub(crate) generation: u64,
+    /// The ids of the members from whose directories it was recovered, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) survivors: Vec<u64>,
+    /// The generation of the log from which it was recovered.
+    #[serde(default)]
+    pub(crate) source: u64,
+    #[serde(default)]
+    pub(crate) standing: Standing,
+}
+
+/// The period in which a member did nothing, before its present process.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Absence {
+    /// The time of the last entry that it had at its start.
+    pub(crate) last_write: Millis,
+    pub(crate) started: Millis,
+}
+
+impl RecoveryClaim {
+    /// The member with which the recoveries left `generation`, or the last one if all are older.
+    pub(crate) fn survivor_of(&self, generation: u64) -> Option<u64> {
+        let survivors = &self.survivors;
+        survivors.iter().find(|id| **id >= generation).or(survivors.last()).copied()
+    }
+}
+
+impl Standing {
+    /// Whether a former member must stop even if it has a majority.
+    pub(crate) fn overrules(self, absence: Absence) -> bool {
+        match self {
+            Self::Copy => false,
+            // The member was down at that time, and has returned with an older state. So it is the
+            // old copy, and a majority of such members must not stop their successor.
+            Self::TookOver(time) => absence.last_write < time && time < absence.started,
+            Self::Replaces => true,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_command_or_a_takeover_during_its_absence_overrules_a_majority() {
+        let absence = Absence { last_write: Millis(10), started: Millis(20) };
+        for (case, standing, overrules) in [
+            ("a drill", Standing::Copy, false),
+            ("the member has written since", Standing::TookOver(Millis(5)), false),
+            ("the member was down", Standing::TookOver(Millis(15)), true),
+            ("the member ran, and was cut off", Standing::TookOver(Millis(25)), false),
+            ("--replace-running", Standing::Replaces, true),
+        ] {
+            assert_eq!(standing.overrules(absence), overrules, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_claim_without_a_standing_is_that_of_a_copy() {
+        let claim: RecoveryClaim = serde_json::from_str(r#"{"generation":7}"#).expect("decodes");
+        assert_eq!(claim.standing, Standing::Copy);
+    }
+
+    #[test]
+    fn a_member_checks_the_survivor_of_its_own_generation() {
+        let survivor_of = |generation, survivors: &[u64]| {
+            let survivors = survivors.to_vec();
+            let claim = RecoveryClaim { survivors, ..RecoveryClaim::default() };
+            claim.survivor_of(generation)
+        };
+        assert_eq!(survivor_of(0, &[3, 101]), Some(3));
+        assert_eq!(survivor_of(100, &[3, 101]), Some(101));
+        assert_eq!(survivor_of(100, &[3]), Some(3));
+        assert_eq!(survivor_of(0, &[]), None);
+    }
+}
