@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct TaskFlags {
-    /// Apply the .yaml, .yml and .json files in and below this directory, at the start and when
-    /// they change. Removing a file deletes nothing.
+    /// Apply the .yaml, .yml and .json files in and below this directory, when they are new or
+    /// have changed. Removing a file deletes nothing. It must not be writable by all users.
     #[arg(long, value_name = "DIR")]
     pub(crate) manifests_dir: Option<PathBuf>,
     /// Send the trace of each change to the OpenTelemetry collector with this URL for OTLP over

@@ -6,9 +6,11 @@
 //!
 //! Every member applies its own directory, because people often put a file on only one machine. A
 //! member acts when its file changes, and never because an object has changed, so two members
-//! cannot overwrite each other in turns. `record` keeps a restart from bringing an old file back.
-mod files;
+//! cannot overwrite each other in turns. `record` decides which edit is the last, and keeps a
+//! restart from applying a file again.
+pub(crate) mod files;
 mod record;
+pub mod source;
 
 use crate::error::Cause;
 use crate::limits::{MANIFEST_CONFLICTS_UNREPORTED, MANIFEST_POLL, MANIFEST_RETRY_PAUSE_MAX};
@@ -19,17 +21,18 @@ use apiserver::server::ApiServer;
 use consensus::Member;
 use debugger::describe::MANIFEST_USER_PREFIX;
 use debugger::undo::messages::{TransactionSpec, TransactionStatus};
-use files::{Listing, Stamp};
 use hyper::header::{CONTENT_TYPE, HeaderValue, USER_AGENT};
 use hyper::{HeaderMap, Method};
 use model::backoff::doubling;
-use model::revision::Revision;
-use record::{ManifestRecord, Occasion};
+use model::revision::{Millis, Revision};
+use record::{ManifestEdit, ManifestRecord, Occasion};
+use rt::IgnoreError as _;
 use rt::monitor::Registration;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use source::{FileContent, Listing, ManifestSource, Stamp};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::sync::Arc;
 
 /// All files share one field manager, so that an object can move from one file to another.
 const FIELD_MANAGER: &str = "rutter-manifests";
@@ -38,23 +41,25 @@ const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const TRANSACTIONS: &str = "/apis/history.rutter.dev/v1/namespaces/default/transactions";
 
 /// The directory of manifests of one member.
-pub(crate) struct ManifestDirectory {
-    pub(crate) path: PathBuf,
-    pub(crate) member: Member,
-    pub(crate) member_name: String,
-    pub(crate) api: ApiServer,
+pub struct ManifestDirectory {
+    pub source: Arc<dyn ManifestSource>,
+    pub member: Member,
+    pub member_name: String,
+    pub api: ApiServer,
 }
 
 /// What the member knows about the present content of one file.
 struct File {
     stamp: Stamp,
     occasion: Occasion,
+    /// When the file was written, on this machine's clock.
+    written: Millis,
+    /// The same in the cluster's time, from the first attempt on.
+    edited: Option<Millis>,
     /// When the file is applied. It is `None` once that is done.
     due: Option<rt::Instant>,
     failures: u32,
     error: Option<String>,
-    /// The record at the first attempt to apply this content.
-    first_record: Option<ManifestRecord>,
     /// The kind, namespace and name of each object.
     objects: BTreeSet<String>,
     /// The revision of the record from which `superseded_by` was read.
@@ -94,24 +99,28 @@ struct Refusal {
 
 impl ManifestDirectory {
     /// Follows the directory, and never returns.
-    pub(crate) async fn run(self) {
+    pub async fn run(self) {
         while self.member.view().get(Namespace::RESOURCE, "", record::NAMESPACE).is_none() {
             rt::sleep(MANIFEST_POLL).await;
         }
 
         let mut files = BTreeMap::new();
-        let mut occasion = Occasion::Start;
+        // When the directory was last listed. The files of one that is mounted late are no changes.
+        let mut listed = None;
+        let mut logged_errors = Vec::new();
         let mut _report;
         loop {
-            let path = self.path.clone();
-            let listing = rt::blocking("list manifests", move || Listing::of(&path)).await;
+            let source = self.source.clone();
+            let now = rt::wall();
+            let listing = rt::blocking("list manifests", move || source.list()).await;
             let Listing { stamps, errors, is_readable } =
                 listing.expect("listing a directory does not panic");
-            note_changes(&mut files, stamps, occasion);
-            // The files of a directory that is mounted late are no changes.
-            if is_readable {
-                occasion = Occasion::Change;
+            note_changes(&mut files, stamps, listed);
+            listed = is_readable.then_some(now);
+            for error in errors.iter().filter(|error| !logged_errors.contains(*error)) {
+                tracing::warn!(error, "cannot apply manifests; will retry");
             }
+            logged_errors.clone_from(&errors);
 
             self.apply_due_files(&mut files).await;
             for (name, file) in &mut files {
@@ -153,26 +162,72 @@ impl ManifestDirectory {
         }
     }
 
-    /// Writes the file's objects together with its record, or only the record if the file is
-    /// superseded.
+    /// Writes the file's objects together with its record, if this version is the last edit.
+    /// Otherwise it only records that this member has the version.
     async fn apply(&self, name: &str, file: &mut File) -> Result<(), Cause> {
-        let path = self.path.join(name);
+        let source = self.source.clone();
+        let owned_name = name.to_owned();
         let stamp = file.stamp;
-        let content = rt::blocking("read manifest", move || files::read(&path, stamp)).await;
-        let content = content.map_err(|_| "reading it was aborted")??;
+        let content = rt::blocking("read manifest", move || {
+            FileContent::parse(&owned_name, &source.read(&owned_name, stamp)?)
+        });
+        let FileContent { objects, digest } =
+            content.await.map_err(|_| "reading it was aborted")??;
+        file.objects = objects.iter().filter_map(identity_of).collect();
 
-        file.objects = content.objects.iter().filter_map(identity_of).collect();
+        // This read needs a majority, so the member knows the cluster's time afterwards.
+        let before = self.read_record(name).await?;
+        let now = self.member.now();
+        let time = *file.edited.get_or_insert_with(|| now - rt::wall().since(file.written));
+        let edit = ManifestEdit { digest, time };
 
-        let mut record = self.read_record(name).await?;
-        let first_record = file.first_record.get_or_insert_with(|| record.clone());
-        if first_record.digest_in_effect() != record.digest_in_effect() {
-            file.occasion = Occasion::Overtaken;
+        let mut record = before.clone();
+        if !record.note(&self.member_name, &edit, file.occasion, now) {
+            if record != before {
+                self.write(name, Vec::new(), &record).await?;
+            }
+            return Ok(());
         }
-        record.note(&self.member_name, &content.digest, file.occasion);
-        let is_superseded = record.superseded_by(&self.member_name).is_some();
-        let mut objects = if is_superseded { Vec::new() } else { content.objects };
-        objects.push(record.to_secret(name));
+        let status = match self.write(name, objects, &record).await {
+            Ok(status) => status,
+            Err(error) => {
+                self.record_failure(name, before, &edit, file.occasion).await;
+                return Err(error);
+            }
+        };
 
+        for remark in status.remarks {
+            tracing::warn!(file = name, warning = remark.message, "a manifest has a warning");
+        }
+        if let Some([revision, _]) = status.revisions {
+            tracing::info!(file = name, revision, "applied a manifest");
+        }
+        Ok(())
+    }
+
+    async fn record_failure(
+        &self,
+        name: &str,
+        before: ManifestRecord,
+        edit: &ManifestEdit,
+        occasion: Occasion,
+    ) {
+        let mut record = before.clone();
+        record.note_failure(&self.member_name, edit, occasion);
+        if record != before {
+            let written = self.write(name, Vec::new(), &record).await;
+            written.ignore_error("the next attempt to apply the file repeats this");
+        }
+    }
+
+    /// Writes `objects` and the record in one Transaction.
+    async fn write(
+        &self,
+        name: &str,
+        mut objects: Vec<Value>,
+        record: &ManifestRecord,
+    ) -> Result<TransactionStatus, Cause> {
+        objects.push(record.to_secret(name));
         let spec = TransactionSpec {
             apply: objects,
             field_manager: Some(FIELD_MANAGER.into()),
@@ -181,15 +236,7 @@ impl ManifestDirectory {
         };
         let answer = self.call(name, Method::POST, TRANSACTIONS, json!({"spec": spec})).await?;
         let Applied { status } = serde_json::from_value(answer)?;
-        for remark in status.remarks {
-            tracing::warn!(file = name, warning = remark.message, "a manifest has a warning");
-        }
-        if let Some([revision, _]) = status.revisions
-            && !is_superseded
-        {
-            tracing::info!(file = name, revision, "applied a manifest");
-        }
-        Ok(())
+        Ok(status)
     }
 
     /// Finds out whether another member has applied a different version since the last call.
@@ -268,7 +315,7 @@ impl ManifestDirectory {
 
         let remedy = format!(
             "look in the directory {}; the member tries again by itself",
-            self.path.display()
+            self.source.place()
         );
         self.member.monitor().register(move |report| {
             for problem in &problems {
@@ -324,11 +371,12 @@ fn is_conflict(error: &Cause) -> bool {
 }
 
 /// Forgets the removed files, whose objects stay. A new or changed file is due at the next poll, so
-/// one that is still being written is put off again and again.
+/// one that is still being written is put off again and again. `listed` is the time of the
+/// previous listing.
 fn note_changes(
     files: &mut BTreeMap<String, File>,
     stamps: BTreeMap<String, Stamp>,
-    occasion: Occasion,
+    listed: Option<Millis>,
 ) {
     files.retain(|name, _| stamps.contains_key(name));
     for (name, stamp) in stamps {
@@ -336,14 +384,22 @@ fn note_changes(
         if known.is_some_and(|file| file.stamp == stamp) {
             continue;
         }
+        let occasion = match known {
+            _ if listed.is_none() => Occasion::Start,
+            None => Occasion::Added,
+            Some(file) if file.occasion == Occasion::Added && file.due.is_some() => Occasion::Added,
+            Some(_) => Occasion::Change,
+        };
         let file = File {
             stamp,
             occasion,
+            // A file that has arrived with its folder keeps an earlier `ctime`.
+            written: stamp.time().max(listed.unwrap_or_default()),
+            edited: None,
             due: Some(rt::now().after(MANIFEST_POLL)),
             failures: 0,
             // A problem ends only when the file has been applied.
             error: known.and_then(|file| file.error.clone()),
-            first_record: None,
             objects: BTreeSet::new(),
             record_revision: None,
             superseded_by: None,

@@ -110,6 +110,42 @@ def check_applying():
         tap.equal(read("order"), "later")
         path("m2", "ORDER.YAML").unlink()
 
+    with tap.step("an edit that has failed does not overwrite a later one after a restart"):
+        later = late.replace("late}", "later}")
+        write("m2", "restart.yaml", config_map("restart", "monday") + later)
+        wait("it fails", failures)
+        CLUSTER.kill("m2")
+        write("m1", "restart.yaml", config_map("restart", "tuesday"))
+        wait("the later edit", lambda: read("restart") == "tuesday")
+        CLUSTER.kubectl("create", "namespace", "later")
+        path("m2", "restart.yaml").touch()
+        CLUSTER.start("m2")
+        settle()
+        tap.equal(read("restart"), "tuesday")
+
+    with tap.step("nor does an edit that was made while its member was down"):
+        CLUSTER.kill("m2")
+        write("m2", "restart.yaml", config_map("restart", "wednesday"))
+        write("m1", "restart.yaml", config_map("restart", "thursday"))
+        wait("the later edit", lambda: read("restart") == "thursday")
+        CLUSTER.start("m2")
+        settle()
+        tap.equal(read("restart"), "thursday")
+        path("m2", "restart.yaml").unlink()
+
+    with tap.step("a deleted object stays deleted, until its file is put back"):
+        CLUSTER.kubectl("delete", "cm", "restart")
+        CLUSTER.kill("m1")
+        CLUSTER.start("m1")
+        settle()
+        write("m1", "restart.yaml", config_map("restart", "thursday"))
+        settle()
+        tap.equal(read("restart"), "")
+        path("m1", "restart.yaml").unlink()
+        settle()
+        write("m1", "restart.yaml", config_map("restart", "thursday"))
+        wait("the object", lambda: read("restart") == "thursday")
+
     with tap.step("an object in two files is named"):
         write("m1", "twice.yaml", config_map("order", "later"))
         notice = "ORDER.YAML and twice.yaml both have ConfigMap order"
@@ -158,6 +194,16 @@ def check_bad_files():
             path("m2", name).unlink()
         wait("no failure is left", lambda: not failures())
         tap.equal(read("corrected"), "1")
+
+    with tap.step("a directory that every user can write to is refused"):
+        path("m1", "").chmod(0o777)
+        write("m1", "open.yaml", config_map("open", 1))
+        wait("it is named", lambda: "chmod o-w" in str(failures()))
+        write("m2", "zz-m2.yaml", config_map("m2", "meanwhile"))
+        wait("a later file is applied", lambda: read("m2") == "meanwhile")
+        tap.equal(read("open"), "")
+        path("m1", "").chmod(0o755)
+        wait("the file is applied", lambda: read("open") == "1")
 
     with tap.step("a missing directory is a problem"):
         path("m1", "").rename(HOME / "moved")

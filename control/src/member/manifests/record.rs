@@ -5,7 +5,9 @@
 use api::format::base64;
 use api::typed::core_v1::Secret;
 use debugger::describe::MANIFEST_RECORD_TYPE;
+use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
+use model::revision::Millis;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -17,19 +19,34 @@ pub(super) const NAMESPACE: &str = "kube-system";
 pub(super) enum Occasion {
     /// The file was there when the member started.
     Start,
+    /// Somebody has put the file into the directory while the member ran.
+    Added,
     /// Somebody has written the file while the member ran.
     Change,
-    /// While the file failed, a later edit on another member has taken effect.
-    Overtaken,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+/// The version of a file that one member has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ManifestEdit {
+    pub(super) digest: String,
+    /// When it was written, in the cluster's time.
+    pub(super) time: Millis,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ManifestRecord {
     /// The member whose version is in effect.
     applied_by: Option<String>,
-    /// The digest of the version that each member has last seen, by the member's name.
+    /// When that version was written.
+    #[serde(default)]
+    edited: Millis,
+    /// The digest of the version that each member has last applied or left out, by its name.
     digests: BTreeMap<String, String>,
+    /// The edits that have failed since then. They keep their time, even if a restart or a tool
+    /// gives the file a newer one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    failed: BTreeMap<String, ManifestEdit>,
     /// With this, the Transaction fails if another member has written the record meanwhile.
     #[serde(skip)]
     resource_version: Option<String>,
@@ -64,20 +81,58 @@ impl ManifestRecord {
         secret
     }
 
-    /// Records the version that `member` has. It takes effect if somebody has edited it.
-    pub(super) fn note(&mut self, member: &str, digest: &str, occasion: Occasion) {
-        let is_edited = match self.digests.insert(member.into(), digest.into()) {
-            Some(earlier) => earlier != digest,
+    /// Records the version that `member` has, and returns whether its objects must be written.
+    pub(super) fn note(
+        &mut self,
+        member: &str,
+        edit: &ManifestEdit,
+        occasion: Occasion,
+        now: Millis,
+    ) -> bool {
+        let failed = self.failed.remove(member).filter(|failed| failed.digest == edit.digest);
+        let time = failed.as_ref().map_or(edit.time, |failed| failed.time);
+        let is_in_effect = self.digest_in_effect() == Some(&edit.digest);
+        let is_edited = match self.digests.insert(member.into(), edit.digest.clone()) {
+            Some(earlier) => earlier != edit.digest,
             // A new member may come from an old image of a machine, with old files.
-            None => occasion == Occasion::Change,
+            None => failed.is_some() || occasion != Occasion::Start,
         };
-        if (is_edited && occasion != Occasion::Overtaken) || self.applied_by.is_none() {
+
+        let takes_effect = match self.applied_by.as_deref() {
+            None => true,
+            // A member's own versions follow each other, whatever its clock says.
+            Some(author) if author == member && is_edited => true,
+            // A file that is put back is meant to bring its objects back.
+            Some(_) if is_edited || (is_in_effect && occasion == Occasion::Added) => {
+                // A time in the future is that of a wrong clock, and must not block all edits.
+                time > self.edited || self.edited > now || injected(Bug::FailedManifestEditWins)
+            }
+            Some(_) => false,
+        };
+        if takes_effect {
             self.applied_by = Some(member.into());
+            self.edited = time.max(self.edited).min(now);
+        }
+
+        // The objects of the version in effect may have been changed or deleted on purpose.
+        if is_in_effect {
+            let is_put_back = takes_effect && occasion == Occasion::Added;
+            return is_put_back || injected(Bug::ManifestAppliedAtEachStart);
+        }
+        takes_effect
+    }
+
+    /// Records that the objects of `edit` could not be written.
+    pub(super) fn note_failure(&mut self, member: &str, edit: &ManifestEdit, occasion: Occasion) {
+        // What a new member has found at its start is no edit, so it needs no time.
+        let is_edit = occasion != Occasion::Start || self.digests.contains_key(member);
+        if is_edit && self.failed.get(member).is_none_or(|known| known.digest != edit.digest) {
+            self.failed.insert(member.into(), edit.clone());
         }
     }
 
-    pub(super) fn digest_in_effect(&self) -> Option<&str> {
-        self.digests.get(self.applied_by.as_ref()?).map(String::as_str)
+    fn digest_in_effect(&self) -> Option<&String> {
+        self.digests.get(self.applied_by.as_ref()?)
     }
 
     /// Returns the member whose version is in effect, if that differs from the one of `member`.
@@ -89,28 +144,59 @@ impl ManifestRecord {
 
 #[cfg(test)]
 mod tests {
-    use super::Occasion::{Change, Overtaken, Start};
+    use super::Occasion::{Added, Change, Start};
     use super::*;
 
+    fn edit(digest: &str, time: u64) -> ManifestEdit {
+        ManifestEdit { digest: digest.into(), time: Millis(time) }
+    }
+
     #[test]
-    fn only_an_edit_replaces_the_version_of_another_member() {
+    fn only_the_last_edit_is_written_and_only_once() {
         let mut record = ManifestRecord::default();
-        for (event, member, digest, occasion, superseded_by) in [
-            ("the first start", "m1", "a", Start, None),
-            ("a new member with the same file", "m2", "a", Start, None),
-            ("an edit", "m1", "b", Change, None),
-            ("a restart with the old file", "m2", "a", Start, Some("m1")),
-            ("the old file is written again", "m2", "a", Change, Some("m1")),
-            ("a new member with the old file", "m3", "a", Start, Some("m1")),
-            ("an edit while the member is down", "m3", "c", Start, None),
-            ("an edit that goes back", "m1", "a", Change, None),
-            ("the file is copied to a member", "m4", "d", Change, None),
-            ("an earlier edit succeeds at last", "m1", "e", Overtaken, Some("m4")),
+        for (event, member, edit, occasion, is_written, superseded_by) in [
+            ("the first start", "m1", edit("a", 1), Start, true, None),
+            ("a restart", "m1", edit("a", 2), Start, false, None),
+            ("a new member with the same file", "m2", edit("a", 3), Start, false, None),
+            ("an edit", "m1", edit("b", 4), Change, true, None),
+            ("the same text is written again", "m1", edit("b", 5), Change, false, None),
+            ("a restart with the old file", "m2", edit("a", 6), Start, false, Some("m1")),
+            ("the old file is written again", "m2", edit("a", 7), Change, false, Some("m1")),
+            ("the old file is put back", "m2", edit("a", 7), Added, false, Some("m1")),
+            ("a new member with the old file", "m3", edit("a", 8), Start, false, Some("m1")),
+            ("an edit while the member is down", "m3", edit("c", 9), Start, true, None),
+            ("that edit reaches another member", "m2", edit("c", 10), Start, false, None),
+            ("an edit that goes back", "m1", edit("a", 11), Change, true, None),
+            ("the file is copied to a member", "m4", edit("d", 13), Added, true, None),
+            ("an earlier edit is seen late", "m1", edit("e", 12), Start, false, Some("m4")),
+            ("the file in effect is put back", "m4", edit("d", 14), Added, true, None),
+            ("the answer to that was lost", "m4", edit("d", 14), Added, false, None),
+            ("an older file replaces it", "m4", edit("f", 3), Start, true, None),
         ] {
-            record.note(member, digest, occasion);
+            assert_eq!(record.note(member, &edit, occasion, Millis(99)), is_written, "{event}");
             record = ManifestRecord::of_secret(&record.to_secret("f")).expect("it reads back");
             assert_eq!(record.superseded_by(member), superseded_by, "{event}");
         }
+    }
+
+    #[test]
+    fn a_failed_edit_keeps_its_time() {
+        let now = Millis(99);
+        let mut record = ManifestRecord::default();
+        record.note("m1", &edit("a", 1), Start, now);
+        record.note_failure("m2", &edit("b", 2), Change);
+        assert!(record.clone().note("m2", &edit("b", 9), Start, now), "it is still the last one");
+
+        assert!(record.note("m1", &edit("c", 3), Change, now));
+        record.note_failure("m2", &edit("b", 9), Start);
+        assert!(!record.note("m2", &edit("b", 9), Start, now));
+    }
+
+    #[test]
+    fn an_edit_from_a_clock_that_was_ahead_blocks_no_later_one() {
+        let mut record = ManifestRecord::default();
+        record.note("m1", &edit("a", 500), Start, Millis(500));
+        assert!(record.note("m2", &edit("b", 7), Change, Millis(8)));
     }
 
     #[test]
