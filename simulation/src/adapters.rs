@@ -6,6 +6,7 @@ pub mod host_faults;
 pub mod ingress;
 pub mod load;
 pub mod machine;
+pub(crate) mod manifests;
 pub mod network;
 pub mod pod_network;
 pub mod policies;

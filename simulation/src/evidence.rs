@@ -255,6 +255,8 @@ pub struct Evidence {
     pub unanswered: u64,
     /// The facts about the last recovery; `None` if the cluster was not recovered.
     pub recovery: Option<RecoveryEvidence>,
+    /// The members that have given way to the copy of a drill.
+    pub stopped_by_copies: Vec<Timed<String>>,
 }
 
 impl Evidence {

@@ -45,7 +45,7 @@ pub(crate) const MOVE_CLOCKS: [&Fault; 3] =
     [&WRONG_CLOCKS, &CLOCK_JUMP, &certificates::LONG_POWER_OFF];
 
 /// All kinds. Add new kinds at the end, so that existing seeds keep their plans.
-pub const ALL: [&Fault; 69] = [
+pub const ALL: [&Fault; 70] = [
     &process::STOP,
     &process::CRASH,
     &process::POWER_LOSS,
@@ -115,6 +115,7 @@ pub const ALL: [&Fault; 69] = [
     &disk::DELETED_FILE,
     &recovery::OLD_BACKUP,
     &recovery::DAMAGED_BACKUP,
+    &recovery::DRILL,
 ];
 
 /// The name of the workload that gives the cluster a cloud provider.

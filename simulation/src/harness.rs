@@ -26,12 +26,14 @@ mod cloud;
 mod cluster_api;
 pub(crate) mod convergence;
 mod damaged_backup;
+mod drill;
 mod fault_target;
 mod health;
 pub(crate) mod ingress;
 mod keys;
 pub(crate) mod log_client;
 pub(crate) mod log_endpoint;
+mod manifests;
 mod migration;
 pub(crate) mod missed_work;
 mod node_sessions;
@@ -189,6 +191,7 @@ struct HarnessState {
     /// The encryption keys of each member, as of its last start.
     keys: BTreeMap<Node, control::encryption::key_store::KeyStore>,
     migrations: operator_state::Migrations,
+    manifests: operator_state::ManifestEdits,
 }
 
 #[derive(Default)]
@@ -537,6 +540,7 @@ impl Harness {
                 serve(endpoint, wired.api.clone(), staleness, self.write_periods.clone()),
             );
             wired.begin(api(node), Vec::new());
+            self.follow_manifests(node, &wired);
         }
 
         // Only now do faults and checks see the member as running.
@@ -764,7 +768,7 @@ impl Harness {
     /// Returns the coverage counters of what faults have caused, such as damage on disks.
     pub(crate) fn fault_counters(&self) -> BTreeMap<&'static str, u64> {
         let mut counters = self.lock().outcomes.clone();
-        for name in ["bits flipped in history", "shared disks freed"] {
+        for name in ["bits flipped in history", "shared disks freed", "copies refused"] {
             counters.entry(name).or_insert(0);
         }
         counters

@@ -307,6 +307,7 @@ fn run_world(
         service,
         missed_work,
         hidden_stall: harness.hidden_stall(),
+        stopped_by_copies: harness.stopped_by_copies(),
         kept_joint_membership: harness.kept_joint_membership(),
         write_periods: harness.write_periods(),
         versions: harness.versions(),

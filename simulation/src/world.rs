@@ -258,6 +258,14 @@ impl World {
         lock(&self.0).wall_offset_millis += millis;
     }
 
+    /// Returns what the wall clock of a node shows.
+    pub(crate) fn wall_of(&self, node: Node) -> model::revision::Millis {
+        let mut core = lock(&self.0);
+        let now = core.now;
+        let wall = core.node_state(node).clock.wall(now);
+        model::revision::Millis(wall + core.wall_offset_millis)
+    }
+
     /// Changes the clocks of a node.
     pub fn set_clock(&self, node: Node, change: impl FnOnce(&mut Clock)) {
         change(&mut lock(&self.0).node_state(node).clock);

@@ -72,6 +72,8 @@ pub(crate) trait FaultTarget {
     fn has_started(&self, member: Node) -> bool;
     /// Recovers the cluster, as `rutter recover` does.
     fn recover(&self, disaster: Disaster);
+    /// Starts a recovered copy of a new backup beside the cluster.
+    fn drill(&self, step: &PlannedFault);
     /// Applies `change` to the links between `member` and the other members.
     fn change_member_links(&self, member: Node, change: fn(&Network, Node, Node)) {
         let between = |one: Node, other: Node| {

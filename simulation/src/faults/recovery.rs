@@ -95,3 +95,17 @@ pub(super) const DAMAGED_BACKUP: Fault = Fault {
     begin: |_, _| {},
     undo: |cluster, step| cluster.damage_backup(step),
 };
+
+/// It must leave the cluster alone, whatever other faults do meanwhile.
+pub(super) const DRILL: Fault = Fault {
+    name: "drill",
+    description: "a recovered copy of a new backup starts at another address; it reaches the \
+        members at once (AMOUNT 1) or only at the end (2)",
+    rate: 30,
+    lasts: (50, 10_000),
+    amount_max: 2,
+    sets_state: false,
+    draw: |random, size| (!size.members_only()).then(|| (Vec::new(), random.between(1, 2))),
+    begin: |cluster, step| cluster.drill(step),
+    undo: |_, _| {},
+};

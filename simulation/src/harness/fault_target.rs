@@ -97,6 +97,10 @@ impl FaultTarget for Harness {
         self.recover_from(disaster);
     }
 
+    fn drill(&self, step: &PlannedFault) {
+        self.begin_drill(step);
+    }
+
     fn down(&self, node: Node, power: bool) {
         *self.lock().down.entry(node).or_insert(0) += 1;
         self.kill(node, power);

@@ -13,7 +13,7 @@ use store::view::View;
 
 const NEW_FILE: &str = "encryption.yaml.new";
 
-struct DiskKeyFile(Arc<dyn Disk>, Device);
+pub(super) struct DiskKeyFile(pub(super) Arc<dyn Disk>, pub(super) Device);
 
 impl KeyFile for DiskKeyFile {
     fn read(&self) -> Result<Option<String>, ControlError> {

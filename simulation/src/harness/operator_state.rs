@@ -1,4 +1,5 @@
-//! What the simulated operator remembers about recoveries and moved machines.
+//! What the simulated operator remembers about recoveries, moved machines and manifests.
+use crate::adapters::manifests::SimulatedManifests;
 use crate::adapters::state_file::SimulatedStateFile;
 use crate::evidence::RecoveryEvidence;
 use crate::evidence::storage::DamagedBackup;
@@ -10,6 +11,7 @@ use node::agent::NodeAddress;
 use pki::authority::Authority;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 use store::disk::memory::MemoryDisk;
 use store::state::State;
 use tokio::sync::mpsc::UnboundedSender;
@@ -21,6 +23,8 @@ pub(super) enum Role {
     Former {
         id: u64,
         founder: bool,
+        /// Until it returns, its machine is off.
+        has_returned: bool,
         process: Option<(u32, Member)>,
     },
     /// The machine is empty, and waits for its turn to join.
@@ -50,6 +54,16 @@ pub(super) struct RecoveryState {
     /// The provisioned volumes that have a directory, and that the recovered cluster does not know.
     pub(super) lost_volumes: BTreeSet<String>,
     pub(super) saved_generations: BTreeMap<Node, Vec<Timed<u64>>>,
+    pub(super) is_copy_running: bool,
+    pub(super) stopped_by_copies: Vec<Timed<String>>,
+}
+
+#[derive(Default)]
+pub(super) struct ManifestEdits {
+    pub(super) directories: BTreeMap<Node, Arc<SimulatedManifests>>,
+    pub(super) edits: u64,
+    /// The virtual time of the last one.
+    pub(super) last_edit: Duration,
 }
 
 #[derive(Default)]

@@ -13,6 +13,7 @@ use crate::faults::{
 use crate::world::clock::Timed;
 use crate::world::trace::Node;
 use consensus::{BackupLog, Extent, Health, Member, Moment, Recovery, RecoveryError};
+use control::member_protocol::standing::Standing;
 use control::recovery::Plan;
 use pki::authority::Authority;
 use std::collections::BTreeMap;
@@ -31,11 +32,11 @@ const OLD_MAJORITY_LASTS: Duration = Duration::from_secs(4);
 const RECOVERY_INTERVAL_MIN: Duration = Duration::from_secs(2);
 
 /// What a recovery has written.
-struct Recovered {
-    plan: Plan,
+pub(super) struct Recovered {
+    pub(super) plan: Plan,
     state: State,
-    files: Files,
-    authority: Arc<Authority>,
+    pub(super) files: Files,
+    pub(super) authority: Arc<Authority>,
 }
 
 impl Harness {
@@ -48,7 +49,7 @@ impl Harness {
     /// there yet.
     pub(super) fn is_founder(&self, node: Node) -> Option<bool> {
         match self.role(node) {
-            Some(Role::Empty) => None,
+            Some(Role::Empty | Role::Former { has_returned: false, .. }) => None,
             Some(Role::Joined { founder, .. } | Role::Former { founder, .. }) => Some(founder),
             None => Some(node == FOUNDER),
         }
@@ -147,8 +148,9 @@ impl Harness {
     /// Stops all members, recovers the cluster, and starts those again that are not lost. It does
     /// nothing if the run does not allow a recovery now.
     ///
-    /// The former members return with their old disks on purpose. They can form a majority of the
-    /// old cluster, and the run must show that no node goes back to it.
+    /// The former members return with their old disks on purpose. After `--replace-running` they
+    /// form a majority of the old cluster, and the run must show that no node goes back to it.
+    /// After an ordinary recovery they return one at a time.
     pub(super) fn recover_from(&self, disaster: Disaster) {
         let are_all_lost = matches!(disaster, Disaster::OldBackup(_));
         // `may_recover` says whether the invariants could still judge the run afterwards. A
@@ -162,9 +164,16 @@ impl Harness {
             Disaster::OldBackup(_) => (FOUNDER, None),
         };
 
+        let standing = match disaster {
+            Disaster::Survivor { flipped_bits: 0, .. } | Disaster::Restore { .. } => {
+                Standing::Replaces
+            }
+            Disaster::Survivor { .. } | Disaster::OldBackup(_) => Standing::Copy,
+        };
+
         // The recovery works on copies, so the cluster is untouched if it turns out impossible.
         let Recovered { plan, mut state, files, authority } =
-            match self.recovered_files(disaster, survivor) {
+            match self.recovered_files(disaster, survivor, standing) {
                 Ok(Some(recovered)) => recovered,
                 // No backup was made, or the damage has left no entry.
                 Ok(None) | Err(RecoveryError::Empty) => return,
@@ -178,7 +187,9 @@ impl Harness {
             self.kill(node, false);
             let id = self.member_id(node);
             let founder = self.is_founder(node) == Some(true);
-            self.lock().recovery.roles.insert(node, Role::Former { id, founder, process: None });
+            let has_returned = standing == Standing::Replaces;
+            let role = Role::Former { id, founder, has_returned, process: None };
+            self.lock().recovery.roles.insert(node, role);
             if are_all_lost {
                 self.empty_machine(node);
             }
@@ -254,10 +265,11 @@ impl Harness {
     /// Runs the production code of `rutter recover` on disks in memory, and returns the files with
     /// which `survivor` founds the recovered cluster. It changes no member's disk. Returns `None`
     /// if there is no backup, or if the run could not go on with the recovered CA.
-    fn recovered_files(
+    pub(super) fn recovered_files(
         &self,
         disaster: Disaster,
         survivor: Node,
+        standing: Standing,
     ) -> Result<Option<Recovered>, RecoveryError> {
         let mut target = MemoryDisk::default();
         let mut authority = self.newest_authority();
@@ -314,7 +326,7 @@ impl Harness {
 
         // Write the entries that begin the new generation. With `None`, the plan records no
         // survivor, as for a backup, whatever the disaster was.
-        let plan = Plan::new(&recovery, &name(survivor), None, rt::wall());
+        let plan = Plan::new(&recovery, &name(survivor), None, standing, rt::wall());
         let state = recovery.state();
         let log = Log::open(Arc::new(target.clone()), self.log_options())?;
         if log.reader().last().is_some() {
@@ -376,6 +388,8 @@ impl Harness {
             self.start(*node);
         }
 
+        self.return_next_former_member();
+
         // Members join one at a time, so that each gets another id.
         let Some(leader) = self.leader() else { return };
         let joined = roles.values().filter(|role| matches!(role, Role::Joined { .. })).count();
@@ -387,6 +401,22 @@ impl Harness {
             self.lock().recovery.roles.insert(*node, role);
             self.kill(*node, false);
             self.start(*node);
+        }
+    }
+
+    /// Boots the machine of the first former member, unless it runs already.
+    fn return_next_former_member(&self) {
+        let mut inner = self.lock();
+        let first = inner.recovery.roles.iter_mut().find_map(|(node, role)| match role {
+            Role::Former { has_returned, .. } => {
+                Some((*node, std::mem::replace(has_returned, true)))
+            }
+            Role::Empty | Role::Joined { .. } => None,
+        });
+        drop(inner);
+        if let Some((node, false)) = first {
+            self.kill(node, false);
+            self.start(node);
         }
     }
 

@@ -18,7 +18,7 @@ pub struct Expectation {
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTERS: [&str; 51] = [
+pub const COUNTERS: [&str; 52] = [
     "revisions",
     "requests answered",
     "requests unanswered",
@@ -61,6 +61,7 @@ pub const COUNTERS: [&str; 51] = [
     "recoveries",
     "revisions lost",
     "former members removed",
+    "copies refused",
     "rotations finished",
     "shared disks freed",
     "pods evicted by nodes",

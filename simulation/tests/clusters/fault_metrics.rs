@@ -89,6 +89,7 @@ const TABLE: &[(&str, Row)] = {
         ("damaged-survivor", MovesAt(MEMBERS, "at 0s for 1s", "m2 1", RECOVERED)),
         ("old-backup", MovesAt(MEMBERS, "at 0s for 2s", "", RECOVERED)),
         ("damaged-backup", Invisible("it happens at one moment, outside of the cluster")),
+        ("drill", Invisible("the copy runs outside of the cluster, and must not affect it")),
         ("deleted-file", Moves(MEMBERS, "m2 1", NOT_UP)),
         ("restore", MovesAt(MEMBERS, "at 0s for 1s", "n1", RECOVERED)),
         ("ignored-fsync", Invisible("the disk reports success, and reads return what was written")),

@@ -55,7 +55,7 @@ fn arguments(kind: &str) -> &'static str {
         "clock-jump" => "m1 60000",
         "power-loss" | "network-outage" | "stalled-watchers" => "",
         "unlisted-machine" | "replaced-machine" => "n2",
-        "zone-down" => "1",
+        "zone-down" | "drill" => "1",
         "long-power-off" | "rotate-authority" => "",
         "cloud-throttled"
         | "cloud-lost-replies"
