@@ -2,6 +2,7 @@
 //!
 //! A plug-in is a function of the request, the object and one view. It reads no clock and changes
 //! only the object. Plug-ins that depend on the user are in the API server.
+pub mod approval;
 pub mod attributes;
 pub mod authorizer;
 pub mod bind_review;
@@ -48,7 +49,7 @@ use serde_json::Value;
 use std::sync::LazyLock;
 
 /// The plug-ins that also apply to objects created by controllers, in Kubernetes' order.
-pub const SHARED: [&Plugin; 12] = [
+pub const SHARED: [&Plugin; 13] = [
     &limit_ranger::PLUGIN,
     &service_account::PLUGIN,
     &pod_security::PLUGIN,
@@ -61,6 +62,7 @@ pub const SHARED: [&Plugin; 12] = [
     &storage_object_in_use_protection::PLUGIN,
     &runtime_class::PLUGIN,
     &pod_topology_labels::PLUGIN,
+    &approval::FOR_CONTROLLERS,
 ];
 
 static CONTROLLER_MANAGER: LazyLock<UserInfo> =

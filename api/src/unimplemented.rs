@@ -182,9 +182,9 @@ mod tests {
             warnings(kind("pods"), &volumes)[0]
                 .starts_with("spec.volumes[1].rbd: nodes cannot mount")
         );
-        for (source, count) in [("local", 1), ("nfs", 0)] {
-            let volume = json!({"spec": {source: {"path": "/a"}, "mountOptions": ["ro"]}});
-            assert_eq!(warnings(kind("persistentvolumes"), &volume).len(), count);
+        for (shares_processes, count) in [(true, 1), (false, 0)] {
+            let spec = json!({"shareProcessNamespace": shares_processes, "hostUsers": false});
+            assert_eq!(warnings(kind("pods"), &json!({"spec": spec})).len(), count);
         }
         assert!(warnings(kind("configmaps"), &json!({"data": {"a": "b"}})).is_empty());
     }

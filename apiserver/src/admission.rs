@@ -68,6 +68,7 @@ const ORDER: &[&Plugin] = &[
     &deny_service_external_ips::PLUGIN,
     &api::admission::ingress::PLUGIN,
     &pod_topology_labels::PLUGIN,
+    &api::admission::approval::PLUGIN,
 ];
 
 /// The plug-ins that `ServerConfig::disabled_plugins` may name.

@@ -1,10 +1,15 @@
-//! A node finds out whether its machine can start pods, and falls back or is not Ready.
+//! A node finds out whether its machine can start pods, and never gives up containers if not.
 use crate::cluster::{Cluster, PLAIN_PROCESSES, User, any_kubectl, rutter, text};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
+use std::process::Command;
 use testing::{Need, eventually, require};
 
 const BROKEN_NFT: User = User::RootAfter("mount --bind /bin/false $(command -v nft)");
+const NO_RUNC: User = User::RootAfter(
+    "for dir in /usr/sbin /usr/bin /usr/local/sbin /usr/local/bin; do
+     [ ! -e $dir/runc ] || mount --bind /dev/null $dir/runc; done",
+);
 const READ_ONLY_CGROUPS: User = User::RootAfter(
     "for dir in $(findmnt -nlo TARGET -t cgroup,cgroup2); do mount -o remount,bind,ro $dir; done",
 );
@@ -15,18 +20,42 @@ fn run_a_pod(cluster: &Cluster) {
 }
 
 #[test]
-fn a_local_cluster_runs_processes_if_a_container_fails() {
+fn up_fails_with_the_remedy_if_root_cannot_start_containers() {
     if !require(&[Need::Containers]) {
         return;
     }
-    for user in [BROKEN_NFT, READ_ONLY_CGROUPS] {
-        let cluster = Cluster::start_as(user, 17_863);
-        let printed = cluster.printed();
-        let notice = format!("{PLAIN_PROCESSES} (a trial container failed: ");
-        assert!(printed.contains(&notice), "{printed}");
-        run_a_pod(&cluster);
-        assert!(!cluster.home().join("nodes/n1/trial").exists());
+    let failed_trial = "containers need runc, nft and writable cgroups";
+    let table = [
+        (NO_RUNC, "apt-get install runc"),
+        (BROKEN_NFT, failed_trial),
+        (READ_ONLY_CGROUPS, failed_trial),
+    ];
+    for (user, remedy) in table {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut up = user.command(Path::new("timeout"));
+        up.arg("100").arg(rutter()).args(["up", "--members=1", "--api-port=17863", "--dir"]);
+        let output = up.arg(dir.path()).output().expect("rutter runs");
+        let mut purge = Command::new(rutter());
+        purge.args(["purge", "--dir"]).arg(dir.path()).output().expect("rutter runs");
+
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert!(text(&output.stderr).contains(remedy), "{output:?}");
     }
+}
+
+#[test]
+fn only_up_falls_back_to_plain_processes() {
+    if !require(&[Need::Root, Need::Program("setpriv")]) {
+        return;
+    }
+    let cluster = Cluster::start(17_353, &["--members", "1", "--nodes", "0"]);
+    let token = cluster.rutter(&["token", "--role", "node"]);
+
+    let mut node = User::ContainerRoot.command(Path::new("timeout"));
+    node.arg("60").arg(rutter()).args(["node", "--name=n1", "--join=127.0.0.1:17454", "--dir"]);
+    node.arg(cluster.path("n1")).env("RUTTER_TOKEN", token["token"].as_str().expect("a token"));
+    let error = text(&node.env_remove("RUTTER_RUNTIME").output().expect("rutter runs").stderr);
+    assert!(error.contains("cannot run containers: root may not mount here"), "{error}");
 }
 
 #[test]

@@ -114,6 +114,45 @@ fn a_volume_on_a_loop_device_moves_to_another_node_after_its_pod_has_ended() {
     check_block_volume(&cluster, &image);
 }
 
+#[test]
+fn the_mount_options_of_a_directory_are_applied_or_the_pod_is_refused() {
+    if !require(&[Need::Containers, Need::Busybox]) {
+        return;
+    }
+    let cluster = Cluster::start(17_373, &["--members", "1"]);
+    let dir = cluster.path("data");
+    std::fs::create_dir_all(dir.join("inner")).expect("a directory");
+    let term =
+        json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]});
+    let local = |options: &[&str]| {
+        json!({
+            "local": {"path": dir}, "mountOptions": options,
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
+        })
+    };
+    create(&cluster, &volume("guarded", local(&["ro", "noexec"])));
+    create(&cluster, &volume("unknown", local(&["uid=7"])));
+
+    // The runtime mounts a read-only volume once more, and a subPath is a mount of its own.
+    let script = "/busybox touch /data/file || /busybox grep ' /data ' /proc/mounts";
+    let mounts = [("plain", json!({})), ("read-only", json!({"readOnly": true}))];
+    for (name, fields) in mounts.into_iter().chain([("sub-path", json!({"subPath": "inner"}))]) {
+        let mut pod = pod(name, "n1", claim("guarded"), script);
+        for (field, value) in fields.as_object().expect("an object") {
+            pod["spec"]["containers"][0]["volumeMounts"][1][field] = value.clone();
+        }
+        create(&cluster, &[pod]);
+        await_log(&cluster, name, "noexec");
+        assert!(cluster.kubectl(&["logs", name]).contains("Read-only file system"), "{name}");
+    }
+
+    create(&cluster, &[pod("refused", "n1", claim("unknown"), "true")]);
+    eventually("the pod is refused", || {
+        let messages = cluster.kubectl(&["get", "events", "-o", "jsonpath={.items[*].message}"]);
+        messages.contains("cannot have the mount option \"uid=7\"")
+    });
+}
+
 /// A container that is not privileged writes the device, but cannot change its node.
 fn check_block_volume(cluster: &Cluster, image: &Path) {
     assert!(Command::new("losetup").arg("--find").arg(image).status().expect("runs").success());

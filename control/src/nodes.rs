@@ -340,7 +340,7 @@ impl Nodes {
         }
         // `seen` becomes 0 if this member cannot continue from there, as after a recovery.
         let seen = Box::pin(resume::revision(&self.member, node, seen, position)).await;
-        let features = Features::supported().shared_with(&features);
+        let features = Features::supported().with(Features::NAMESPACES).shared_with(&features);
         if !features.contains(Features::IPV6)
             && ClusterNetwork::read(&*self.member.view()).families().has_ipv6()
         {

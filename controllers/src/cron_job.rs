@@ -327,6 +327,7 @@ impl CronJobSync<'_> {
         fields::copy(metadata.labels(), template.json(), &mut job);
         fields::copy(metadata.annotations(), template.json(), &mut job);
         api::controller_memory::discard_user_values(Job::RESOURCE, None, &mut job);
+        api::admission::approval::inherit(&mut job, self.cron_job.json());
         metadata.annotations().insert(&mut job, SCHEDULED_AT, due);
         if let Some(kind) = *KIND {
             api::kinds::default(kind, &mut job);

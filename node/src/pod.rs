@@ -15,6 +15,7 @@ pub mod eviction;
 #[cfg(test)]
 mod field_coverage;
 pub mod observed;
+pub mod plain_process;
 pub mod plan;
 pub mod probe;
 pub mod resources;

@@ -8,6 +8,7 @@ use crate::pod::resources::Limits;
 use crate::pod::storage::DiskUsage;
 use crate::system_error::SystemError;
 use exec_output::ExecOutput;
+use model::redaction::KnownCredentials;
 use model::revision::Millis;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -75,6 +76,10 @@ pub struct RuntimeInfo {
     /// Containers are plain processes of the machine, so they have no mounts and cannot use cluster
     /// IPs.
     pub plain_processes: bool,
+    /// The user and the group of all plain processes, if the agent is not root.
+    pub fixed_user: Option<(u32, u32)>,
+    /// No operator has chosen plain processes, so they run only approved commands.
+    pub needs_approval: bool,
     /// Containers run no programs, so probes pass, hooks are skipped, and nothing connects to them.
     pub hollow: bool,
     /// The runtime accepts mounts with `recursiveReadOnly`.
@@ -100,7 +105,9 @@ impl RuntimeInfo {
     /// CRI runtime appears under its own name.
     pub(crate) fn name_and_version(&self) -> String {
         let name = if self.name == "cri" { &self.scheme } else { &self.name };
-        format!("{name}://{}", self.version)
+        let suffix =
+            if self.needs_approval { api::admission::approval::FALLBACK_SUFFIX } else { "" };
+        format!("{name}://{}{suffix}", self.version)
     }
 }
 
@@ -121,6 +128,24 @@ pub struct ImageInfo {
 pub struct Credentials {
     pub user: String,
     pub password: String,
+}
+
+impl Credentials {
+    /// The forms in which a registry gets the password, and may repeat it in an error.
+    #[must_use]
+    pub fn sent_forms(&self) -> KnownCredentials {
+        let mut sent = KnownCredentials::new();
+        sent.add(&self.password);
+        sent.add(&self.basic_header());
+        sent
+    }
+
+    /// The value of the header `Authorization` (RFC 7617).
+    #[must_use]
+    pub fn basic_header(&self) -> String {
+        let pair = format!("{}:{}", self.user, self.password);
+        format!("Basic {}", api::format::base64::encode(pair.as_bytes()))
+    }
 }
 
 /// Shows neither field, because some registries take a token as the user's name.

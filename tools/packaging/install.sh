@@ -294,7 +294,7 @@ restart() {
   return 1
 }
 
-# A node that cannot run containers falls back to plain processes, and only its log says so.
+# In an ordinary container, `rutter up` falls back to plain processes, and only its log says so.
 warn_of_plain_processes() {
   journalctl --sync
   output --unit "$1" | grep -o 'Pods are plain processes.*same port\.' | head -n 1

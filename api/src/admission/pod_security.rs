@@ -18,11 +18,14 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use violation::{PodParts, Violation};
 
+/// The label of a namespace that names the level of its pods.
+pub const ENFORCE: &str = "pod-security.kubernetes.io/enforce";
+
 pub const PLUGIN: Plugin = Plugin { name: "PodSecurity", admit: None, validate: Some(validate) };
 
 /// Whether the namespace enforces the level `baseline` or `restricted`.
 pub(super) fn is_enforced(namespace: &Object) -> bool {
-    let level = namespace.facet.label("pod-security.kubernetes.io/enforce");
+    let level = namespace.facet.label(ENFORCE);
     level.is_some_and(|level| level != "privileged")
 }
 

@@ -39,6 +39,13 @@ pub const FINISHED_PODS: Setting<usize> = Setting {
     expected: "must be a number of pods, or 0 to keep all",
     parse: |text| text.parse().ok().map(|count| if count == 0 { usize::MAX } else { count }),
 };
+/// Whether the objects that administrators create are approved for nodes with the runtime
+/// `fallback`. Kubernetes has no such flag.
+pub const APPROVE_COMMANDS: Setting<bool> = Setting {
+    key: "approve-commands",
+    expected: "must be true or false",
+    parse: |text| text.parse().ok(),
+};
 
 /// One key of the ConfigMap, whose text stands for a `T`.
 pub struct Setting<T> {
@@ -90,6 +97,7 @@ pub(super) fn check(key: &str, text: &str) -> Option<Result<(), &'static str>> {
         _ if key == NOT_READY_SECONDS.key => NOT_READY_SECONDS.entry(text),
         _ if key == UNREACHABLE_SECONDS.key => UNREACHABLE_SECONDS.entry(text),
         _ if key == FINISHED_PODS.key => FINISHED_PODS.entry(text),
+        _ if key == APPROVE_COMMANDS.key => APPROVE_COMMANDS.entry(text),
         _ => return None,
     };
     Some(entry.map(drop))

@@ -86,7 +86,7 @@ pub fn new_volume(claim: &Claim, class: &Class, node: &Object) -> Value {
         annotations[KEEP_DELETED_DATA] = "false".into();
     }
     let spec = &claim.value["spec"];
-    json!({
+    let mut volume = json!({
         "apiVersion": "v1", "kind": "PersistentVolume",
         "metadata": {
             "name": name,
@@ -103,5 +103,9 @@ pub fn new_volume(claim: &Claim, class: &Class, node: &Object) -> Value {
             "local": {"path": format!("{directory}/{name}")},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
         },
-    })
+    });
+    if let Some(options) = class.value.get("mountOptions") {
+        volume["spec"]["mountOptions"] = options.clone();
+    }
+    volume
 }

@@ -1,7 +1,7 @@
 //! Parses and validates exec and attach requests. `exec_websocket` and `exec_spdy` carry the
 //! streams.
 use super::node_frames::Stdin;
-use super::pod_target::{container, pod};
+use super::pod_target::{check_connection, container, pod};
 use crate::request::handler::Stream;
 use crate::resource::ResourceRequest;
 use api::status::Status;
@@ -24,12 +24,14 @@ pub(super) struct ExecRequest {
 /// Reads the options of an exec or attach, and finds its container.
 ///
 /// # Errors
-/// 404 if the pod does not exist, 400 for invalid options or a completed pod.
+/// 404 if the pod does not exist, 400 for invalid options or a completed pod, 403 if the node
+/// runs only the commands of administrators.
 pub(super) async fn parse(
     request: &ResourceRequest,
     stream: Stream,
 ) -> Result<ExecRequest, Status> {
     let (object, pod) = pod(request)?;
+    check_connection(request, &pod)?;
     let query = &request.query;
     if matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) {
         let phase = pod["status"]["phase"].as_str().unwrap_or_default();

@@ -1,9 +1,12 @@
 //! Finds the pod and container of a streaming request, and opens a stream to the pod's node.
+use crate::authorization;
 use crate::http::request::Duplex;
 use crate::interfaces::nodes::Nodes;
 use crate::resource::ResourceRequest;
 use crate::state::ServerState;
+use api::admission::approval;
 use api::status::Status;
+use api::typed::core_v1::{Node, Pod};
 use messages::{PodStream, StreamKind};
 use model::object::Object;
 use serde_json::Value;
@@ -57,6 +60,29 @@ pub(super) fn container(request: &ResourceRequest, pod: &Value) -> Result<String
     }
 }
 
+/// Lets only administrators connect to a pod on a node with the runtime `fallback`. A command runs
+/// there with the rights of the node's user, and the pod's ports are all those of the machine.
+///
+/// # Errors
+/// 403 for any other user.
+pub(super) fn check_connection(request: &ResourceRequest, pod: &Value) -> Result<(), Status> {
+    let pod = Pod::new(pod);
+    let name = pod.spec().node_name();
+    let view = request.state.member().view();
+    if !view.get(Node::RESOURCE, "", name).is_some_and(|node| approval::is_required_by(node)) {
+        return Ok(());
+    }
+    authorization::authorize_at(&request.state, &view, &request.user, &approval::EVERYTHING)
+        .map(drop)
+        .map_err(|_| {
+            let detail = format!(
+                "node {name} runs pods as plain processes, so only an administrator of the cluster \
+                 may connect to them; use a node that runs containers"
+            );
+            Status::forbidden("", Pod::RESOURCE, pod.metadata().name(), &detail)
+        })
+}
+
 /// A stream to the pod's node; the pod need not be the request's target.
 pub(super) async fn open(
     request: &ResourceRequest,
@@ -68,6 +94,9 @@ pub(super) async fn open(
     let node = pod["spec"]["nodeName"].as_str().unwrap_or_default();
     if node.is_empty() {
         return Err(Status::bad_request(format!("pod {name} does not have a host assigned")));
+    }
+    if !matches!(what, StreamKind::Logs { .. }) {
+        check_connection(request, pod)?;
     }
     let stream = PodStream {
         namespace: request.target.namespace.clone(),

@@ -3,7 +3,7 @@
 //!
 //! It removes hop-by-hop headers and credentials, and rewrites links. `node_proxy` serves
 //! `nodes/NAME/proxy`.
-use super::pod_target::open;
+use super::pod_target::{check_connection, open};
 use super::proxy_html::{self, ProxyBase};
 use super::{node_proxy, tls};
 use crate::http::forwarding::{self, client_host};
@@ -53,6 +53,8 @@ pub(super) async fn proxy(request: ResourceRequest) -> Result<Response, Status> 
         }
     };
     let value = pod.value();
+    // `open` checks this too, but clients would retry its error.
+    check_connection(&request, &value)?;
     let sending = async {
         let stream = open(&request, &pod, &value, StreamKind::Proxy { port }).await;
         // Clients retry a 503, which they must do until the container listens.

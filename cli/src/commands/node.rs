@@ -38,9 +38,9 @@ pub(crate) struct Node {
     node_ip: Vec<IpAddr>,
     #[command(flatten)]
     registration: RegistrationFlags,
-    /// Container runtime: oci (needs root), process, or cri=SOCKET. Default: oci if the machine
-    /// allows it, otherwise process.
-    #[arg(long)]
+    /// Container runtime: oci (the default; needs root), cri=SOCKET, or plain processes without
+    /// isolation: process runs the commands of all users, and fallback those of administrators.
+    #[arg(long, env = "RUTTER_RUNTIME")]
     runtime: Option<RuntimeChoice>,
     /// Run the pods of RuntimeClasses with the handler NAME through the OCI runtime COMMAND, such
     /// as gvisor=runsc. The handler runc is the default. May be repeated.

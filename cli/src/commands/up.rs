@@ -14,6 +14,7 @@ mod systemd;
 
 use crate::client::ApiClient;
 use crate::config_file::ConfigFlags;
+use crate::directory;
 use crate::failure::{Failure, Output};
 use crate::flags::addresses::AddressFlags;
 use crate::flags::audit::AuditFlags;
@@ -32,12 +33,13 @@ use crate::operator;
 use crate::os::lock::lock;
 use ::cloud::local::state::CloudDir;
 use api::format::shell;
+use api::parts::settings::APPROVE_COMMANDS;
 use futures::future::{Either, select};
 use layout::{Layout, POLL, is_fork};
 use members::READY_WAIT;
 use model::ip_family::IpFamily;
 use node::pod::sysctl::SysctlPattern;
-use node_linux::runtime::handler::HandlerFlag;
+use node_linux::runtime::handler::{self, HandlerFlag};
 use nodes::NodeState;
 use process::{ChildProcess, ProcessSpec};
 use rt::durable::{self, Readers};
@@ -47,6 +49,9 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use tokio::net::TcpListener;
+
+/// The runtime whose plain processes run only the commands of administrators.
+const FALLBACK: &str = "fallback";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Up {
@@ -68,8 +73,8 @@ pub(crate) struct Up {
     cloud: Option<String>,
     #[command(flatten)]
     groups: GroupFlags,
-    /// Container runtime: oci (needs root), process, or cri=SOCKET. Default: oci if the machine
-    /// allows it, otherwise process.
+    /// Container runtime, as for `rutter node`. Default: oci, but fallback without root or in an
+    /// ordinary container.
     #[arg(long, value_parser = runtime)]
     pub(crate) runtime: Option<String>,
     /// Run the pods of RuntimeClasses with the handler NAME through the OCI runtime COMMAND, such
@@ -133,9 +138,9 @@ fn members_count(text: &str) -> Result<u16, String> {
 /// Validates `--runtime`.
 pub(crate) fn runtime(text: &str) -> Result<String, String> {
     match text.split_once('=') {
-        None if matches!(text, "oci" | "process") => Ok(text.to_owned()),
+        None if matches!(text, "oci" | "process" | "fallback") => Ok(text.to_owned()),
         Some(("cri", socket)) if socket.starts_with('/') => Ok(text.to_owned()),
-        _ => Err("expected oci, process, or cri=SOCKET with an absolute path".into()),
+        _ => Err("expected oci, process, fallback, or cri=SOCKET with an absolute path".into()),
     }
 }
 
@@ -152,6 +157,7 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     }
     // A wrong URL is reported here, and not as the failure of a member.
     up.tasks.collector()?;
+    let runtime = choose_runtime(up).await?;
     let _lock = lock(&dir)?;
     node_linux::oom::protect();
     let _registration = Registration::new(&dir);
@@ -183,10 +189,14 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
         load_generator: false,
         program: None,
     };
-    let start_provider = || cloud::start(&dir, up.groups, up.runtime.as_deref(), node_flags(up));
+    let start_provider = || cloud::start(&dir, up.groups, runtime, node_flags(up));
     let provider = up.cloud.is_some().then(start_provider).transpose()?;
-    let target = members::start(&layout, &up.parts.arguments(), &mut children, &report).await?;
-    let environment = write_environment(&kubeconfig::write(&layout)?)?;
+    let mut settings = up.parts.arguments();
+    if runtime == Some(FALLBACK) {
+        settings.push(format!("--{}=true", APPROVE_COMMANDS.key));
+    }
+    let target = members::start(&layout, &settings, &mut children, &report).await?;
+    let environment = write_environment(&kubeconfig::write(&layout)?, runtime)?;
     let members = (1..=up.members)
         .map(|number| SocketAddr::from(([127, 0, 0, 1], up.api_port + number)))
         .collect();
@@ -204,10 +214,11 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
             let token =
                 operator::token(&target, pki::token::Role::Node, Some(format!("n{number}")))
                     .await?;
-            children.push(ChildProcess::start(node_process(&layout, up, number, token))?);
+            let process = node_process(&layout, up, runtime, number, token);
+            children.push(ChildProcess::start(process)?);
         }
     }
-    let ready = nodes::await_ready(&target, nodes, &mut children, &report).await?;
+    let ready = nodes::await_ready(&dir, &target, nodes, &mut children, &report).await?;
     report("up", next_steps(&environment, up, nodes, &ready));
     systemd::notify_ready();
 
@@ -216,6 +227,25 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
         Either::Left((result, _)) => result,
         Either::Right(((), supervise)) => supervise.await,
     }
+}
+
+/// Returns the value of the nodes' `--runtime`, or `None` for their default.
+///
+/// Only missing rights lead to the fallback. If the machine's root lacks runc, containers are one
+/// package away, and plain processes would have the rights of root.
+async fn choose_runtime(up: &Up) -> Result<Option<&str>, Failure> {
+    if up.runtime.is_some() || is_fork(&up.dir) {
+        return Ok(up.runtime.as_deref());
+    }
+    if node_linux::privileges::denial().is_some() {
+        return Ok(Some(FALLBACK));
+    }
+    if up.nodes > 0 {
+        handler::find_all(&up.runtime_handlers)
+            .await
+            .map_err(|error| Failure::new(error, "then run `rutter up` again"))?;
+    }
+    Ok(None)
 }
 
 fn check_flags(up: &Up) -> Result<(), Failure> {
@@ -252,12 +282,17 @@ fn check_flags(up: &Up) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Writes the shell script `env` next to the kubeconfig. It sets KUBECONFIG and adds this binary to
-/// PATH.
-fn write_environment(kubeconfig: &Path) -> Result<PathBuf, Failure> {
+/// Writes the shell script `env` next to the kubeconfig. It sets KUBECONFIG, adds this binary to
+/// PATH, and gives a further `rutter node` the runtime of the cluster's nodes.
+fn write_environment(kubeconfig: &Path, runtime: Option<&str>) -> Result<PathBuf, Failure> {
     let mut text = format!("export KUBECONFIG={}\n", shell::path(kubeconfig));
     if let Some(folder) = std::env::current_exe().ok().as_deref().and_then(Path::parent) {
         text += &format!("export PATH={}:\"$PATH\"\n", shell::path(folder));
+    }
+    // Two nodes cannot share a CRI runtime.
+    match runtime.filter(|runtime| !runtime.starts_with("cri=")) {
+        Some(runtime) => text += &format!("export RUTTER_RUNTIME={runtime}\n"),
+        None => text += "unset RUTTER_RUNTIME\n",
     }
     let path = kubeconfig.with_file_name("env");
     durable::write(&path, text.as_bytes(), Readers::All).map_err(|error| {
@@ -312,13 +347,23 @@ fn absolute(dir: &Path) -> Result<PathBuf, Failure> {
     };
     // Commands do not trust a directory that anyone may write to, whatever the umask is.
     std::fs::DirBuilder::new().recursive(true).mode(0o775).create(dir).map_err(bad)?;
+    // The user may have chosen a directory that has other files too, such as `.`.
+    let is_ours = dir.ends_with(DEFAULT_DIR) || directory::entries(dir)?.is_empty();
+    let with_keys = ["/members/", "/nodes/", "/cloud/", "/kubeconfig"];
+    directory::exclude_from_git(dir, if is_ours { &["*"] } else { &with_keys }).map_err(bad)?;
     dir.canonicalize().map_err(bad)
 }
 
-fn node_process(layout: &Layout, up: &Up, number: u16, token: String) -> ProcessSpec {
+fn node_process(
+    layout: &Layout,
+    up: &Up,
+    runtime: Option<&str>,
+    number: u16,
+    token: String,
+) -> ProcessSpec {
     let join: Vec<String> = (1..=up.members).map(|member| layout.link(member)).collect();
     let mut flags = node_flags(up);
-    flags.extend(up.runtime.iter().flat_map(|runtime| ["--runtime".into(), runtime.clone()]));
+    flags.extend(runtime.into_iter().flat_map(|runtime| ["--runtime".into(), runtime.into()]));
     ProcessSpec::node(&layout.dir, &format!("n{number}"), &join.join(","), &flags, token)
 }
 

@@ -33,6 +33,10 @@ pub(crate) struct PartFlags {
     #[arg(long, value_name = "COUNT")]
     #[arg(value_parser = |text: &str| settings::FINISHED_PODS.entry(text))]
     terminated_pod_gc_threshold: Option<Entry>,
+    /// Approve the objects of administrators for nodes with the runtime fallback.
+    #[arg(long, value_name = "BOOL", hide = true)]
+    #[arg(value_parser = |text: &str| settings::APPROVE_COMMANDS.entry(text))]
+    approve_commands: Option<Entry>,
 }
 
 impl PartFlags {
@@ -55,6 +59,7 @@ impl PartFlags {
             &self.default_not_ready_toleration_seconds,
             &self.default_unreachable_toleration_seconds,
             &self.terminated_pod_gc_threshold,
+            &self.approve_commands,
         ];
         flags.into_iter().flatten()
     }

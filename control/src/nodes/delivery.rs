@@ -179,8 +179,10 @@ impl Delivery<'_> {
         enqueue(&self.outbox, frames::json(&welcome)).await?;
         welcomed.notify_one();
 
+        let mut own = Feed::new(self.node);
+        own.sends_namespaces = self.features.contains(Features::NAMESPACES);
         let mut state = Delivered {
-            own: Feed::new(self.node),
+            own,
             policies: PolicyFeed::new(self.node),
             secrets: SecretFeed::new(self.keys),
             watches: Watches::default(),

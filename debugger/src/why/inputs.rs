@@ -8,6 +8,7 @@ use crate::why::inquiry::Inquiry;
 use crate::why::problem::Problem;
 use crate::why::runs::Reading;
 use crate::why::text::prefix;
+use api::admission::approval::APPROVED;
 use api::quantity::thousandths;
 use api::server_side_apply::difference::{FieldChange, FieldPath, difference};
 use api::typed::core_v1::{ConfigMap, Container, Pod, Secret};
@@ -35,6 +36,7 @@ const UNREAD: [&str; 14] = [
     "tolerations",
     "topologySpreadConstraints",
 ];
+const APPROVAL: [&str; 3] = ["metadata", "annotations", APPROVED];
 const TOKEN_VOLUME: &str = "kube-api-access";
 
 /// When an entry is read.
@@ -97,6 +99,11 @@ impl ChangedInput {
             && edit.changes(&self.field.path)
     }
 
+    /// Whether it is the lost approval of a command, and not a value that a container reads.
+    pub(super) fn is_approval(&self) -> bool {
+        self.field.path == FieldPath::of(&APPROVAL)
+    }
+
     pub(super) fn is_secret(&self) -> bool {
         self.object.as_ref().is_some_and(|(key, _)| describe::is_secret(key, &self.field.path))
     }
@@ -145,6 +152,8 @@ pub(super) fn can_cause(difference: &ChangedInput, problem: Problem) -> bool {
         }
         (Problem::Image, Some(used)) => used == Use::ImagePull,
         (_, Some(Use::ImagePull)) => false,
+        // The web server also runs without approval, so its loss only keeps a container waiting.
+        _ if difference.is_approval() => problem == Problem::Start,
         // No program has read a value yet.
         (Problem::Start, Some(_)) => field.new.is_none(),
         (Problem::Start, None) if has("].env[") => {
@@ -204,7 +213,35 @@ pub(super) fn differences(
             }
         }
     }
+
+    // Only the pods of a cluster with the runtime `fallback` have this annotation.
+    if inquiry.decode_at(&new.pod, &APPROVAL).is_string() {
+        let workload = (inquiry.workload_of(&new.pod).key.clone(), Use::PodStart);
+        let read = wanted.iter().map(|reference| (reference.key.clone(), Use::ContainerStart));
+        let inputs: BTreeSet<_> = read.take(WHY_REFERENCES_MAX).chain([workload]).collect();
+        found
+            .extend(inputs.into_iter().filter_map(|input| lost_approval(inquiry, input, old, new)));
+    }
     found
+}
+
+/// Returns the approval as a removed input, if the object has lost it between the two readings.
+fn lost_approval(
+    inquiry: Inquiry<'_>,
+    (key, used): (Key, Use),
+    old: &Reading,
+    new: &Reading,
+) -> Option<ChangedInput> {
+    let [before, after] = [old, new].map(|reading| {
+        let object = inquiry.object_at(&key, used.revision(reading))?;
+        Some(inquiry.decode_at(&object, &APPROVAL))
+    });
+    let is_lost = before.as_ref()? == "true" && after? != "true";
+    is_lost.then(|| ChangedInput {
+        object: Some((key, used)),
+        field: FieldChange { path: FieldPath::of(&APPROVAL), old: before, new: None },
+        names: vec![APPROVED.into()],
+    })
 }
 
 /// The commands, variables and files of a pod as lines of text. It has values of Secrets.

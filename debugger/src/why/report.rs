@@ -105,6 +105,8 @@ fn stale_inputs(case: &Case<'_>) -> Option<String> {
     });
     let pod = running.min_by_key(|pod| pod.created)?;
     let mut stale = needs::stale_inputs(inquiry, &pod);
+    // No container reads an approval.
+    stale.retain(|input| !input.is_approval());
     if case.diagnosis.problem.is_some() || !case.quoted_output.is_empty() {
         let blamed = verdict::blamed(case);
         stale.retain(|input| blamed.iter().any(|candidate| input.is_written_by(&candidate.edit)));

@@ -2,7 +2,9 @@
 //! receives the current state of its objects, not each intermediate version.
 use api::kinds::core::persistent_volume::{bound_claim, node_secrets};
 use api::kinds::core::pod::references::{excerpt, needed_by_node};
-use api::typed::core_v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use api::typed::core_v1::{
+    ConfigMap, Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod,
+};
 use api::typed::networking_v1::ServiceCIDR;
 use api::typed::node_v1::RuntimeClass;
 use api::typed::storage_v1::{CSIDriver, VolumeAttachment};
@@ -68,6 +70,8 @@ pub struct Feed {
     specs: BTreeMap<Key, (Uid, u64)>,
     /// The namespaces in which the node has got a pod.
     new_namespaces: BTreeSet<Arc<str>>,
+    /// Whether a pod also refers to its Namespace.
+    pub sends_namespaces: bool,
 }
 
 impl Feed {
@@ -82,6 +86,7 @@ impl Feed {
             references_changed: false,
             specs: BTreeMap::new(),
             new_namespaces: BTreeSet::new(),
+            sends_namespaces: false,
         }
     }
 
@@ -190,7 +195,10 @@ impl Feed {
             return BTreeSet::new();
         }
 
-        let now = object.map(|object| named_by(object)).unwrap_or_default();
+        let mut now = object.map(|object| named_by(object)).unwrap_or_default();
+        if self.sends_namespaces && &*key.resource == PODS && object.is_some() {
+            now.insert(Key::new(Namespace::RESOURCE, "", &key.namespace));
+        }
         let before: BTreeSet<Key> = self.named.remove(key).into_iter().flatten().collect();
         for named in now.difference(&before) {
             let count = self.counts.entry(named.clone()).or_default();

@@ -17,6 +17,9 @@ impl Features {
     pub const MANY_STREAMS: &str = "many-streams";
     /// The agent routes and filters IPv6. A cluster with that family admits no other agent.
     pub const IPV6: &str = "ipv6";
+    /// The agent receives the Namespaces of its pods. Only an agent that runs plain processes asks
+    /// for them, because it must refuse the pods of a namespace with a Pod Security level.
+    pub const NAMESPACES: &str = "namespaces";
 
     /// The features of this version.
     #[must_use]
@@ -27,6 +30,12 @@ impl Features {
     #[must_use]
     pub fn of(names: &[&str]) -> Self {
         Self(names.iter().map(|name| (*name).to_owned()).collect())
+    }
+
+    #[must_use]
+    pub fn with(mut self, name: &str) -> Self {
+        self.0.insert(name.to_owned());
+        self
     }
 
     /// The features that both sets have.

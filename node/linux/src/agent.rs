@@ -1,4 +1,5 @@
 //! Puts an agent together from the Linux implementations, and removes all that it has created.
+mod choice;
 mod engine;
 mod error;
 mod families;
@@ -8,6 +9,7 @@ mod network_monitor;
 mod trial;
 mod volumes;
 
+pub use choice::RuntimeChoice;
 pub use error::AgentError;
 pub use volumes::VolumeSettings;
 
@@ -40,7 +42,7 @@ use crate::state_file::DiskStateFile;
 use crate::volume::Directory;
 use crate::volume::layout::Layout;
 use crate::volume::local::LocalDriver;
-use engine::{ChosenEngine, Processes};
+use engine::ChosenEngine;
 use futures::future::BoxFuture;
 use link::quic::Endpoint;
 use model::ip_family::IpFamilies;
@@ -61,7 +63,7 @@ use node::volume::driver::VolumeDriver;
 use rt::IgnoreError as _;
 use std::collections::BTreeMap;
 use std::fs::TryLockError;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -73,41 +75,9 @@ const RESOLVER: &str = "/etc/resolv.conf";
 /// The file in the agent's directory that says what the embedded runtime's pods lack on this
 /// machine, and why. The agent writes it before it connects.
 pub const LIMITATIONS_FILE: &str = "limitations.txt";
-
-/// Which runtime runs the pods.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RuntimeChoice {
-    /// `Oci` if the machine allows it, otherwise `Process`.
-    Auto,
-    Oci,
-    Process,
-    /// The socket of a runtime that speaks CRI.
-    Cri(PathBuf),
-}
-
-impl std::str::FromStr for RuntimeChoice {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match text.split_once('=') {
-            None if text == "oci" => Ok(Self::Oci),
-            None if text == "process" => Ok(Self::Process),
-            Some(("cri", socket)) if !socket.is_empty() => Ok(Self::Cri(socket.into())),
-            _ => Err(format!("unknown runtime {text:?}: choose oci, process or cri=SOCKET")),
-        }
-    }
-}
-
-impl std::fmt::Display for RuntimeChoice {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Auto => f.write_str("chosen automatically"),
-            Self::Oci => f.write_str("oci"),
-            Self::Process => f.write_str("process"),
-            Self::Cri(socket) => write!(f, "cri={}", socket.display()),
-        }
-    }
-}
+/// The file beside it that says why the trial pod has failed at the agent's start. It is empty if
+/// the pod has run.
+pub const PROBLEM_FILE: &str = "problem.txt";
 
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -250,8 +220,7 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<(Agent, Background), 
     let pods = pod_network(&identity, dir).with_mtu(mtu);
     let plugins = open_plugins(config, &pods, dir)?;
     let pods = PodNetworks { bridge: Arc::new(pods), plugins };
-    let OpenedRuntime { runtime, network, cni } =
-        open_runtime(config, dir, &identity, pods).await?;
+    let OpenedRuntime { runtime, network, cni } = open_runtime(config, dir, pods).await?;
     if network.is_some() {
         // nftables rules exist before the first pod does. This directory tells `purge` to remove
         // them.
@@ -509,43 +478,25 @@ fn may_run_oci(config: &Config) -> bool {
         && privileges::denial().is_none()
 }
 
-/// A node that has run containers, or whose flags need them, never gives up their isolation.
-fn when_to_use_processes(config: &Config, dir: &Path, identity: &NodeIdentity) -> Processes {
-    let may_have_run_containers = dir.join("network").try_exists().unwrap_or(true);
-    let needs_containers = config.cni.is_some()
-        || !config.runtime_handlers.is_empty()
-        || config.resources.containers.need_isolation()
-        || may_have_run_containers;
-    let is_local = |member: &String| {
-        member.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback())
-    };
-    match config.runtime {
-        RuntimeChoice::Process => Processes::Always,
-        RuntimeChoice::Oci | RuntimeChoice::Cri(_) => Processes::Never,
-        RuntimeChoice::Auto if needs_containers => Processes::Never,
-        RuntimeChoice::Auto if identity.members.iter().all(is_local) => Processes::IfContainersFail,
-        RuntimeChoice::Auto => Processes::IfDenied,
-    }
-}
-
 async fn open_runtime(
     config: &Config,
     dir: &Path,
-    identity: &NodeIdentity,
     pods: PodNetworks,
 ) -> Result<OpenedRuntime, AgentError> {
     if let RuntimeChoice::Cri(socket) = &config.runtime {
         return open_cri(socket, pods, config.resources.containers.log_file_bytes).await;
     }
     let containers = pods.trial(dir, &config.binary, &config.images)?;
-    let processes = when_to_use_processes(config, dir, identity);
     let ChosenEngine { trial, limitations, problem } =
-        engine::choose(containers, processes, &config.runtime_handlers).await?;
+        engine::choose(containers, &config.runtime, &config.runtime_handlers).await?;
+    if let Err(error) = std::fs::write(dir.join(PROBLEM_FILE), problem.as_deref().unwrap_or("")) {
+        tracing::warn!(%error, "cannot save the trial's result; `rutter up` will report it late");
+    }
 
     if let Some(archives) = &config.images.archives {
         folder::start_import(trial.images.clone(), archives).await?;
     }
-    let (opened, starts) = open_embedded(trial.clone(), pods, limitations).await?;
+    let (opened, starts) = open_embedded(trial.clone(), pods, limitations, &config.runtime).await?;
     starts.problem.send_replace(problem);
     rt::spawn_may_block("trial pods", trial.monitor(starts));
     Ok(opened)
@@ -572,7 +523,7 @@ async fn open_runtime_to_purge(
     } else if let Some(denial) = privileges::denial() {
         return Err(AgentError::ContainersDenied(denial));
     }
-    Ok(open_embedded(trial, pods, Vec::new()).await?.0)
+    Ok(open_embedded(trial, pods, Vec::new(), &RuntimeChoice::Auto).await?.0)
 }
 
 async fn open_cri(
@@ -597,6 +548,7 @@ async fn open_embedded(
     trial: Trial,
     pods: PodNetworks,
     limitations: Vec<String>,
+    choice: &RuntimeChoice,
 ) -> Result<(OpenedRuntime, Arc<StartHealth>), AgentError> {
     let Trial { dir, binary, engine, handlers, images, .. } = trial;
     let attaching: Arc<dyn PodNetwork> = match &pods.plugins {
@@ -605,7 +557,8 @@ async fn open_embedded(
     };
     let runtime = Embedded::open(&dir, &binary, engine, images, attaching, limitations).await?;
 
-    let runtime = runtime.with_small_shim(shim_program::install(&binary, &dir));
+    let mut runtime = runtime.with_small_shim(shim_program::install(&binary, &dir));
+    runtime.needs_approval = engine == Engine::Process && *choice == RuntimeChoice::Fallback;
 
     let starts = runtime.starts.clone();
     let opened = OpenedRuntime {

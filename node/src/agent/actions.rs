@@ -25,6 +25,7 @@ use crate::limits::STOP_GRACE_MIN;
 use crate::network::{NetworkError, PodNetwork};
 use crate::pod::api_servers::api_servers;
 use crate::pod::env::{self, Sources};
+use crate::pod::plain_process::{self, ProcessContext, WEB_SERVER_VARIABLES};
 use crate::pod::plan::{Action, RunCounts};
 use crate::pod::probe::{self, ProbeKind};
 use crate::pod::spec::{Container, Pod};
@@ -149,6 +150,10 @@ impl PodInterfaces {
 pub(crate) struct ActionRequest {
     pub(crate) pod: Arc<Pod>,
     pub(crate) action: Action,
+    /// Why the node must not set up these volumes, or start this container.
+    pub(crate) refusal: Option<String>,
+    /// `None` on a node that runs containers.
+    pub(crate) process: Option<ProcessContext>,
     pub(crate) sources: Sources,
     /// The volumes that `Action::Volumes` publishes.
     pub(crate) volumes: VolumeRequests,
@@ -450,6 +455,10 @@ async fn set_up_volumes(
     interfaces: &PodInterfaces,
     request: &ActionRequest,
 ) -> Result<(), SetUpError> {
+    if let Some(refusal) = &request.refusal {
+        return Err(SetUpError::Refused(refusal.clone()));
+    }
+
     let mut images = BTreeMap::new();
     let mut published = BTreeMap::new();
     for volume in &request.pod.spec.volumes {
@@ -533,7 +542,11 @@ async fn container_spec(
         bandwidth: bandwidth_annotation(&request.pod).is_some()
             && interfaces.network.as_ref().is_some_and(|network| network.limits_bandwidth()),
     };
-    if let Some(error) = find_unsupported(&request.pod, container, features) {
+    let process = request.process.as_ref();
+    let refusal = (request.refusal.clone())
+        .or_else(|| plain_process::refusal(&request.pod, container, process?))
+        .or_else(|| find_unsupported(&request.pod, container, features));
+    if let Some(error) = refusal {
         return Err(RuntimeError::Config(error));
     }
 
@@ -543,6 +556,9 @@ async fn container_spec(
     };
     let mut env = env::resolve_with_files(&request.pod, container, &request.sources, &read_file)
         .map_err(RuntimeError::Config)?;
+    if process.is_some_and(|process| process.unapproved.is_some()) {
+        env.retain(|(name, _)| WEB_SERVER_VARIABLES.contains(&name.as_str()));
+    }
     if runtime.plain_processes {
         // A plain process cannot reach the cluster IP of the Service `kubernetes`.
         env.push((
@@ -563,7 +579,7 @@ async fn container_spec(
     let mut mounts = interfaces
         .volumes
         .mounts(&request.pod, container, &env)
-        .map_err(|error| RuntimeError::Config(error.to_string()))?;
+        .map_err(|error| RuntimeError::Config(request.sources.redact(&error.to_string())))?;
 
     let devices = match &interfaces.devices {
         Some(devices) => devices.allocate(&request.pod, container).await?,
@@ -577,6 +593,9 @@ async fn container_spec(
     let start = StartOptions { counts, env, mounts, defaults: &request.defaults };
     let spec =
         runtime_spec::container(&request.pod, container, start).map_err(RuntimeError::Config)?;
+    if let Some(program) = spec.command.first() {
+        request.sources.check_program(program).map_err(RuntimeError::Config)?;
+    }
     Ok(ContainerSpec { devices, ..spec })
 }
 

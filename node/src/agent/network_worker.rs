@@ -9,7 +9,8 @@ use super::object_cache::{ObjectKey, POLICY_RESOURCES, ROUTES};
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;
 use super::registration::Registration;
-use super::{clock, pod_worker, policy_sync};
+use super::{clock, pod_worker, policy_sync, restrictions};
+use crate::pod::eviction::{Eviction, EvictionCause};
 use crate::runtime::{RuntimeError, SandboxView};
 use api::typed::core_v1::{ConfigMap, Node, Pod, Service};
 use api::typed::discovery_v1::EndpointSlice;
@@ -108,6 +109,7 @@ pub(super) fn sync_waiting_pods(
     pods: &mut PodManager,
     context: &mut NodeContext,
 ) {
+    evict_unfiltered_pods(pods, context);
     for uid in network.policies.take_waiting() {
         let Some(state) = pods.get_mut(&uid) else { continue };
         if let Some(problem) =
@@ -117,5 +119,19 @@ pub(super) fn sync_waiting_pods(
             context.outbox.record_pod_event(state, &event);
         }
         pod_worker::request_sync(state, context);
+    }
+}
+
+/// Ends the running pods that a NetworkPolicy has begun to select, if the node cannot enforce it.
+fn evict_unfiltered_pods(pods: &mut PodManager, context: &NodeContext) {
+    if !restrictions::lacks_packet_filter(context) {
+        return;
+    }
+    for state in pods.iter_mut().filter(|state| restrictions::may_run(state)) {
+        let Some(message) = restrictions::unenforced_policy(state, context) else { continue };
+        if state.evict(Eviction::immediate(EvictionCause::UnenforcedPolicy, message, clock::now()))
+        {
+            pod_worker::request_sync(state, context);
+        }
     }
 }

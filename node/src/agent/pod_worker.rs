@@ -8,7 +8,7 @@ use super::loop_event::LoopEvent;
 use super::pod_state::PodState;
 use super::resolver::PodDefaults;
 use super::volume_requests::VolumeRequests;
-use super::{health, observe};
+use super::{health, observe, restrictions};
 use crate::limits::{RARE_DELAY, RELIST_EVERY, RELIST_WITHOUT_EVENTS};
 use crate::pod::plan::{Action, Plan, plan};
 use crate::pod::spec::Pod;
@@ -114,7 +114,14 @@ pub(super) fn spawn_action(
     let is_network_probe = is_network_probe(pod, &action);
     let sandbox = state.observed.sandbox.clone().unwrap_or_default();
     let ip = if pod.spec.host_network { Some(&context.machine.ip) } else { sandbox.ips.first() };
+    let refusal = match action {
+        Action::Volumes => restrictions::volume_refusal(state, pod, context),
+        Action::Start { .. } => restrictions::unenforced_policy(state, context),
+        _ => None,
+    };
     let request = ActionRequest {
+        refusal,
+        process: restrictions::process_context(state, context),
         pod: pod.clone(),
         action,
         sources: if is_network_probe { Default::default() } else { context.sources(state) },

@@ -28,8 +28,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-const NO_FILTER: &str = "NetworkPolicies select pods of this node, but are not enforced: the \
-    agent does not run as root, or its pods use the machine's network";
+const NO_FILTER: &str = "NetworkPolicies select pods of this node, which therefore do not run: \
+    the agent does not run as root, or its pods use the machine's network";
 const CHECKS_OFF: &str = "pods can evade NetworkPolicies with forged addresses or IPv6, because \
     pod-source-checks is off in the ConfigMap kube-system/parts";
 const NO_CHECKS: &str = "CNI plug-ins attach the pods, so forged addresses, IPv6 or a link that \

@@ -29,6 +29,8 @@ pub enum EvictionCause {
     StorageLimit,
     /// The volumes or security settings of the pod can be read in more than one way.
     AmbiguousSpec,
+    /// A NetworkPolicy selects the pod, and the node cannot enforce it.
+    UnenforcedPolicy,
     Pressure,
     Shutdown,
 }

@@ -3,6 +3,7 @@
 use crate::limits::PLUGIN_MESSAGE_MAX;
 use crate::state_file::StateFileError;
 use crate::system_error::SystemError;
+use model::redaction::KnownCredentials;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -106,13 +107,23 @@ pub enum DriverError {
     NoDriver { kind: String, volume: String },
     #[error("the path {path:?} of volume {volume} must be absolute")]
     RelativePath { path: PathBuf, volume: String },
+    #[error(
+        "volume {volume} is a directory, which cannot have the mount option {option:?}; remove it \
+         from mountOptions"
+    )]
+    MountOption { volume: String, option: String },
+    #[error(
+        "cannot apply the mountOptions of volume {volume}, which need a volume of the type local \
+         and a node that may mount; remove them, or change the volume"
+    )]
+    NotMounted { volume: String },
     #[error("{path}: {reason}")]
     NotReclaimed { path: PathBuf, reason: ReclaimRefusal },
     /// `hint` says how to install the driver.
     #[error("driver {driver} is not installed on this node; {hint}")]
     NotInstalled { driver: String, hint: String },
     /// A plug-in has failed, timed out, or answered with something else than its protocol.
-    #[error("driver {driver}: {call} failed: {message}")]
+    #[error("driver {driver}: {call} failed: {}", beginning(message))]
     Call { driver: String, call: &'static str, message: String },
     #[error("driver {driver} does not support {feature}")]
     Unsupported { driver: String, feature: &'static str },
@@ -127,12 +138,24 @@ pub enum DriverError {
 }
 
 impl DriverError {
-    /// Creates [`DriverError::Call`], with the beginning of the plug-in's message.
+    /// Creates [`DriverError::Call`], which shows the beginning of the plug-in's message.
     #[must_use]
     pub fn call(driver: &str, call: &'static str, message: &str) -> Self {
-        let message = message.trim().chars().take(PLUGIN_MESSAGE_MAX).collect();
-        Self::Call { driver: driver.to_owned(), call, message }
+        Self::Call { driver: driver.to_owned(), call, message: message.trim().to_owned() }
     }
+
+    /// Removes the credentials that the plug-in was `sent` from its message.
+    pub(crate) fn without(mut self, sent: &KnownCredentials) -> Self {
+        if let Self::Call { message, .. } = &mut self {
+            *message = sent.redact(message);
+        }
+        self
+    }
+}
+
+/// A message is shortened last, because a part of a credential would not be found in it.
+fn beginning(message: &str) -> String {
+    message.chars().take(PLUGIN_MESSAGE_MAX).collect()
 }
 
 impl From<SystemError> for DriverError {

@@ -80,15 +80,12 @@ fn warnings(class: &Value) -> Vec<String> {
         RANCHER_PROVISIONER => "; it serves this class unless local-path-provisioner is installed",
         _ => return Vec::new(),
     };
-    let fields =
-        ["mountOptions", "parameters"].into_iter().filter(|field| !class[*field].is_null());
-    fields
-        .map(|field| {
-            format!(
-                "{field}: the provisioner {LOCAL_PATH_PROVISIONER} ignores this field{condition}"
-            )
-        })
-        .collect()
+    if class["parameters"].is_null() {
+        return Vec::new();
+    }
+    vec![format!(
+        "parameters: the provisioner {LOCAL_PATH_PROVISIONER} ignores this field{condition}"
+    )]
 }
 
 fn default(value: &mut Value) {

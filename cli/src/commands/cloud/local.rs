@@ -23,8 +23,8 @@ pub(crate) struct LocalFlags {
     /// Directory of the cloud and its machines. Members connect to unix:DIR/cloud/socket.
     #[arg(long)]
     dir: PathBuf,
-    /// Container runtime of the machines. Default: oci if allowed, otherwise process.
-    #[arg(long, value_parser = ["oci", "process"])]
+    /// Container runtime of the machines. Default: oci.
+    #[arg(long, value_parser = ["oci", "process", "fallback"])]
     runtime: Option<String>,
     #[command(flatten)]
     groups: GroupFlags,
@@ -43,8 +43,8 @@ pub(super) async fn run(flags: &LocalFlags, output: Output) -> Result<(), Failur
         CloudDir(flags.dir.canonicalize().map_err(|error| LocalError::file(&flags.dir, error))?);
     let _lock = lock(&dir).await?;
 
-    let default = if node_linux::privileges::denial().is_none() { "oci" } else { "process" };
-    let runtime = flags.runtime.as_deref().unwrap_or(default);
+    let runtime =
+        if matches!(flags.runtime.as_deref(), None | Some("oci")) { "oci" } else { "process" };
     let offer = offer(&dir, runtime, flags.groups);
     let cloud = LocalCloud::open(dir.clone(), offer)?;
 

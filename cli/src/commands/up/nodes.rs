@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::operator;
 use api::typed::core_v1::Node;
 use hyper::Method;
-use node_linux::agent::LIMITATIONS_FILE;
+use node_linux::agent::{LIMITATIONS_FILE, PROBLEM_FILE};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -27,8 +27,10 @@ pub(super) struct NodeState {
     network_problem: Option<String>,
 }
 
-/// Waits until `count` nodes are Ready, and returns them. Fails as soon as a child exits.
+/// Waits until `count` nodes are Ready, and returns them. Fails as soon as a child exits, or the
+/// trial pod of a node has failed.
 pub(super) async fn await_ready(
+    dir: &Path,
     target: &ApiClient,
     count: u16,
     children: &mut [ChildProcess],
@@ -46,6 +48,7 @@ pub(super) async fn await_ready(
 
         // The next round repeats a failed request.
         let mut nodes = list(target).await.unwrap_or_default();
+        nodes.iter().try_for_each(|node| check_trial(dir, &node.name))?;
         let problem = nodes.iter().find_map(|node| node.problem.clone());
         nodes.retain(|node| node.problem.is_none());
         nodes.truncate(count);
@@ -112,6 +115,19 @@ pub(super) fn limitations(dir: &Path, nodes: &[NodeState]) -> Option<String> {
     let files = nodes.iter().map(|node| dir.join("nodes").join(&node.name).join(LIMITATIONS_FILE));
     // A node that was started by hand may have its directory elsewhere.
     files.filter_map(|file| std::fs::read_to_string(file).ok()).find(|text| !text.is_empty())
+}
+
+/// Fails if the trial pod has failed at the start of this node, whose agent has connected.
+fn check_trial(dir: &Path, node: &str) -> Result<(), Failure> {
+    // A node with another directory or with a CRI runtime has no such file.
+    match std::fs::read_to_string(dir.join("nodes").join(node).join(PROBLEM_FILE)) {
+        Ok(problem) if !problem.is_empty() => Err(Failure::new(
+            format!("node {node} cannot start pods: {}", escape(&problem)),
+            "correct that, and run `rutter up` again; containers need runc, nft and writable \
+             cgroups",
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Lists the nodes whose agent has connected. Any other Node shows its state of an earlier run.

@@ -160,6 +160,8 @@ fn spawn(process: &ProcessSpec) -> Result<Child, Failure> {
         Some(token) => command.env(TOKEN_VARIABLE, token),
         None => command.env_remove(TOKEN_VARIABLE),
     };
+    // The shell may have the runtime of another cluster, or of an earlier start.
+    command.env_remove("RUTTER_RUNTIME");
     command.env(crate::log_format::VARIABLE, crate::log_format::current().name());
     command
         .args(&process.arguments)

@@ -82,6 +82,12 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
         report_unready(diagnosis, object, pod);
     }
 
+    if matches!(diagnosis.problem, Some(Problem::Crash | Problem::Probe))
+        && inquiry.get(&node_key).is_some_and(|node| runs_plain_processes(&node))
+    {
+        let lacks = "it has no mounts, no ports of its own and no cluster IPs";
+        diagnosis.state(key, format!("is a plain process of node {node}, so {lacks}"));
+    }
     if diagnosis.problem != Some(Problem::Start) {
         return Vec::new();
     }
@@ -91,6 +97,10 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
         diagnosis.require(missing.clone(), Problem::Start);
     }
     claims(diagnosis, &used)
+}
+
+fn runs_plain_processes(node: &Object) -> bool {
+    node.facet.label("rutter.dev/runtime") == Some("process")
 }
 
 /// Reports that the pod was evicted, preempted or rejected by its node, if it was.

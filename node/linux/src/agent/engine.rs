@@ -1,26 +1,16 @@
 //! Chooses between containers and plain processes for the embedded runtime.
+use super::choice::RuntimeChoice;
 use super::error::AgentError;
 use super::trial::Trial;
 use crate::privileges;
 use crate::runtime::embedded_storage::SANDBOXES;
-use crate::runtime::handler::{self, HandlerError, HandlerFlag};
+use crate::runtime::handler::{self, HandlerFlag};
 use crate::runtime::process;
 use crate::shim::protocol::{self, Engine, SANDBOX_FILE, SandboxRecord};
 use crate::tree;
 use node::system_error::SystemError;
 use std::collections::BTreeMap;
 use std::path::Path;
-
-/// When a node runs its pods as plain processes, which have no isolation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Processes {
-    Never,
-    /// If the agent lacks the rights for containers.
-    IfDenied,
-    /// If containers fail for any reason. This is for a cluster of one machine.
-    IfContainersFail,
-    Always,
-}
 
 pub(super) struct ChosenEngine {
     /// Has the engine and its handlers.
@@ -30,43 +20,39 @@ pub(super) struct ChosenEngine {
     pub(super) problem: Option<String>,
 }
 
-/// Chooses the engine, and tries it unless pods are running. `containers` has the OCI engine.
+/// Opens the engine of `choice`, and tries it unless pods are running. `containers` has the OCI
+/// engine. A node never gives up containers because they fail: its pods rely on their isolation.
 ///
 /// # Errors
-/// If only containers may be chosen, and the rights or the programs for them are missing.
+/// If the rights or the programs for containers are missing, or if the choice would change the
+/// engine of a node without the operator's decision.
 pub(super) async fn choose(
     mut containers: Trial,
-    processes: Processes,
+    choice: &RuntimeChoice,
     handlers: &[HandlerFlag],
 ) -> Result<ChosenEngine, AgentError> {
-    let running = running_engine(&containers.dir)?;
-    let cause = match (processes, privileges::denial()) {
-        (Processes::Always, _) => Some("--runtime process".to_owned()),
-        (Processes::Never, Some(denial)) => return Err(AgentError::ContainersDenied(denial)),
-        (Processes::Never, None) => None,
-        (_, Some(denial)) => Some(denial.to_string()),
-        (_, None) if running == Some(Engine::Process) => {
-            Some("earlier pods still run as processes; `rutter purge` removes them".to_owned())
+    let dir = containers.dir.clone();
+    let may_have_run_containers = dir.join("network").try_exists().unwrap_or(true);
+    match (choice, privileges::denial()) {
+        (RuntimeChoice::Process, _) => {
+            return Ok(choose_processes(containers, "--runtime process").await);
         }
-        (_, None) => None,
-    };
-    if let Some(cause) = cause {
-        return Ok(choose_processes(containers, &cause).await);
+        (RuntimeChoice::Fallback, denial) if !may_have_run_containers => {
+            let cause = denial.map_or("--runtime fallback".into(), |denial| denial.to_string());
+            let mut chosen = choose_processes(containers, &cause).await;
+            chosen.limitations.push(process::APPROVED_COMMANDS_ONLY.into());
+            return Ok(chosen);
+        }
+        (_, Some(denial)) => return Err(AgentError::ContainersDenied(denial)),
+        (RuntimeChoice::Auto, None) if running_engine(&dir)? == Some(Engine::Process) => {
+            return Err(AgentError::ProcessesStillRun { dir });
+        }
+        (_, None) => {}
     }
 
-    let may_fall_back = processes == Processes::IfContainersFail;
-    containers.handlers = match handler::find_all(handlers).await {
-        Err(HandlerError::NoRunc) if may_fall_back => {
-            return Ok(choose_processes(containers, "runc is not installed").await);
-        }
-        found => found?,
-    };
-    match first_problem(&containers).await {
-        Some(problem) if may_fall_back => {
-            Ok(choose_processes(containers, &format!("a trial container failed: {problem}")).await)
-        }
-        problem => Ok(ChosenEngine { trial: containers, limitations: Vec::new(), problem }),
-    }
+    containers.handlers = handler::find_all(handlers).await?;
+    let problem = first_problem(&containers).await;
+    Ok(ChosenEngine { trial: containers, limitations: Vec::new(), problem })
 }
 
 async fn choose_processes(containers: Trial, cause: &str) -> ChosenEngine {

@@ -52,8 +52,16 @@ pub enum AgentError {
     RestrictionWithoutContainers,
     #[error("{socket}: {source}; check that the runtime listens on this socket")]
     CriUnreachable { socket: PathBuf, source: RuntimeError },
-    #[error("cannot run containers: {0}; run as the machine's root, or choose --runtime process")]
+    #[error(
+        "cannot run containers: {0}; run as the machine's root, or choose --runtime process, which \
+         gives every pod the rights of this user"
+    )]
     ContainersDenied(crate::privileges::Denial),
+    #[error(
+        "earlier pods still run as plain processes: remove them with `{}`, and start again",
+        Command::new("rutter purge --dir").path(.dir)
+    )]
+    ProcessesStillRun { dir: PathBuf },
     #[error(
         "--runtime-handler needs root and --runtime oci; a CRI runtime has handlers in its own \
          configuration"

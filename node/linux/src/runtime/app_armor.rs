@@ -1,9 +1,11 @@
 //! Finds or loads the AppArmor profile of a container (KEP-24).
 use crate::context::Context as _;
+use crate::shim::protocol::SandboxRecord;
 use node::runtime::{Confinement, ContainerSpec, RuntimeError};
 use std::path::Path;
 
 const DEFAULT_PROFILE: &str = "rutter-default";
+const PARSER: &str = "/sbin/apparmor_parser";
 const LOADED: &str = "/sys/kernel/security/apparmor/profiles";
 
 /// Without the file system `securityfs`, runc would skip a profile.
@@ -13,13 +15,19 @@ pub(super) fn is_enabled() -> bool {
 }
 
 /// Returns the name of a loaded profile, or `None` for an unconfined container.
+///
+/// As with containerd, a container that names no profile gets the default one if the machine has
+/// AppArmor, which means both the kernel's module and the program that loads profiles.
 pub(super) fn profile<'a>(
     spec: &'a ContainerSpec,
+    sandbox: &SandboxRecord,
     bundle: &Path,
 ) -> Result<Option<&'a str>, RuntimeError> {
     let name = match &spec.app_armor {
         Some(Confinement::Localhost(name)) => name,
         Some(Confinement::RuntimeDefault) if !spec.privileged => DEFAULT_PROFILE,
+        // gVisor's processes do not run on the machine's kernel.
+        None if !spec.privileged && !sandbox.is_gvisor() && is_installed() => DEFAULT_PROFILE,
         _ => return Ok(None),
     };
     let loaded = std::fs::read_to_string(LOADED).cannot("list the AppArmor profiles")?;
@@ -35,7 +43,7 @@ pub(super) fn profile<'a>(
 
     let file = bundle.join("apparmor");
     std::fs::write(&file, include_str!("../../data/apparmor.txt")).at(&file)?;
-    let output = std::process::Command::new("/sbin/apparmor_parser")
+    let output = std::process::Command::new(PARSER)
         .args(["--replace", "--skip-cache"])
         .arg(file)
         .output()
@@ -45,4 +53,9 @@ pub(super) fn profile<'a>(
     }
     let reason = String::from_utf8_lossy(&output.stderr);
     Err(RuntimeError::Failed(format!("cannot load the AppArmor profile {name}: {}", reason.trim())))
+}
+
+/// A container, such as that of kind, sees the kernel's module but may not read or load profiles.
+fn is_installed() -> bool {
+    is_enabled() && Path::new(PARSER).exists() && std::fs::File::open(LOADED).is_ok()
 }

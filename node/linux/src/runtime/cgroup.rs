@@ -71,7 +71,14 @@ pub(super) fn unified_settings() -> BTreeMap<String, String> {
 
 /// Sets the limits of the pod's cgroup. CPU shares default to the sum over its containers and its
 /// overhead; otherwise all pods would get equal CPU time on a busy host, whatever they request.
-pub(super) fn limit_pod(driver: Driver, pod: &SandboxSpec, containers: &[ContainerView]) {
+///
+/// # Errors
+/// If the pod has limits of its own, and they cannot be set.
+pub(super) fn limit_pod(
+    driver: Driver,
+    pod: &SandboxSpec,
+    containers: &[ContainerView],
+) -> Result<(), RuntimeError> {
     if let Some(all) = pod.node_limits
         && let Err(error) = limit_cgroup(
             driver,
@@ -93,11 +100,15 @@ pub(super) fn limit_pod(driver: Driver, pod: &SandboxSpec, containers: &[Contain
     if let Some(path) = driver.pod(&pod.cgroup)
         && let Err(error) = limit_cgroup(driver, &path, limits)
     {
+        if limits.cpu_quota.is_some() || limits.memory_bytes.is_some() {
+            return Err(error);
+        }
         tracing::warn!(
             pod = format!("{}/{}", pod.namespace, pod.name), %error,
-            "cannot set the limits of the pod's cgroup; only container limits apply"
+            "cannot set the CPU weight of the pod's cgroup; it keeps the default"
         );
     }
+    Ok(())
 }
 
 fn limit_cgroup(driver: Driver, path: &str, limits: Limits) -> Result<(), RuntimeError> {

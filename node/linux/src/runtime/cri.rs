@@ -102,10 +102,13 @@ impl Cri {
             events: false,
             foreign_addresses: true,
             plain_processes: false,
+            fixed_user: None,
+            needs_approval: false,
             recursive_read_only: false,
             groups_policy: false,
             handlers: Vec::new(),
-            se_linux: false,
+            // The agent passes no labels to the runtime.
+            se_linux: super::se_linux::is_enforcing(),
             image_dir: disk.map(|disk| disk.mountpoint.into()),
             limitations,
         };
@@ -137,6 +140,7 @@ impl Cri {
         credentials: Option<Credentials>,
     ) -> Result<ImageInfo, RuntimeError> {
         Reference::parse(name).map_err(RuntimeError::InvalidImage)?;
+        let sent = credentials.as_ref().map(Credentials::sent_forms).unwrap_or_default();
         let auth = credentials
             .map(|known| cri::AuthConfig { username: known.user, password: known.password });
         let request =
@@ -145,7 +149,7 @@ impl Cri {
             self.client.call_within(CRI_PULL_WAIT, method!(image "PullImage"), request).await;
         let pulled: cri::PullImageResponse = pulled.map_err(|error| match error {
             RuntimeError::Config(error) => RuntimeError::InvalidImage(ImageError::Refused(error)),
-            error => RuntimeError::Pull(error.to_string()),
+            error => RuntimeError::Pull(sent.redact(&error.to_string())),
         })?;
         let found = self.image_status(&pulled.image_ref).await?;
         found.map(|image| spec::image(&image)).ok_or_else(|| {
@@ -209,7 +213,7 @@ impl Cri {
         containers: Vec<ContainerView>,
     ) -> Result<(), RuntimeError> {
         let driver = self.driver;
-        blocking(move || cgroup::limit_pod(driver, &pod, &containers)).await
+        blocking(move || cgroup::limit_pod(driver, &pod, &containers)).await?
     }
 
     /// Removes the pod's cgroup, unless another sandbox of the pod uses it. The runtime removes

@@ -36,7 +36,7 @@ pub struct Handler {
 /// Why a handler cannot be used. Each text tells the operator what to fix.
 #[derive(Debug, thiserror::Error)]
 pub enum HandlerError {
-    #[error("cannot find runc: install it (apt-get install runc), or choose --runtime process")]
+    #[error("cannot find runc: install it, for example with `apt-get install runc`")]
     NoRunc,
     #[error("cannot find {program}: install it, or correct --runtime-handler {name}")]
     NotFound { name: String, program: String },

@@ -271,7 +271,7 @@ fn runtime_spec(
             "bounding": capabilities, "effective": capabilities, "permitted": capabilities,
         },
     });
-    if let Some(profile) = app_armor::profile(spec, dir)? {
+    if let Some(profile) = app_armor::profile(spec, sandbox, dir)? {
         process["apparmorProfile"] = profile.into();
     }
     if spec.no_new_privileges {
@@ -310,7 +310,7 @@ fn runtime_spec(
     }
     Ok(json!({"ociVersion": VERSION, "process": process,
         "root": {"path": dir.join("rootfs"), "readonly": spec.read_only_root},
-        "mounts": mounts(pod_dir, sandbox, spec, limits), "linux": linux}))
+        "mounts": mounts(pod_dir, sandbox, spec, limits)?, "linux": linux}))
 }
 
 fn capabilities(spec: &ContainerSpec, available: &[String]) -> Vec<String> {
@@ -361,16 +361,15 @@ fn mounts(
     sandbox: &SandboxRecord,
     spec: &ContainerSpec,
     limits: Vec<Value>,
-) -> Vec<Value> {
+) -> Result<Vec<Value>, RuntimeError> {
     let special = |target: &str, kind: &str, options: &[&str]| {
         json!({
             "destination": target, "type": kind, "source": kind, "options": options,
         })
     };
-    let bound = |target: &str, source: &Path, access: &str, propagation: &str| {
+    let bound = |target: &str, source: &Path, options: &[&str]| {
         json!({
-            "destination": target, "type": "bind", "source": source,
-            "options": ["rbind", access, propagation],
+            "destination": target, "type": "bind", "source": source, "options": options,
         })
     };
     let sys = if spec.privileged { "rw" } else { "ro" };
@@ -384,11 +383,12 @@ fn mounts(
         ),
         special("/dev/mqueue", "mqueue", &["nosuid", "noexec", "nodev"]),
         special("/sys", "sysfs", &["nosuid", "noexec", "nodev", sys]),
-        bound("/dev/shm", &shared_memory(pod_dir, sandbox), "rw", "rprivate"),
+        bound("/dev/shm", &shared_memory(pod_dir, sandbox), &["rbind", "rw", "rprivate"]),
     ];
     if !has_mount_at(spec, cgroup::CGROUPS) {
         mounts.extend(limits);
     }
+    let restrictions = crate::volume::mount::restrictions()?;
     mounts.extend(spec.mounts.iter().map(|mount| {
         // A device stays writable on a read-only mount, but its owner and mode cannot be changed.
         let access = match (mount.read_only || mount.device, mount.recursive_read_only) {
@@ -400,9 +400,18 @@ fn mounts(
         // The shim completes `Bidirectional`.
         let propagation =
             if mount.propagation == Propagation::None { "rprivate" } else { "rslave" };
-        bound(&mount.target, &mount.source, access, propagation)
+        // The OCI runtime mounts a volume again with these options alone, so they repeat the
+        // restrictions of the volume's own mount.
+        let mut options = vec!["rbind", access, propagation];
+        if !mount.device
+            && let Some(kept) = restrictions.get(&mount.source)
+        {
+            options.retain(|option| *option != "rw" || !kept.contains(&"ro"));
+            options.extend(kept);
+        }
+        bound(&mount.target, &mount.source, &options)
     }));
-    mounts
+    Ok(mounts)
 }
 
 /// Writes the files that all containers of the pod share.

@@ -14,6 +14,10 @@ use node::system_error::SystemError;
 use rt::IgnoreError as _;
 use std::path::Path;
 
+/// The further limitation of the runtime `fallback`.
+pub const APPROVED_COMMANDS_ONLY: &str =
+    "Only administrators of the cluster can run commands on this node.";
+
 /// The limitations of this engine, for the node's condition.
 #[must_use]
 pub fn limitations(cause: &str) -> Vec<String> {
@@ -22,6 +26,7 @@ pub fn limitations(cause: &str) -> Vec<String> {
             "Pods are plain processes of this machine ({cause}): no isolation, no limits, \
              the machine's network, and two pods cannot use the same port."
         ),
+        "Pods with restrictions, such as a Pod Security level or a limit, are refused.".into(),
         "Volumes are not mounted: their directories are named by variables RUTTER_MOUNT_<PATH>."
             .into(),
         "Cluster IPs of Services do not work on this node.".into(),

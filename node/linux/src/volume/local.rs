@@ -4,6 +4,7 @@
 //! It deletes only directories in its own root that are named after their volume, whatever path the
 //! object gives.
 mod deleted;
+mod mount_options;
 mod pod_mounts;
 mod reclaimed;
 
@@ -15,6 +16,7 @@ use api::kinds::core::persistent_volume::{restored_node, source_name};
 use api::typed::ReclaimPolicy;
 use api::typed::core_v1::PersistentVolume;
 use deleted::DeletedVolumes;
+use nix::mount::MsFlags;
 use node::volume::{DriverError, ReclaimRefusal, VolumeError};
 
 use api::volume_binding::local_path;
@@ -256,11 +258,20 @@ impl VolumeDriver for LocalDriver {
             let has_files =
                 volume.spec().local().present().is_some() && volume.spec().volume_mode() != "Block";
             let layout = if has_files { self.layout.as_ref() } else { None };
+
+            // `mount` applies the options of a disk. Those of a directory are a bind mount's flags.
+            let mut flags = MsFlags::empty();
             if let Some(layout) = layout
                 && path.metadata().is_ok_and(|meta| meta.file_type().is_block_device())
             {
                 path = pod_mounts::add(layout, &pod.metadata.uid, volume, &path, read_only).await?;
+            } else if volume.spec().volume_mode() != "Block" {
+                flags = mount_options::flags(volume)?;
             }
+            if layout.is_none() && !flags.is_empty() {
+                return Err(DriverError::NotMounted { volume: name.to_owned() });
+            }
+            let read_only = read_only || flags.contains(MsFlags::MS_RDONLY);
 
             let marks = self.agent_dir.join(PUBLISHED).join(path_component(&pod.metadata.uid)?);
             let mark = marks.join(name);
@@ -285,7 +296,12 @@ impl VolumeDriver for LocalDriver {
                 .and_then(|()| File::create(&mark))
                 .map_err(|error| VolumeError::disk(&self.agent_dir, error))?;
             if let Some(layout) = layout {
-                pod_mounts::add(layout, &pod.metadata.uid, volume, &path, read_only).await?;
+                let uid = &pod.metadata.uid;
+                let target = pod_mounts::add(layout, uid, volume, &path, read_only).await?;
+                if !flags.is_empty() {
+                    mount::add_flags(&target, flags).map_err(VolumeError::from)?;
+                    return Ok(target);
+                }
             }
             Ok(path)
         })

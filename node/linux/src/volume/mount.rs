@@ -5,7 +5,7 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use node::system_error::SystemError;
 use node::volume::VolumeError;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsRawFd as _, OwnedFd};
@@ -97,13 +97,34 @@ pub(super) fn bind(handle: &OwnedFd, mount_point: &Path) -> Result<bool, VolumeE
 
 /// Makes the mount read-only, and keeps its other restrictions.
 pub(super) fn make_read_only(mount_point: &Path) -> Result<(), SystemError> {
-    let flags = nix::sys::statvfs::statvfs(mount_point).at(mount_point)?.flags();
+    add_flags(mount_point, MsFlags::MS_RDONLY)
+}
+
+/// Sets flags of a bind mount, and keeps its restrictions.
+pub(super) fn add_flags(mount_point: &Path, flags: MsFlags) -> Result<(), SystemError> {
+    let present = nix::sys::statvfs::statvfs(mount_point).at(mount_point)?.flags();
     // These flags have the same values in both calls.
-    let kept = MsFlags::from_bits_truncate(flags.bits())
-        & (MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC);
-    let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
+    let kept = MsFlags::from_bits_truncate(present.bits())
+        & (MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC);
+    let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | flags | kept;
     let none = None::<&str>;
-    mount(none, mount_point, none, flags | kept, none).cannot_on("protect", mount_point)
+    mount(none, mount_point, none, flags, none).cannot_on("protect", mount_point)
+}
+
+/// Returns the restrictions of each mount point, such as `noexec`. It does not touch the mounted
+/// file systems, whose servers may be gone.
+pub(crate) fn restrictions() -> Result<BTreeMap<PathBuf, Vec<&'static str>>, SystemError> {
+    let table = std::fs::read("/proc/self/mountinfo").cannot("read the mounts")?;
+    let read = |line: &[u8]| {
+        let mut fields = line.split(|byte| *byte == b' ').skip(4);
+        let mount_point = PathBuf::from(std::ffi::OsString::from_vec(unescaped(fields.next()?)));
+        let options = fields.next()?.split(|byte| *byte == b',');
+        let mut names = vec!["ro", "nosuid", "nodev", "noexec"];
+        names.retain(|name| options.clone().any(|option| option == name.as_bytes()));
+        Some((mount_point, names))
+    };
+    // Of several mounts at one path, the last is visible.
+    Ok(table.split(|byte| *byte == b'\n').filter_map(read).collect())
 }
 
 fn allowed(done: nix::Result<()>, mount_point: &Path) -> Result<bool, SystemError> {

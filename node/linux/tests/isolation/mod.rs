@@ -404,6 +404,11 @@ async fn app_armor_confines_a_container_that_may_mount() {
         spec.app_armor = Some(Confinement::RuntimeDefault);
     });
     assert_eq!(default.await, confined);
+    assert_eq!(run_script(&fixture, &*runtime, "unnamed", script, |_| ()).await, confined);
+    let unconfined = run_script(&fixture, &*runtime, "unconfined", script, |spec| {
+        spec.app_armor = Some(Confinement::Unconfined);
+    });
+    assert_eq!(unconfined.await, ["unconfined", "refused"]);
     let named = run_script(&fixture, &*runtime, "named", script, |spec| {
         spec.privileged = true;
         spec.app_armor = Some(Confinement::Localhost("rutter-default".into()));

@@ -9,6 +9,9 @@ pub(crate) enum SetUpError {
     Source { volume: String, source: Box<SourceError> },
     #[error(transparent)]
     Volume(#[from] VolumeError),
+    /// The node does not run the pod, for this reason.
+    #[error("{0}")]
+    Refused(String),
 }
 
 /// Why the image or the PersistentVolume behind a volume is not available.

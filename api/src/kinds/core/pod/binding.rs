@@ -1,6 +1,7 @@
 //! Binds a stored pod to a node without decoding the pod. The scheduler does this thousands of
 //! times a second.
 use super::conditions::mark_scheduled;
+use crate::admission::approval::APPROVED;
 use crate::admission::pod_topology_labels::LABELS;
 use model::command::{Change, Condition, Write};
 use model::limits::OBJECT_BYTES_MAX;
@@ -56,6 +57,10 @@ pub fn assign(pod: &mut Value, binding: &Value, node: &str, now: Millis) {
         for (key, value) in
             binding["metadata"].get(field).and_then(Value::as_object).into_iter().flatten()
         {
+            // The right to bind a pod is not the right to approve its command.
+            if key == APPROVED {
+                continue;
+            }
             // Existing labels are not overwritten.
             if field == "annotations" || pod["metadata"][field][key].is_null() {
                 pod["metadata"][field][key] = value.clone();
