@@ -13,7 +13,7 @@ const KIND: &str = "EncryptionConfiguration";
 pub enum ConfigError {
     #[error("it is not the YAML of an {KIND} of {API_VERSION}")]
     Malformed,
-    #[error("it is not valid YAML{}", .0.map(|line| format!(" at line {line}")).unwrap_or_default())]
+    #[error("invalid YAML{}", .0.map(|line| format!(" at line {line}")).unwrap_or_default())]
     Syntax(Option<usize>),
     #[error("it names the resource {0}, but only secrets can be encrypted; remove that resource")]
     Resource(String),
@@ -79,7 +79,7 @@ pub fn print(keys: &[Arc<EncryptionKey>]) -> String {
     api::codec::yaml::print(&config).expect("maps, lists and strings have a YAML form")
 }
 
-/// Returns `name` if it has the form of a resource or a provider, which the Base64 of a key has not.
+/// Returns `name` if it has the form of a resource or a provider. The Base64 of a key has another.
 fn shown(name: &str) -> String {
     let is_in_name = |letter: char| matches!(letter, 'a'..='z' | '0'..='9' | '.' | '-' | '*');
     let is_name = !name.is_empty() && name.chars().all(is_in_name);

@@ -173,8 +173,8 @@ fn mirror(host: &str, entry: MirrorEntry) -> Result<Mirror, RegistriesError> {
 
     let gets_pull_secrets = entry.forward_pull_secrets == Some(true);
     if gets_pull_secrets && !endpoints.iter().all(|endpoint| has_tls(&endpoint.origin)) {
-        let problem = "forward_pull_secrets would send passwords without TLS; use https:// for each \
-            endpoint";
+        let problem = "forward_pull_secrets would send passwords without TLS; use https:// for \
+            each endpoint";
         return Err(invalid(host, problem));
     }
     Ok(Mirror { endpoints, rewrites, gets_pull_secrets })
