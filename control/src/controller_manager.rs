@@ -30,12 +30,12 @@ pub mod timings;
 mod work_queue;
 
 use crate::leader::{await_earlier_commands, panic_message, submit_decision, tick, while_leading};
-use crate::limit_events::Notice;
 use crate::limits::{
     CLOCK_POLL, CONTROLLER_PAUSE_MAX, DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX,
     EVENTS_BEFORE_TERM_AGE, EVENTS_BEFORE_TERM_MAX, RARE_DELAY, RARE_END_AGE_MIN, SLOW_WORK,
 };
 use crate::stop::Stop;
+use crate::submit::limit_events::Notice;
 use apiserver::server::ApiServer;
 use consensus::{Freshness, Leader, Member, SubmitError, Watch};
 use controllers::framework::admission::OpenQuestion;

@@ -31,7 +31,6 @@ mod format;
 mod join_tokens;
 pub mod kubeconfig;
 mod leader;
-mod limit_events;
 pub mod limits;
 pub mod link_server;
 pub mod member;

@@ -1,5 +1,7 @@
 //! Submits writes of the member itself and of nodes. Controllers submit through
 //! `controller_manager`.
+pub(crate) mod limit_events;
+
 use consensus::{Member, SubmitError};
 use model::command::{Command, CommandId, Outcome, Write};
 use model::revision::Revision;

@@ -1,7 +1,7 @@
 //! Reads the changes that the caller may see, newest first, with bounded work and memory.
 //!
 //! A scan fails when it reaches a damaged part of the log, because an answer that is built on the
-//! remaining changes would be wrong: an undo would miss a conflict, and a blame name another author.
+//! remaining changes would be wrong: an undo would miss a conflict, for example.
 use crate::limits::{SCAN_BYTES_MAX, SCAN_FIRST_PAGE, SCAN_PAGES_MAX, SCAN_SHORT_PAGES_MAX};
 use crate::past::Past;
 use api::status::{Reason, Status};

@@ -1,7 +1,6 @@
 //! Submits a node's reports, and retries after conflicts. Those about one object stay in order, so
 //! an older status never overwrites a newer one. `report` decides what each report may write.
 use crate::join_tokens;
-use crate::limit_events::Notice;
 use crate::limits::{DROPPED_EVENT_LINES_A_MINUTE, RARE_DELAY, REPORT_RETRIES, REPORTS_AT_ONCE};
 use crate::nodes::fence::ReportFence;
 use crate::nodes::guard::NodeGuard;
@@ -9,6 +8,7 @@ use crate::nodes::log_rate::LogRate;
 use crate::nodes::report_error::ReportError;
 use crate::nodes::tokens::{self, TokenRequest};
 use crate::submit::Actor;
+use crate::submit::limit_events::Notice;
 use api::admission::configuration::Configuration;
 use api::admission::node_restriction::addresses;
 use api::typed::core_v1::{Event, Node, PersistentVolumeClaim, Pod};

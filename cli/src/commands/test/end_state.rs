@@ -292,6 +292,11 @@ pub(super) fn flatten(object: &Object) -> BTreeMap<String, String> {
     found
 }
 
+/// Whether the place is a value of a Secret.
+pub(super) fn is_secret_value((group, path): &Place) -> bool {
+    path.starts_with("data.") && group.split(['/', ' ']).any(|word| word == Secret::RESOURCE)
+}
+
 /// Replaces the text with `*` if it is masked, or else each of its words that is.
 fn mask(text: &str, is_masked: &dyn Fn(&str) -> bool) -> String {
     if is_masked(text) {

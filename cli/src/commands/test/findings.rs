@@ -1,5 +1,5 @@
 //! Says how a run has ended differently, with the writes that led there.
-use super::end_state::{COUNT, Difference, Expectation, flatten, is_compared};
+use super::end_state::{COUNT, Difference, Expectation, flatten, is_compared, is_secret_value};
 use super::fault::Fault;
 use super::ignore::plural;
 use super::limits::{CHANGES_MAX, DIFFERENCES_MAX, REPEATS, VALUE_CHARS_MAX, WRITES_MAX};
@@ -8,7 +8,6 @@ use super::trial::Trial;
 use crate::escape::escape;
 use crate::failure::Failure;
 use api::format::shell;
-use api::typed::core_v1::Secret;
 use control::single::test_cluster::TestCluster;
 use debugger::describe::{program, short_user};
 use model::object::Object;
@@ -54,8 +53,7 @@ impl Symptom {
     ) -> Self {
         let Difference { place: (group, path), found, expected } = difference;
         // A finding goes into the log of a CI job, and `--from` can bring real Secrets.
-        let is_secret = path.starts_with("data.")
-            && group.split(['/', ' ']).any(|word| word == Secret::RESOURCE);
+        let is_secret = is_secret_value(&difference.place);
         let shown = |one: &[String], other: &[String]| match [one.is_empty(), other.is_empty()] {
             _ if !is_secret => shown(one, other),
             [false, false] => ["one value".into(), "another".into()],
