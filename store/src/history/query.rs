@@ -157,10 +157,12 @@ pub struct Page<T> {
     pub damage: Option<DamagedWindow>,
 }
 
-/// Revisions of which some cannot be read: those after `after` up to `through`.
+/// A range of revisions of which some cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DamagedWindow {
+    /// The last revision before the range.
     pub after: Revision,
+    /// The last revision in it.
     pub through: Revision,
 }
 

@@ -166,8 +166,10 @@ impl Conditions {
             if let Some(holds) = option.holds_for_first_packet() {
                 holds.then_some(())?;
             } else if let Some(ports) = option.destination_ports() {
-                let all = [0..=u16::MAX];
-                self.ports = Some(shared_ports(self.ports.as_deref().unwrap_or(&all), &ports)?);
+                self.ports = Some(match &self.ports {
+                    Some(earlier) => shared_ports(earlier, &ports)?,
+                    None => ports,
+                });
             } else if REPEATABLE_MODULES.contains(&module) && !tests_destination(option) {
                 repeated += &option.text();
             } else {
