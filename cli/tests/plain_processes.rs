@@ -123,12 +123,19 @@ fn check_new_objects(cluster: &Cluster) {
     let answer = why(cluster, "deployment/canary-deployment");
     assert!(answer.contains("runs only the commands of an administrator"), "{answer}");
 
+    // The Job is the administrator's, but its command is the tenant's.
+    let cron_job = ["create", "cronjob", "yearly", "--schedule=0 0 1 1 *"];
+    let command = ["--image=rutter.dev/hello", "--", "echo", CANARY];
+    run_as(cluster, TENANT, &[cron_job, command].concat());
+    cluster.kubectl(&["create", "job", "now", "--from=cronjob/yearly"]);
+    let approval = r"jsonpath={.metadata.annotations.rutter\.dev/approved}";
+    assert_eq!(cluster.kubectl(&["get", "job/now", "-o", approval]), "false");
+
     // Neither a label nor a tenant's annotation approves a pod, but an administrator's does.
     let approve = ["annotate", "--overwrite", "pod/canary-pod", "rutter.dev/approved=true"];
     cluster.kubectl(&["label", "pod/canary-pod", "reviewed=no"]);
     run_as(cluster, TENANT, &approve);
-    let path = r"jsonpath={.metadata.annotations.rutter\.dev/approved}";
-    assert_eq!(cluster.kubectl(&["get", "pod/canary-pod", "-o", path]), "false");
+    assert_eq!(cluster.kubectl(&["get", "pod/canary-pod", "-o", approval]), "false");
     cluster.kubectl(&approve);
     await_log(cluster, "canary-pod", CANARY);
 }

@@ -12,7 +12,8 @@
 //!   content. With the setting, the annotation then says `false`, so that an administrator's copy
 //!   or undo of the object does not approve it.
 //! - An object that a controller creates has the approval of its owner, whatever the owner's
-//!   template says.
+//!   template says. No new object is approved if one of its owners is not, because
+//!   `kubectl create job --from` copies a tenant's template with its annotations.
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use crate::authorization::AuthorizationAttributes;
 use crate::kinds;
@@ -82,10 +83,17 @@ fn admit(request: &AdmissionRequest<'_>, object: &mut Value) -> Result<(), Statu
             None => {}
         }
     }
-    if is_forged(request, object) {
+    if is_forged(request, object) || is_new_with_unapproved_owner(request, object) {
         withdraw(request, object);
     }
     Ok(())
+}
+
+fn is_new_with_unapproved_owner(request: &AdmissionRequest<'_>, object: &Value) -> bool {
+    request.old.is_none()
+        && items(&object["metadata"], "ownerReferences")
+            .iter()
+            .any(|reference| !is_approved_by_owner(request, object, reference))
 }
 
 /// A webhook may have changed the object after the mutating pass of the plug-ins.
@@ -228,6 +236,12 @@ mod tests {
             }
             object
         };
+        let owned = |approval: &str| {
+            let mut object = object(approval, "a");
+            let owner = json!({"kind": "CronJob", "name": "unapproved", "uid": "1"});
+            object["metadata"]["ownerReferences"] = json!([owner]);
+            object
+        };
         // The last two columns are the results with the setting and without it.
         let table = [
             ("admin", None, object("", "a"), "true", ""),
@@ -235,6 +249,9 @@ mod tests {
             ("admin", Some(object("true", "a")), object("", "b"), "true", "true"),
             ("admin", Some(object("", "a")), object("", "b"), "", ""),
             ("admin", Some(object("false", "a")), object("true", "a"), "true", "true"),
+            ("admin", None, owned(""), "false", ""),
+            ("admin", None, owned("true"), "false", ""),
+            ("admin", Some(owned("false")), owned("true"), "true", "true"),
             ("ann", None, object("", "a"), "false", ""),
             ("ann", None, object("true", "a"), "false", ""),
             ("ann", Some(object("false", "a")), object("true", "a"), "false", ""),

@@ -53,7 +53,8 @@ fn approval_message(unapproved: &str) -> String {
     format!(
         "this node runs pods as plain processes, so it runs only the commands of an administrator, \
          and none has approved {unapproved}; an administrator can review it and annotate it with \
-         {APPROVED}=true, or use a node that runs containers"
+         {APPROVED}=true, like the pod's owners (such as its ReplicaSet and Deployment), or use a \
+         node that runs containers"
     )
 }
 
