@@ -83,3 +83,28 @@ fn a_majority_that_was_cut_off_stays_and_one_that_was_down_gives_way() {
     }
     assert_serves(&mut members, "m3", "fourth");
 }
+
+#[test]
+fn an_older_copy_and_an_older_replacement_stop_beside_a_later_recovery() {
+    let mut members = Machines::new(21_630, &[]);
+    members.begin("m1", &["--found"]);
+    eventually("a backup begins", || run(members.dir.path(), "backup --dir m1 --to backup", ""));
+    members.kill("m1");
+    recover(&members, "--from backup --to m2 --name m2");
+    recover(&members, "--from backup --to m3 --name m3 --replace-running");
+    members.begin("m1", &[]);
+    members.begin("m3", &[]);
+    assert!(members.await_failure("m1", 3).contains(SUPERSEDED));
+
+    // The operator goes back to the original.
+    members.kill("m3");
+    recover(&members, "--dir m1");
+    members.begin("m1", &[]);
+    assert_serves(&mut members, "m1", "newer");
+    for stale in ["m2", "m3"] {
+        members.start(stale);
+        let error = members.await_failure(stale, 3);
+        assert!(error.contains(ORIGINAL_RUNS) || error.contains(SUPERSEDED), "{error}");
+        assert_serves(&mut members, "m1", stale);
+    }
+}

@@ -263,6 +263,12 @@ impl WiredMember {
         self.spawn("former members", succession.run(move || link_server.node_sessions()));
     }
 
+    /// The time of the last entry that the member had at its start.
+    #[must_use]
+    pub fn last_write_before_start(&self) -> model::revision::Millis {
+        self.operator.link_server.succession.last_write()
+    }
+
     /// Sends clients and nodes to the other members, before this one stops.
     pub async fn withdraw(&self) {
         let moving = async {

@@ -32,10 +32,14 @@ pub struct RecoveryClaim {
     pub(crate) source: u64,
     #[serde(default)]
     pub(crate) standing: Standing,
+    /// That of the caller, by which a later recovery sees whether it has taken the caller's place.
+    #[serde(default)]
+    pub(crate) absence: Absence,
 }
 
 /// The period in which a member did nothing, before its present process.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct Absence {
     /// The time of the last entry that it had at its start.
     pub(crate) last_write: Millis,
@@ -47,6 +51,16 @@ impl RecoveryClaim {
     pub(crate) fn survivor_of(&self, generation: u64) -> Option<u64> {
         let survivors = &self.survivors;
         survivors.iter().find(|id| **id >= generation).or(survivors.last()).copied()
+    }
+
+    /// Whether the caller must stop beside a later recovery of its original, which has `later`.
+    pub(crate) fn yields_to(&self, later: Standing) -> bool {
+        match self.standing {
+            Standing::Copy => later != Standing::Copy,
+            Standing::TookOver(_) => false,
+            // The operator's command was about the cluster that existed at that time.
+            Standing::Replaces => later.overrules(self.absence),
+        }
     }
 }
 
@@ -78,6 +92,21 @@ mod tests {
             ("--replace-running", Standing::Replaces, true),
         ] {
             assert_eq!(standing.overrules(absence), overrules, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_copy_and_a_replacement_that_was_down_yield_to_a_later_recovery() {
+        let absence = Absence { last_write: Millis(10), started: Millis(20) };
+        for (standing, later, yields) in [
+            (Standing::Copy, Standing::Copy, false),
+            (Standing::Copy, Standing::TookOver(Millis(25)), true),
+            (Standing::Replaces, Standing::Copy, false),
+            (Standing::Replaces, Standing::TookOver(Millis(15)), true),
+            (Standing::Replaces, Standing::TookOver(Millis(25)), false),
+        ] {
+            let claim = RecoveryClaim { standing, absence, ..RecoveryClaim::default() };
+            assert_eq!(claim.yields_to(later), yields, "{standing:?} beside {later:?}");
         }
     }
 

@@ -91,6 +91,11 @@ impl Succession {
         self.0.objector.get().map(|member| ControlError::OriginalRuns { member: member.clone() })
     }
 
+    /// The time of the last entry that this member had at its start.
+    pub(crate) fn last_write(&self) -> Millis {
+        self.0.absence.last_write
+    }
+
     /// Asks the former members once, if this cluster may be a drill.
     pub(crate) async fn check_at_start(&self) -> Result<(), ControlError> {
         if let Some(claim) = self.claim().filter(|claim| claim.standing == Standing::Copy) {
@@ -127,10 +132,16 @@ impl Succession {
 
     /// Whether this member is a former one whose cluster runs, and need not give way to `claim`.
     /// The ids of a generation begin at its number, so a member with a lower id is a former one.
+    /// A later recovery of the same original may object too.
     pub(crate) async fn objects_to(&self, claim: &RecoveryClaim) -> bool {
         let SuccessionState { member, absence, .. } = &*self.0;
         let is_overruled = claim.standing.overrules(*absence) && !self.is_by_removed_member(claim);
-        if member.id() >= claim.generation || is_overruled || self.is_other_copy(claim) {
+        let has_precedence = if member.id() >= claim.generation {
+            self.has_outdated(claim)
+        } else {
+            !is_overruled && !self.is_other_copy(claim)
+        };
+        if !has_precedence {
             return false;
         }
         // The read outlasts an election, so a cluster that has just started or woken up objects.
@@ -152,16 +163,30 @@ impl Succession {
         self.0.member.mark_superseded(generation);
     }
 
+    /// Whether this cluster is a later recovery of the caller's original, and the one to keep. One
+    /// that was recovered from the caller itself calls it as a former member instead.
+    fn has_outdated(&self, claim: &RecoveryClaim) -> bool {
+        let view = self.0.member.view();
+        view.cluster().generation > claim.generation
+            && FormerMembers::of(&view)
+                .is_some_and(|own| own.source != claim.generation && claim.yields_to(own.standing))
+    }
+
     /// Whether this member is another copy of the original, such as a trial before the recovery.
     fn is_other_copy(&self, claim: &RecoveryClaim) -> bool {
         let view = self.0.member.view();
-        view.cluster().generation > claim.source
+        view.cluster().generation != claim.source
             && FormerMembers::of(&view).is_some_and(|own| own.standing == Standing::Copy)
     }
 
     fn is_by_removed_member(&self, claim: &RecoveryClaim) -> bool {
         let member = &self.0.member;
-        let survivor = claim.survivor_of(member.view().cluster().generation);
+        let view = member.view();
+        let generation = view.cluster().generation;
+        // `--replace-running` has stopped the original's members, but the operator may go back.
+        let replaces =
+            FormerMembers::of(&view).is_some_and(|own| own.standing == Standing::Replaces);
+        let survivor = claim.survivor_of(generation).filter(|id| !replaces || *id >= generation);
         claim.standing != Standing::Replaces && survivor.is_some_and(|id| member.was_removed(id))
     }
 
@@ -177,6 +202,7 @@ impl Succession {
             survivors: former.survivors,
             source: former.source,
             standing,
+            absence: self.0.absence,
         })
     }
 
@@ -209,6 +235,10 @@ impl Succession {
         let links = self.0.links.lock().clone();
         let answers = join_all(links.iter().map(|link| self.ask(link, claim))).await;
         let mut answering = Vec::new();
+        // This cluster has taken over meanwhile, so the answers are those to a mere copy.
+        if self.claim().is_some_and(|now| now.standing != claim.standing) {
+            return answering;
+        }
         for (link, answer) in links.into_iter().zip(answers) {
             match answer {
                 FormerMemberAnswer::Silence => {}
@@ -232,7 +262,10 @@ impl Succession {
         else {
             return FormerMemberAnswer::Silence;
         };
-        if status.id >= claim.generation {
+        let is_former = status.id < claim.generation;
+        let is_own = self.0.member.members().iter().any(|entry| entry.info.id == status.id);
+        let may_yield = status.can_object && !matches!(claim.standing, Standing::TookOver(_));
+        if !is_former && (is_own || !may_yield) {
             return FormerMemberAnswer::Successor;
         }
 
@@ -248,8 +281,11 @@ impl Succession {
         };
         if objects {
             FormerMemberAnswer::Objection { name: status.name, revision: status.revision }
-        } else {
+        } else if is_former {
             FormerMemberAnswer::NoObjection
+        } else {
+            // A later recovery may still take over, or regain its majority.
+            FormerMemberAnswer::Silence
         }
     }
 
