@@ -378,6 +378,8 @@ pub(crate) const RARE_END_AGE_MIN: Duration = Duration::from_secs(3);
 pub const MANIFEST_POLL: Duration = Duration::from_secs(1);
 /// How often a manifest may lose a race before that is a problem. Each race has a winner.
 pub const MANIFEST_CONFLICTS_UNREPORTED: u32 = 4;
+/// An edit that is applied later than this may be older than a change with kubectl.
+pub const MANIFEST_PROMPT_WITHIN: Duration = Duration::from_secs(5);
 /// The longest pause before a failed manifest is tried again. k3s tries every 15 seconds.
 pub const MANIFEST_RETRY_PAUSE_MAX: Duration = Duration::from_secs(15);
 

@@ -211,6 +211,7 @@ impl RunningMember {
             member: self.wired.member.clone(),
             member_name: self.identity.name.clone(),
             api: self.wired.api.clone(),
+            down_since: self.wired.last_write_before_start(),
         };
         self.wired.spawn("manifests", async move {
             crate::bootstrap::parts::set(&directory.member, &settings).await;

@@ -7,19 +7,23 @@
 //! Every member applies its own directory, because people often put a file on only one machine. A
 //! member acts when its file changes, and never because an object has changed, so two members
 //! cannot overwrite each other in turns. `record` decides which edit is the last, and keeps a
-//! restart from applying a file again.
+//! restart from applying a file again. An edit that is not applied at once overwrites no field that
+//! a client has set, because that change may be the later one.
 pub(crate) mod files;
 mod record;
 pub mod source;
 
 use crate::error::Cause;
-use crate::limits::{MANIFEST_CONFLICTS_UNREPORTED, MANIFEST_POLL, MANIFEST_RETRY_PAUSE_MAX};
+use crate::limits::{
+    MANIFEST_CONFLICTS_UNREPORTED, MANIFEST_POLL, MANIFEST_PROMPT_WITHIN, MANIFEST_RETRY_PAUSE_MAX,
+};
 use api::typed::core_v1::Namespace;
 use api::user::{MASTERS, UserInfo};
 use apiserver::http::request::{Content, Request};
 use apiserver::server::ApiServer;
 use consensus::Member;
 use debugger::describe::MANIFEST_USER_PREFIX;
+use debugger::quoted_values;
 use debugger::undo::messages::{TransactionSpec, TransactionStatus};
 use hyper::header::{CONTENT_TYPE, HeaderValue, USER_AGENT};
 use hyper::{HeaderMap, Method};
@@ -46,6 +50,8 @@ pub struct ManifestDirectory {
     pub member: Member,
     pub member_name: String,
     pub api: ApiServer,
+    /// The cluster's time from which the member may have missed edits, until its start.
+    pub down_since: Millis,
 }
 
 /// What the member knows about the present content of one file.
@@ -56,6 +62,9 @@ struct File {
     written: Millis,
     /// The same in the cluster's time, from the first attempt on.
     edited: Option<Millis>,
+    /// The digest, `occasion` and `written` of the content that waits to be applied. They outlast
+    /// a new stamp, as from `touch`.
+    waiting: Option<(String, Occasion, Millis)>,
     /// When the file is applied. It is `None` once that is done.
     due: Option<rt::Instant>,
     failures: u32,
@@ -141,6 +150,7 @@ impl ManifestDirectory {
             match self.apply(name, file).await {
                 Ok(()) => {
                     file.due = None;
+                    file.waiting = None;
                     file.error = None;
                     has_applied_any = true;
                 }
@@ -150,7 +160,7 @@ impl ManifestDirectory {
                 {
                     file.failures += 1;
                 }
-                Err(error) => file.note_failure(name, error.to_string()),
+                Err(error) => file.note_failure(name, quoted_values::redact(&error.to_string())),
             }
         }
 
@@ -169,30 +179,51 @@ impl ManifestDirectory {
         let owned_name = name.to_owned();
         let stamp = file.stamp;
         let content = rt::blocking("read manifest", move || {
-            FileContent::parse(&owned_name, &source.read(&owned_name, stamp)?)
+            source.read(&owned_name, stamp).map(|text| FileContent::parse(&owned_name, &text))
         });
         let FileContent { objects, digest } =
             content.await.map_err(|_| "reading it was aborted")??;
-        file.objects = objects.iter().filter_map(identity_of).collect();
+        file.objects = objects.iter().flatten().filter_map(identity_of).collect();
+        if let Some((_, occasion, written)) = file.waiting.take().filter(|old| old.0 == digest) {
+            file.occasion = occasion;
+            file.written = written;
+        }
+        file.waiting = Some((digest.clone(), file.occasion, file.written));
 
         // This read needs a majority, so the member knows the cluster's time afterwards.
         let before = self.read_record(name).await?;
         let now = self.member.now();
         let time = *file.edited.get_or_insert_with(|| now - rt::wall().since(file.written));
-        let edit = ManifestEdit { digest, time };
+        let is_from_start = file.occasion == Occasion::Start;
+        let earliest = if is_from_start { time.min(self.down_since) } else { time };
+        let edit = ManifestEdit { digest, time, earliest };
+        let objects = match objects {
+            Ok(objects) => objects,
+            Err(error) => {
+                self.record_failure(name, before, &edit, file.occasion).await;
+                return Err(error);
+            }
+        };
+        let is_late = before.has_failed(&self.member_name, &edit)
+            || (file.failures > 0 && file.error.is_some())
+            || if is_from_start {
+                before.is_applied()
+            } else {
+                rt::wall().since(file.written) > MANIFEST_PROMPT_WITHIN
+            };
 
         let mut record = before.clone();
         if !record.note(&self.member_name, &edit, file.occasion, now) {
             if record != before {
-                self.write(name, Vec::new(), &record).await?;
+                self.write(name, Vec::new(), &record, true).await?;
             }
             return Ok(());
         }
-        let status = match self.write(name, objects, &record).await {
+        let status = match self.write(name, objects, &record, !is_late).await {
             Ok(status) => status,
             Err(error) => {
                 self.record_failure(name, before, &edit, file.occasion).await;
-                return Err(error);
+                return Err(explain_overwriting(error));
             }
         };
 
@@ -215,23 +246,25 @@ impl ManifestDirectory {
         let mut record = before.clone();
         record.note_failure(&self.member_name, edit, occasion);
         if record != before {
-            let written = self.write(name, Vec::new(), &record).await;
+            let written = self.write(name, Vec::new(), &record, true).await;
             written.ignore_error("the next attempt to apply the file repeats this");
         }
     }
 
-    /// Writes `objects` and the record in one Transaction.
+    /// Writes `objects` and the record in one Transaction. With `force`, it overwrites the fields
+    /// that clients have set.
     async fn write(
         &self,
         name: &str,
         mut objects: Vec<Value>,
         record: &ManifestRecord,
+        force: bool,
     ) -> Result<TransactionStatus, Cause> {
         objects.push(record.to_secret(name));
         let spec = TransactionSpec {
             apply: objects,
             field_manager: Some(FIELD_MANAGER.into()),
-            force: true,
+            force,
             ..TransactionSpec::default()
         };
         let answer = self.call(name, Method::POST, TRANSACTIONS, json!({"spec": spec})).await?;
@@ -366,6 +399,18 @@ fn shared_objects(files: &BTreeMap<String, File>) -> Vec<String> {
     notices
 }
 
+/// Replaces the API server's advice to set `spec.force`, which a file cannot follow.
+fn explain_overwriting(error: Cause) -> Cause {
+    match error.to_string().split_once("; set spec.force") {
+        Some((conflicts, _)) => format!(
+            "{conflicts}; this edit was not applied when it was made, so it may be the older \
+             change; to apply it, change the file again while the member runs"
+        )
+        .into(),
+        None => error,
+    }
+}
+
 fn is_conflict(error: &Cause) -> bool {
     error.downcast_ref::<Refusal>().is_some_and(|refusal| refusal.code == 409)
 }
@@ -396,6 +441,7 @@ fn note_changes(
             // A file that has arrived with its folder keeps an earlier `ctime`.
             written: stamp.time().max(listed.unwrap_or_default()),
             edited: None,
+            waiting: known.and_then(|file| file.waiting.clone()),
             due: Some(rt::now().after(MANIFEST_POLL)),
             failures: 0,
             // A problem ends only when the file has been applied.

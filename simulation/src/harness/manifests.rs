@@ -20,6 +20,7 @@ impl Harness {
                 member: wired.member.clone(),
                 member_name: name(node),
                 api: wired.api.clone(),
+                down_since: wired.last_write_before_start(),
             };
             rt::spawn("manifests", directory.run());
         }

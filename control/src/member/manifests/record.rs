@@ -29,8 +29,11 @@ pub(super) enum Occasion {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ManifestEdit {
     pub(super) digest: String,
-    /// When it was written, in the cluster's time.
+    /// When it was written at the latest, in the cluster's time.
     pub(super) time: Millis,
+    /// When it was written at the earliest. A file's time does not tell, because `chmod` sets it.
+    #[serde(default)]
+    pub(super) earliest: Millis,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,11 +92,13 @@ impl ManifestRecord {
         occasion: Occasion,
         now: Millis,
     ) -> bool {
-        let failed = self.failed.remove(member).filter(|failed| failed.digest == edit.digest);
-        let time = failed.as_ref().map_or(edit.time, |failed| failed.time);
+        let failed = self.failed.remove(member);
+        let same = failed.as_ref().filter(|failed| failed.digest == edit.digest);
+        let &ManifestEdit { time, earliest, .. } = same.unwrap_or(edit);
         let is_in_effect = self.digest_in_effect() == Some(&edit.digest);
         let is_edited = match self.digests.insert(member.into(), edit.digest.clone()) {
-            Some(earlier) => earlier != edit.digest,
+            // After a failed version, going back to the one before it is an edit too.
+            Some(earlier) => earlier != edit.digest || (failed.is_some() && same.is_none()),
             // A new member may come from an old image of a machine, with old files.
             None => failed.is_some() || occasion != Occasion::Start,
         };
@@ -105,7 +110,7 @@ impl ManifestRecord {
             // A file that is put back is meant to bring its objects back.
             Some(_) if is_edited || (is_in_effect && occasion == Occasion::Added) => {
                 // A time in the future is that of a wrong clock, and must not block all edits.
-                time > self.edited || self.edited > now || injected(Bug::FailedManifestEditWins)
+                earliest > self.edited || self.edited > now || injected(Bug::FailedManifestEditWins)
             }
             Some(_) => false,
         };
@@ -126,9 +131,19 @@ impl ManifestRecord {
     pub(super) fn note_failure(&mut self, member: &str, edit: &ManifestEdit, occasion: Occasion) {
         // What a new member has found at its start is no edit, so it needs no time.
         let is_edit = occasion != Occasion::Start || self.digests.contains_key(member);
-        if is_edit && self.failed.get(member).is_none_or(|known| known.digest != edit.digest) {
+        if is_edit && !self.has_failed(member, edit) {
             self.failed.insert(member.into(), edit.clone());
         }
+    }
+
+    /// Whether an attempt of `member` to apply `edit` has failed.
+    pub(super) fn has_failed(&self, member: &str, edit: &ManifestEdit) -> bool {
+        self.failed.get(member).is_some_and(|failed| failed.digest == edit.digest)
+    }
+
+    /// Whether any version of the file has been applied.
+    pub(super) fn is_applied(&self) -> bool {
+        self.applied_by.is_some()
     }
 
     fn digest_in_effect(&self) -> Option<&String> {
@@ -148,7 +163,7 @@ mod tests {
     use super::*;
 
     fn edit(digest: &str, time: u64) -> ManifestEdit {
-        ManifestEdit { digest: digest.into(), time: Millis(time) }
+        ManifestEdit { digest: digest.into(), time: Millis(time), earliest: Millis(time) }
     }
 
     #[test]
@@ -190,6 +205,30 @@ mod tests {
         assert!(record.note("m1", &edit("c", 3), Change, now));
         record.note_failure("m2", &edit("b", 9), Start);
         assert!(!record.note("m2", &edit("b", 9), Start, now));
+    }
+
+    #[test]
+    fn an_edit_during_an_absence_replaces_none_from_that_period() {
+        let now = Millis(99);
+        let mut record = ManifestRecord::default();
+        record.note("m1", &edit("a", 1), Start, now);
+        record.note("m2", &edit("a", 1), Start, now);
+        let touched = ManifestEdit { earliest: Millis(2), ..edit("b", 9) };
+        assert!(record.clone().note("m2", &touched, Start, now));
+
+        assert!(record.note("m1", &edit("c", 5), Change, now));
+        assert!(!record.note("m2", &touched, Start, now));
+        assert_eq!(record.superseded_by("m2"), Some("m1"));
+    }
+
+    #[test]
+    fn going_back_from_a_broken_version_is_an_edit() {
+        let now = Millis(99);
+        let mut record = ManifestRecord::default();
+        record.note("m2", &edit("a", 1), Start, now);
+        record.note_failure("m2", &edit("broken", 2), Change);
+        assert!(record.note("m1", &edit("b", 3), Change, now));
+        assert!(record.note("m2", &edit("a", 4), Change, now));
     }
 
     #[test]

@@ -42,7 +42,8 @@ pub struct Listing {
 
 /// What one file contains.
 pub(super) struct FileContent {
-    pub(super) objects: Vec<Value>,
+    /// An error if the text is malformed.
+    pub(super) objects: Result<Vec<Value>, Cause>,
     pub(super) digest: String,
 }
 
@@ -54,8 +55,12 @@ impl Stamp {
 }
 
 impl FileContent {
-    /// Fails if the text is malformed.
-    pub(super) fn parse(name: &str, text: &str) -> Result<Self, Cause> {
+    pub(super) fn parse(name: &str, text: &str) -> Self {
+        let digest = blake3::hash(text.as_bytes()).to_string();
+        Self { objects: Self::objects_of(name, text), digest }
+    }
+
+    fn objects_of(name: &str, text: &str) -> Result<Vec<Value>, Cause> {
         let mut manifests = Manifests::default();
         manifests.add_text(name, text);
         if let Some(Malformed { line, message, .. }) = manifests.malformed.first() {
@@ -70,6 +75,6 @@ impl FileContent {
             }
             objects.push(manifest.value);
         }
-        Ok(Self { objects, digest: blake3::hash(text.as_bytes()).to_string() })
+        Ok(objects)
     }
 }
