@@ -63,7 +63,7 @@ impl Source {
             let own = builtin.get(&kind.group, &kind.version, &kind.name);
             let is_possible = match own.and_then(|own| structure::message(own.message()?)) {
                 Some(message) => occurs_in_message(message, &names, &mut BTreeSet::new()),
-                None => self.is_possible_in_custom(kind, &names).await?,
+                None => self.is_possible_in_custom(kind, &names, rule.is_for_all()).await?,
             };
             if is_possible {
                 return Ok(true);
@@ -79,17 +79,22 @@ impl Source {
         Ok(covered.is_empty())
     }
 
-    /// A kind whose definition cannot be read may have any field.
+    /// A kind whose definition cannot be read may have any field. Each cluster has such a kind, so
+    /// a rule for all kinds `needs_declaration`.
     async fn is_possible_in_custom(
         &self,
         kind: &SourceKind,
         names: &[&str],
+        needs_declaration: bool,
     ) -> Result<bool, ApiError> {
         let path = format!("{DEFINITIONS_PATH}/{}", kind.resource());
-        let Some(definition) = self.get_if_allowed(&path).await? else { return Ok(true) };
+        let Some(definition) = self.get_if_allowed(&path).await? else {
+            return Ok(!needs_declaration);
+        };
         let mut versions = items(&definition["spec"], "versions").iter();
         let version = versions.find(|version| version["name"] == kind.version.as_str());
-        Ok(version.is_none_or(|it| occurs_in_schema(&it["schema"]["openAPIV3Schema"], names)))
+        let Some(version) = version else { return Ok(!needs_declaration) };
+        Ok(occurs_in_schema(&version["schema"]["openAPIV3Schema"], names, needs_declaration))
     }
 
     async fn is_present(
@@ -145,7 +150,7 @@ fn begins_in_message(message: &'static Message, names: &[&str]) -> bool {
 }
 
 /// Whether a path of a custom object can end with `names`.
-fn occurs_in_schema(root: &Value, names: &[&str]) -> bool {
+fn occurs_in_schema(root: &Value, names: &[&str], needs_declaration: bool) -> bool {
     let metadata = structure::message(OBJECT_META).expect("objects have metadata");
     let in_metadata = names.strip_prefix(&["metadata"]).unwrap_or(names);
     if occurs_in_message(metadata, in_metadata, &mut BTreeSet::new()) {
@@ -167,7 +172,7 @@ fn occurs_in_schema(root: &Value, names: &[&str]) -> bool {
         open.extend(["items", "additionalProperties"].iter().filter_map(|name| schema.get(name)));
     }
     // `spec.pasword` means the declared `spec`, even if the status may have any field.
-    has_unknown_fields && !has_first_name
+    has_unknown_fields && !has_first_name && !needs_declaration
 }
 
 fn begins_in_schema(schema: &Value, names: &[&str]) -> bool {

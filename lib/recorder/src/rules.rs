@@ -75,6 +75,10 @@ pub(crate) struct ConcealedField {
 }
 
 impl ConcealRule {
+    pub(crate) fn is_for_all(&self) -> bool {
+        self.kind == "*"
+    }
+
     /// Returns what the rule conceals in `resource`. `named` are the resources that it names.
     pub(crate) fn field_in(
         &self,

@@ -12,9 +12,7 @@ use model::object::key::Key;
 use serde_json::{Map, Value};
 
 /// Controllers write the annotations that begin like this, and read them again.
-const OWN_ANNOTATIONS: [&str; 12] = [
-    "rutter.dev/",
-    "cloud.rutter.dev/",
+const OWN_ANNOTATIONS: [&str; 10] = [
     "deployment.kubernetes.io/",
     "autoscaling.alpha.kubernetes.io/",
     "scheduler.alpha.kubernetes.io/",
@@ -26,6 +24,13 @@ const OWN_ANNOTATIONS: [&str; 12] = [
     "meta.helm.sh/",
     "argocd.argoproj.io/tracking-id",
 ];
+/// The same for these names below `rutter.dev/` and `cloud.rutter.dev/`. Users invent others.
+const RUTTER_ANNOTATIONS: &str = "anchor approved authority concealed-change drained \
+    external-ips failed-before failed-pods held hollow ignore-guards ingress-keys ingress-proxy \
+    ingress-table instance job-back-off job-index-failed-at join keep-deleted-data lacks \
+    last-added last-attached link link-addresses link-ports measurement reclaim-node refusal \
+    restored-from restored-on runtime scaling-history serving-members share-hosts-with storage \
+    storage-directory target-scale unreadable volumes-report";
 /// Rutter's own settings in kube-system, which a forecast and `why` read.
 const OWN_SETTINGS: [&str; 4] = ["parts", "cloud", "kube-scheduler", "pod-cidrs-exhausted"];
 /// The debugger's marks, and the published certificates of the cluster's authority.
@@ -221,6 +226,12 @@ fn walk(value: &mut Value, place: FieldPlace<'_>, visit: &mut FieldVisitor<'_>) 
     }
 }
 
+fn is_own_annotation(name: &str) -> bool {
+    let short = name.strip_prefix("cloud.").unwrap_or(name).strip_prefix("rutter.dev/");
+    RUTTER_ANNOTATIONS.split(' ').any(|own| Some(own) == short)
+        || OWN_ANNOTATIONS.iter().any(|own| name.starts_with(own))
+}
+
 /// The content of a variable, a header or an entry of this name.
 fn setting(name: &str) -> FieldContent {
     let is_credential = NameWords::of(name).is_credential();
@@ -248,9 +259,7 @@ impl FieldPlace<'_> {
     fn builtin_rule(self, name: &str, variable: Option<&str>) -> FieldRule {
         let is_private_label = |label| NameWords::of(label).is_surely_credential();
         FieldRule::Fixed(match (self.name, name, variable) {
-            ("annotations", ..) if OWN_ANNOTATIONS.iter().any(|own| name.starts_with(own)) => {
-                return FieldRule::Builtin;
-            }
+            ("annotations", ..) if is_own_annotation(name) => return FieldRule::Builtin,
             ("annotations", ..) if NameWords::of(name).is_credential() => {
                 FieldContent::Private(Secrecy::Credential)
             }
@@ -269,6 +278,10 @@ impl FieldPlace<'_> {
             (_, "gmsaCredentialSpec", _) => FieldContent::Private(Secrecy::Text),
             (_, "message" | "note", _) | ("applyConfiguration" | "jsonPatch", "expression", _) => {
                 FieldContent::Message
+            }
+            // A Node repeats the handle after the driver's name, and the two must still match.
+            (_, "volumeHandle" | "volumesInUse", _) | ("volumesAttached", "name", _) => {
+                FieldContent::OwnText
             }
             ("dnsConfig", ..) => return FieldRule::Builtin,
             ("httpGet" | "paths" | "service", "path", _) => return FieldRule::Custom,
@@ -295,7 +308,9 @@ impl FieldPlace<'_> {
             (_, Some(content @ FieldContent::Private(Secrecy::Credential))) => content,
             (FieldRule::Fixed(content), _) => content,
             (_, Some(content)) if siblings.has_name => content,
-            _ if words.is_setting() => FieldContent::Private(Secrecy::Setting),
+            _ if words.is_setting() || words.is_accounts() => {
+                FieldContent::Private(Secrecy::Setting)
+            }
             (FieldRule::CustomStatus, _) if words.is_message() && name != "reason" => {
                 FieldContent::Message
             }
@@ -314,12 +329,17 @@ impl FieldPlace<'_> {
             return Some(content);
         }
         let text = value.as_str()?;
-        let is_image = self.name == "image" && !text.contains(char::is_whitespace);
+        let words = (self.rule != FieldRule::Builtin).then(|| NameWords::of(self.name));
+        let is_image = words.as_ref().is_some_and(NameWords::is_image) && quotes::is_image(text)
+            || self.name == "image" && !text.contains(char::is_whitespace);
         match self.rule {
             _ if is_image && quotes::has_login(text) => Some(FieldContent::Private(Secrecy::Text)),
             _ if is_image => Some(FieldContent::Public),
             FieldRule::Builtin => {
                 matches!(self.name, "name" | "namespace").then_some(FieldContent::Public)
+            }
+            _ if words.is_some_and(|words| words.is_uid()) && quotes::is_uuid(text) => {
+                Some(FieldContent::Word)
             }
             _ if !quotes::is_plain(text) => Some(FieldContent::Private(Secrecy::Text)),
             _ if STATE_FIELDS.contains(&self.name) => None,

@@ -21,13 +21,8 @@ const CREDENTIAL_PARTS: [&str; 15] = [
     "userdata",
 ];
 /// These count only as whole words, because `author` and `ping` have them too.
-const CREDENTIAL_WORDS: [&str; 19] = [
-    "key",
-    "keys",
-    "auth",
+const CREDENTIAL_WORDS: [&str; 13] = [
     "bearer",
-    "cred",
-    "creds",
     "login",
     "dsn",
     "jwt",
@@ -37,11 +32,17 @@ const CREDENTIAL_WORDS: [&str; 19] = [
     "pin",
     "psk",
     "sas",
-    "salt",
     "seed",
     "hmac",
     "community",
 ];
+/// Many programs join words without a capital, as in `requirepass` and `sharedkey`.
+const PASSWORD_ENDINGS: [&str; 2] = ["pass", "pw"];
+const CREDENTIAL_ENDINGS: [&str; 7] = ["key", "keys", "auth", "cred", "creds", "salt", "pepper"];
+/// These have such an ending by chance.
+const ORDINARY_WORDS: [&str; 5] = ["bypass", "compass", "monkey", "turkey", "valkey"];
+/// A name that ends with one of these may map users to their passwords.
+const ACCOUNT_WORDS: [&str; 4] = ["users", "accounts", "logins", "admins"];
 /// A name that ends with one of these says where or how a credential is kept, as `secretName` does.
 const DESCRIBING_WORDS: [&str; 18] = [
     "name",
@@ -116,12 +117,13 @@ impl NameWords {
     }
 
     pub(super) fn is_password(&self) -> bool {
-        let has_word = self.has_part(&PASSWORDS) || self.has_word(&["pass", "pw"]);
+        let has_word = self.has_part(&PASSWORDS) || self.has_ending(&PASSWORD_ENDINGS);
         has_word && !self.ends_with(&DESCRIBING_WORDS)
     }
 
     pub(super) fn is_credential(&self) -> bool {
-        let has_word = self.has_word(&CREDENTIAL_WORDS) && !self.has_part(&PUBLIC_KEYS);
+        let has_word = self.has_word(&CREDENTIAL_WORDS) || self.has_ending(&CREDENTIAL_ENDINGS);
+        let has_word = has_word && !self.has_part(&PUBLIC_KEYS);
         let is_named = has_word || self.has_part(&CREDENTIAL_PARTS);
         self.is_password() || is_named && !self.ends_with(&DESCRIBING_WORDS)
     }
@@ -133,6 +135,18 @@ impl NameWords {
 
     pub(super) fn is_setting(&self) -> bool {
         self.ends_with(&SETTING_WORDS)
+    }
+
+    pub(super) fn is_accounts(&self) -> bool {
+        self.ends_with(&ACCOUNT_WORDS)
+    }
+
+    pub(super) fn is_image(&self) -> bool {
+        self.ends_with(&["image", "images"]) || self.joined.ends_with("imagename")
+    }
+
+    pub(super) fn is_uid(&self) -> bool {
+        self.ends_with(&["uid", "uids"])
     }
 
     pub(super) fn is_message(&self) -> bool {
@@ -152,6 +166,11 @@ impl NameWords {
         self.words.iter().any(|word| words.contains(&word.as_str()))
     }
 
+    fn has_ending(&self, endings: &[&str]) -> bool {
+        let mut words = self.words.iter().filter(|word| !ORDINARY_WORDS.contains(&word.as_str()));
+        words.any(|word| endings.iter().any(|ending| word.ends_with(ending)))
+    }
+
     fn ends_with(&self, words: &[&str]) -> bool {
         self.words.last().is_some_and(|last| words.contains(&last.as_str()))
     }
@@ -164,7 +183,8 @@ mod tests {
     #[test]
     fn a_credential_is_recognised_in_each_spelling() {
         for name in "adminPassword PGPASSWORD db_pass rootPW --api-key APIKey tls.key basicAuth \
-            example.com/token clientSecret sentryDSN connection-string"
+            example.com/token clientSecret sentryDSN connection-string requirepass masterauth \
+            rootpw sharedkey pepper azurestorageaccountkey"
             .split_whitespace()
         {
             assert!(NameWords::of(name).is_credential(), "{name}");

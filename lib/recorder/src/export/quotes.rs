@@ -9,6 +9,7 @@ use crate::limits::{
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
+use std::net::Ipv6Addr;
 use std::ops::{Bound, Range};
 
 /// Many settings have these values, and Kubernetes' own messages have them as words.
@@ -28,6 +29,8 @@ const NODE_RESULTS: [&str; 7] = [
     "no answer within ",
     "timeout: ",
 ];
+/// Clients such as `redis-cli`, `mysql` and `ldapsearch` take a password after one of these.
+const PASSWORD_FLAGS: [&str; 4] = ["-a", "-p", "-P", "-w"];
 
 /// How much of a concealed value is searched for in other texts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,6 +69,9 @@ impl KnownValues {
         self.insert(value, secrecy);
         for credential in credentials(value) {
             self.insert(&value[credential], Secrecy::Credential);
+        }
+        for (_, password) in pairs(value).filter(|(_, password)| is_unusual(password)) {
+            self.insert(password, Secrecy::Setting);
         }
         if secrecy == Secrecy::Text {
             return;
@@ -112,6 +118,8 @@ impl KnownValues {
     pub(super) fn replace(&self, text: &str, stand_in: &dyn Fn(&str) -> String) -> String {
         let random = runs(text, is_ascii_word).filter(|word| is_random(&text[word.clone()]));
         let mut private = Vec::from_iter(random.chain(credentials(text)));
+        private.extend(uuids(text));
+        private.extend(pairs(text).filter(|(_, password)| is_unusual(password)).map(|it| it.0));
         private.retain(|part| !self.public.contains(&text[part.clone()]));
         private.extend(self.quotes(text).chain(probe_output(text)));
         private.sort_by_key(|part| part.start);
@@ -163,11 +171,56 @@ impl KnownValues {
 }
 
 /// Whether a string is a single name, number, path or address. Any other may hold a credential:
-/// a sentence, a file, a list of options, or a URL with a login, a query or a random part.
+/// a sentence, a file, a list of options, a login, or a URL with a query or a random part.
 pub(super) fn is_plain(text: &str) -> bool {
     let is_phrase = text.contains(char::is_whitespace) && text.contains(char::is_alphabetic);
     let has_random_part = runs(text, is_ascii_word).any(|word| is_random(&text[word]));
-    !is_phrase && !has_random_part && !text.contains(['=', '"']) && !has_login(text)
+    let has_credential =
+        has_login(text) || pairs(text).next().is_some() || uuids(text).next().is_some();
+    !is_phrase && !has_random_part && !text.contains(['=', '"']) && !has_credential
+}
+
+/// Whether a text has only the characters of an image's name and tag, and is no URL.
+pub(super) fn is_image(text: &str) -> bool {
+    !text.contains("://") && text.chars().all(|it| is_ascii_word(it) || "-_./:".contains(it))
+}
+
+pub(super) fn is_uuid(text: &str) -> bool {
+    text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+        && text.chars().all(|letter| letter.is_ascii_hexdigit() || letter == '-')
+}
+
+/// The places of the UUIDs, which many services use as tokens. Those in the name of a volume, and
+/// in brackets after the name of a pod, are uids.
+fn uuids(text: &str) -> impl Iterator<Item = Range<usize>> {
+    // The first hyphen follows 8 of the 36 characters.
+    let places = text.match_indices('-').filter_map(|(at, _)| Some(at.checked_sub(8)?..at + 28));
+    places.filter(|place| {
+        text.get(place.clone()).is_some_and(is_uuid)
+            && !["pvc-", "("].iter().any(|before| text[..place.start].ends_with(before))
+    })
+}
+
+/// The places of the words that may be `user:password`, each with its password.
+fn pairs(text: &str) -> impl Iterator<Item = (Range<usize>, &str)> {
+    let words = runs(text, |letter| !letter.is_whitespace() && !"\"'`,;^()[]{}".contains(letter));
+    words.filter_map(|place| {
+        let word = &text[place.clone()];
+        let (user, password) = word.split_once(':')?;
+        let port = password.split(['/', ':']).next().unwrap_or_default();
+        let is_address = port.is_empty()
+            || port.parse::<u16>().is_ok()
+            || word.split('/').next().is_some_and(|host| host.parse::<Ipv6Addr>().is_ok());
+        let version = password.trim_start_matches('v').split_once('.');
+        let is_tag = password == "latest"
+            || version.is_some_and(|(major, _)| major.parse::<u16>().is_ok())
+            || user.contains('/');
+        // A time has no other letter than `T`, and `credentials` finds a login before a host.
+        let is_user = user.contains(|letter: char| letter.is_alphabetic() && letter != 'T')
+            && user != "system"
+            && !has_login(word);
+        (is_user && !is_address && !is_tag).then_some((place, password))
+    })
 }
 
 /// Whether the name of an image, or an address, has a user or a password before its host.
@@ -215,8 +268,10 @@ fn credentials(text: &str) -> Vec<Range<usize>> {
 fn value_after(name: &str, rest: &str) -> Option<Range<usize>> {
     const QUOTES: [char; 3] = ['"', '\'', '\\'];
     let words = NameWords::of(name);
+    // `mkdir -p /data` has no password.
+    let is_flag = PASSWORD_FLAGS.contains(&name) && !rest.trim_start().starts_with(['/', '-']);
     // Messages about labels and taints have `key=value`.
-    if !words.is_credential() || name.eq_ignore_ascii_case("key") {
+    if !is_flag && !words.is_credential() || name.eq_ignore_ascii_case("key") {
         return None;
     }
 
@@ -246,7 +301,7 @@ fn value_after(name: &str, rest: &str) -> Option<Range<usize>> {
         Some(_) => words.is_password() || stands_out,
         // Kubernetes names an object as `secret "db"`.
         None if is_name_quoted || name.eq_ignore_ascii_case("secret") => false,
-        None => name.starts_with("--") || words.is_surely_credential() && stands_out,
+        None => is_flag || name.starts_with("--") || words.is_surely_credential() && stands_out,
     };
     let start = rest.len() - value.trim_start_matches(QUOTES).len();
     (is_value && !secret.is_empty()).then_some(start..start + secret.len())
@@ -317,6 +372,9 @@ mod tests {
             (r#"{\"apiKey\": \"other\"}"#, r#"{\"apiKey\": \"X\"}"#),
             ("run --token other; PASSWORD 'a b'", "run --token X; PASSWORD 'X'"),
             ("sent ghp_0123456789abcdefABCDEF", "sent ghp_X"),
+            ("redis-cli -a other; requirepass=other", "redis-cli -a X; requirepass=X"),
+            ("sent admin:Other-17 to db:5432", "sent X to db:5432"),
+            ("GET https://a.test/3f2504e0-4f89-41d3-9a0c-0305e82c3301", "GET https://a.test/X"),
             ("tried Sw0rdfish twice", "tried X twice"),
             ("Liveness probe failed: any\nwords", "Liveness probe failed: X"),
             ("Startup probe failed: dial tcp a\nwords", "Startup probe failed: dial tcp aX"),

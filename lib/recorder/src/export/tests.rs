@@ -148,6 +148,36 @@ fn a_custom_object_keeps_only_harmless_fields() {
 }
 
 #[test]
+fn logins_and_uuids_are_concealed_but_addresses_and_uids_stay() {
+    const UUID: &str = "3f2504e0-4f89-41d3-9a0c-0305e82c3301";
+    let harmless = json!({
+        "hosts": ["db:5432", "a:80,b:80", "fd00::1", "[fd00::1]:80", "nfs:/data", ":8080"],
+        "base": "nginx:1.27", "helperImage": "redis:alpine", "since": "2026-01-02T03:04:05Z",
+        "group": "system:masters", "ownerUID": UUID.replace('3', "4"), "bypass": "cache",
+    });
+    let private = json!({
+        "requirepass": "canary", "sharedkey": "canary", "basic": "admin:Canary-17",
+        "header": "X-Origin-Verify:canary", "users": {"ann": "canary"},
+        "hec": UUID, "ping": format!("https://a.test/{UUID}"),
+    });
+    let handle = "srv/share#password=canary1";
+    let [custom, volume, node, ..] = &exported(&[
+        object(BOXES, json!({"spec": private, "harmless": harmless})),
+        object("persistentvolumes", json!({"spec": {"csi": {"volumeHandle": handle}}})),
+        object("nodes", json!({"status": {"volumesInUse": [format!("a^{handle}")]}})),
+        object("persistentvolumes", json!({"spec": {"csi": {"volumeHandle": "a://:canary2@b"}}})),
+        object("pods", json!({"metadata": {"annotations": {"rutter.dev/x": "pw=canary3"}}})),
+    ])[..] else {
+        unreachable!("there are objects");
+    };
+
+    assert_eq!(custom["harmless"], harmless);
+    assert!(!custom.to_string().contains(UUID), "{custom}");
+    let handle = volume["spec"]["csi"]["volumeHandle"].as_str().expect("a handle");
+    assert_eq!(node["status"]["volumesInUse"][0], format!("a^{handle}"));
+}
+
+#[test]
 fn messages_and_notes_lose_quoted_values_and_the_output_of_containers() {
     let ended = json!({"state": {"terminated": {"exitCode": 1, "message": "canary-words"}}});
     let objects = [
