@@ -42,6 +42,12 @@ impl From<ApiError> for Failure {
     fn from(error: ApiError) -> Self {
         match error {
             ApiError::Config(error) => error.into(),
+            ApiError::InvalidRequest(cause) if cause.is::<hyper::header::InvalidHeaderValue>() => {
+                Self::new(
+                    "the token has a line break, or another character that HTTP forbids",
+                    "correct the token in the kubeconfig, its tokenFile or its credential plug-in",
+                )
+            }
             ApiError::InvalidRequest(_) => Self::new(error, "fix the server URL in the kubeconfig"),
             _ => Self::new(error, NEXT),
         }

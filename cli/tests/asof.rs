@@ -124,6 +124,7 @@ fn no_client_reaches_the_present() {
         ("kubectl --as=carol get configmap prices", false, r#"User "carol""#),
         ("rutter log configmap/prices --until now", true, "created"),
         ("rutter asof now -- sh -c 'cat $KUBECONFIG'", true, &format!(r#"/asof/{then}""#)),
+        ("rutter kubeconfig", false, "a kubeconfig for the present"),
         ("grep client-key $KUBECONFIG", false, ""),
     ] {
         let output = as_of(&cluster, &then, &["sh", "-c", &format!("{prelude}\n{line}")]);

@@ -152,11 +152,58 @@ fn an_export_has_no_password_and_still_explains_a_changed_value() {
 }
 
 #[test]
+fn no_refusal_quotes_a_value_of_an_immutable_field() {
+    let cluster = Cluster::start(18_587, &["--members", "1", "--nodes", "0"]);
+    let object = |kind: &str, password: &str| {
+        let container = json!({"name": "a", "image": "a", "args": [format!("{MARK}{password}")]});
+        let pod = json!({"containers": [container], "restartPolicy": "Never"});
+        let (version, spec) = if kind == "Pod" {
+            ("v1", pod)
+        } else {
+            ("batch/v1", json!({"template": {"spec": pod}}))
+        };
+        json!({"apiVersion": version, "kind": kind, "metadata": {"name": "a"}, "spec": spec})
+    };
+    apply(&cluster, &[object("Pod", "old"), object("Job", "old")]);
+    expect(&cluster, "export --keep-values --to old.tar.gz", 0, "revision");
+    for (kind, field) in [("Pod", "containers: ***"), ("Job", "spec.template: Invalid value: ***")]
+    {
+        std::fs::write(cluster.path("new.json"), object(kind, "new").to_string()).expect("writes");
+        for line in ["apply --yes --force -f new.json", "check --from old.tar.gz new.json"] {
+            let (code, printed) = run(&cluster, line);
+            assert!(code != 0 && printed.contains(field), "{line}: {printed}");
+            assert!(!printed.contains(MARK), "{line}: {printed}");
+        }
+    }
+
+    let config = cluster.kubectl(&["config", "view", "--raw", "-o", "json"]);
+    let mut config: Value = serde_json::from_str(&config).expect("JSON");
+    config["users"][0]["user"] = json!({"token": format!("{MARK}\nrest")});
+    std::fs::write(cluster.path("broken"), config.to_string()).expect("writes");
+    let printed = expect(&cluster, "log --kubeconfig broken", 1, "correct the token");
+    assert!(!printed.contains(MARK), "{printed}");
+}
+
+#[test]
+fn an_object_names_the_operation_that_is_taken_back() {
+    let cluster = Cluster::start(18_589, &["--members", "1", "--nodes", "0"]);
+    let map = |name| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}});
+    let maps = format!("{}\n{}", map("first"), map("second"));
+    std::fs::write(cluster.path("maps.json"), maps).expect("writes");
+    expect(&cluster, "apply --yes -f maps.json", 0, "second");
+    expect(&cluster, "undo 1..now --operation --yes", 1, "a range is no operation");
+    expect(&cluster, "undo configmap/first --operation --yes", 0, "second");
+    let left = cluster.kubectl(&["get", "configmaps", "-o", "name"]);
+    assert!(!left.contains("first") && !left.contains("second"), "{left}");
+}
+
+#[test]
 fn the_recorder_refuses_a_misspelled_rule_and_reports_forbidden_kinds() {
     let cluster = Cluster::start(18_583, &["--members", "1", "--nodes", "0"]);
     define_databases(&cluster);
     cluster.kubectl(&["create", "configmap", "web", "--from-literal=login=a"]);
-    for rule in ["pods:env.vlaue", "cm:dat", "databases:spec.adminPasword", "deploymnts.apps:env"] {
+    let rules = "pods:env.vlaue cm:dat databases:spec.adminPasword deploymnts.apps:env *:env.valeu";
+    for rule in rules.split(' ') {
         expect(&cluster, &format!("record --once --to wrong --conceal {rule}"), 1, "");
         assert!(!cluster.path("wrong").exists(), "{rule} has begun a recording");
     }

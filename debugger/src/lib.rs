@@ -13,6 +13,7 @@ mod lookup;
 pub mod moment;
 pub mod operation;
 pub mod past;
+pub mod quoted_values;
 pub mod reference;
 pub mod scan;
 #[cfg(any(test, feature = "testing"))]

@@ -152,10 +152,11 @@ async fn scoped(
 pub fn expired(state: &ServerState) -> Status {
     model::mark!("list-revision-expired");
     let first = state.member().oldest();
+    let retained = (first > Revision(0)).then(|| format!(" The history begins with {first}."));
     let message = format!(
-        "The resourceVersion for the provided list is too old: the oldest retained revision is \
-         {first}. A revision from more than five minutes ago also needs the permission to get \
-         moments.history.rutter.dev."
+        "The resourceVersion for the provided list is too old.{} A revision from more than five \
+         minutes ago needs the permission to get moments.history.rutter.dev.",
+        retained.unwrap_or_default()
     );
     Status::new(410, Reason::Expired, message)
 }

@@ -22,6 +22,12 @@ pub(crate) struct Export {
 }
 
 pub(crate) fn run(flags: &Export, output: Output) -> Result<(), Failure> {
+    if is_in_past() {
+        return Err(Failure::new(
+            "under `rutter asof`, no command gets a kubeconfig for the present",
+            "use $KUBECONFIG for the past, or run this command without `rutter asof`",
+        ));
+    }
     let files = match flags.cluster.context {
         Some(_) => flags.cluster.files()?,
         None => KubeconfigFiles::named(
@@ -55,6 +61,14 @@ pub(crate) fn run(flags: &Export, output: Output) -> Result<(), Failure> {
         )
     });
     Ok(())
+}
+
+/// Whether $KUBECONFIG names a past state, as it does under `rutter asof`.
+fn is_in_past() -> bool {
+    kubeconfig::from_environment().is_some_and(|files| {
+        let config = files.select(None).map(|context| context.extract()).unwrap_or_default();
+        config["clusters"][0]["cluster"]["server"].as_str().is_some_and(|it| it.contains("/asof/"))
+    })
 }
 
 fn yaml(config: &Value) -> String {

@@ -128,7 +128,8 @@ pub(crate) fn move_behind_subcommands(
 /// Converts a `Status` of the debugger.
 pub(crate) fn refusal(status: u16, body: &[u8]) -> Failure {
     let response: Value = serde_json::from_slice(body).unwrap_or_default();
-    let message = response["message"].as_str().map(local_time::localize);
+    let message = response["message"].as_str().map(debugger::quoted_values::redact);
+    let message = message.as_deref().map(local_time::localize);
     let message = message.unwrap_or_else(|| format!("HTTP status {status}"));
     if let Some((what, next)) = message.rsplit_once("; ") {
         return Failure::new(what, next);

@@ -46,11 +46,16 @@ pub(super) fn select(
     status: &mut TransactionStatus,
 ) -> Result<Vec<RecordedChange>, Status> {
     let object = spec.object.as_ref().map(|text| reference::find(past, caller.namespace, text));
-    let key = object.transpose()?.map(|object| object.key.clone());
+    let mut key = object.transpose()?.map(|object| object.key.clone());
     let unfiltered = Past { access: &Unfiltered(past.access), ..past };
     let mut pinned = spec.clone();
 
     let mut changes = if let Some(through) = spec.through {
+        if spec.operation {
+            return Err(Status::bad_request(
+                "a range is no operation; give one revision, or leave out --operation",
+            ));
+        }
         let first = spec.revision.filter(|first| *first <= through).ok_or_else(|| {
             Status::bad_request("a range needs its first revision; write the lower one first")
         })?;
@@ -59,6 +64,11 @@ pub(super) fn select(
         let origin = origin(past, caller, spec, key.as_ref())?;
         pinned.revision = Some(origin.event.revision.0);
         pinned.operation |= spec.revision.is_none() && key.is_none();
+        if spec.operation && spec.revision.is_none() && spec.field.is_none() {
+            // The object only says which operation is meant.
+            key = None;
+            pinned.object = None;
+        }
         if pinned.operation {
             operation_around(unfiltered, &origin)?
         } else {

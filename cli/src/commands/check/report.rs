@@ -88,7 +88,7 @@ impl CheckReport {
             kind: Some(text(&manifest.value, "kind").into()),
             name: (!name.is_empty()).then(|| name.into()),
             field: (!about.field.is_empty()).then_some(about.field),
-            message: about.message,
+            message: debugger::quoted_values::redact(&about.message),
         });
     }
 
