@@ -149,7 +149,9 @@ def repair_of(namespace, recording="all.log"):
     _, subject, suspect = INCIDENTS[namespace]
     text = shell(f"rutter why -n {namespace} {subject} --dir {recording}", None)
     command = re.search(r"rutter (undo|restore) .* --print .*", has(text, "somebody", "--print"))[0]
-    return has(shell(f"{command} 2>/dev/null"), suspect, "kubectl --context prod")
+    # A recording has no values of the namespace's Secret, so that repair is incomplete.
+    code = 6 if namespace == "namespace" else 0
+    return has(shell(f"{command} 2>/dev/null", code), suspect, "kubectl --context prod")
 
 
 def incidents(source):
@@ -273,7 +275,8 @@ def interruptions(source, relay, recorder):
     with step("a changed Secret shows, but has no printed repair"):
         shell("""kubectl -n scaled patch secret login -p '{"stringData":{"password":"b"}}'
             rutter record -n scaled --to gap --once""")
-        has(shell("rutter undo -n scaled secret/login --dir gap --print", 1), "by hand")
+        text = shell("rutter undo -n scaled secret/login --dir gap --print", 1)
+        has(text, "secret/login is left out", "no command can repair this")
     with step("a custom kind is served without its definition"):
         shell("kubectl -n value create role boxes --verb list,watch --resource boxes")
         shell("kubectl -n value create rolebinding b --role boxes --serviceaccount default:viewer")
