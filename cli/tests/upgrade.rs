@@ -139,16 +139,16 @@ fn a_member_and_a_node_of_version_0_2_0_continue_after_a_power_loss() {
 fn reading_a_log_that_was_cut_gives_a_warning() {
     let members = Machines::new(18_619, &[]);
     unpack(&members, "0.1.0");
-    let warning = || {
+    let warning = |code| {
         let mut command = std::process::Command::new(rutter());
         let output = command.args(["replay", "--dir"]).arg(members.home("m1")).output();
         let output = output.expect("rutter runs");
-        assert!(output.status.success());
+        assert_eq!(output.status.code(), Some(code));
         text(&output.stderr)
     };
-    assert_eq!(warning(), "");
+    assert_eq!(warning(0), "");
 
     let segment = members.home("m1").join("log/segment-0000000000000002.log");
     tool(&["truncate", "-s", "1000", &segment.display().to_string()]).expect("cuts");
-    assert!(warning().contains("deleted or cut"), "{}", warning());
+    assert!(warning(6).contains("deleted or cut"), "{}", warning(6));
 }

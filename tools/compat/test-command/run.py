@@ -148,6 +148,11 @@ def other_node():
 
 
 def skipped_version():
+    with step("a race after a pause that is longer than --quiet is found"):
+        controller = """kubectl get configmaps --watch & kubectl create configmap first; sleep 9
+            kubectl create configmap late; wait"""
+        flags = ["--fault=refused:create:configmaps:2", "--nodes=0", "--settle=20s", "--quiet=2s"]
+        assert "late is missing" in str(search(controller, "true", *flags))
     with step("an operator that skips a version of a Deployment has no finding"):
         controller = """kubectl create configmap first && kubectl create deployment web --image a:1
             kubectl create deployment web --image a:2; kubectl set image deployment/web a=a:2

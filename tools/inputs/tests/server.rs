@@ -69,7 +69,10 @@ impl Server {
         let size = json!({"cpu": "8", "memory": "8Gi", "pods": "110"});
         let spec = json!({"nodeName": "a", "containers": [{"name": "c", "image": "i"}]});
         for (path, mut object) in [
-            (format!("{rbac}/clusterroles"), rules(json!(["get", "create", "update", "patch"]))),
+            (
+                format!("{rbac}/clusterroles"),
+                rules(json!(["get", "list", "create", "update", "patch"])),
+            ),
             (format!("{rbac}/clusterrolebindings"), binding("ClusterRole")),
             (format!("{rbac}/namespaces/default/roles"), rules(json!(["list", "delete"]))),
             (format!("{rbac}/namespaces/default/rolebindings"), binding("Role")),

@@ -56,7 +56,8 @@ pub(crate) struct RunFlags {
     /// How long the operator has, after the command, to reach the expected state.
     #[arg(long, default_value = "90s", value_parser = duration, help_heading = "Faults")]
     pub(super) settle: Duration,
-    /// How long a state must stay to count as the end of a run.
+    /// How long a state must stay to count as the end of a run. The search raises it if the
+    /// operator pauses longer without faults.
     #[arg(long, default_value = "5s", value_parser = duration, help_heading = "Faults")]
     pub(super) quiet: Duration,
     /// How long the command may take in each run.

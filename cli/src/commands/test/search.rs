@@ -7,19 +7,20 @@ use super::flags::RunFlags;
 use super::ignore::IgnoreRule;
 use super::limits::{DIFFERENCES_MAX, FURTHER_REPEATS, PROGRESS_EVERY, REPEATS, STAGGER};
 use super::proxy::USER;
-use super::trial::Trial;
+use super::trial::{Patience, Trial};
 use crate::escape::escape;
 use crate::failure::{EXIT_DEGRADED, EXIT_UNCONFIRMED, Failure, Output};
 use crate::{output, program};
 use api::format::shell;
 use api::typed::core_v1::PersistentVolumeClaim;
-use futures::future::try_join_all;
+use futures::future::{try_join, try_join_all};
 use futures::{FutureExt as _, StreamExt as _};
 use model::watch_event::EventType;
 use serde::Serialize;
 use serde_json::json;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::time::Duration;
 use store::history::query::RecordedChange;
 use tokio::sync::Semaphore;
 
@@ -30,6 +31,8 @@ struct Search<'a> {
     runs: Semaphore,
     starts: Semaphore,
     expectation: Expectation,
+    /// `--quiet`, or more for a controller that pauses longer.
+    quiet: Duration,
     /// Of the runs without faults: whether all became quiet, and the most claims that one deleted.
     becomes_quiet: bool,
     deleted_claims: usize,
@@ -128,12 +131,14 @@ async fn search(flags: &RunFlags, output: Output) -> Result<SearchReport, Failur
         runs: Semaphore::new(flags.parallel.into()),
         starts: Semaphore::new(std::thread::available_parallelism().map_or(1, Into::into)),
         expectation: Expectation::default(),
+        quiet: flags.quiet,
         becomes_quiet: true,
         deleted_claims: 0,
         activities: Vec::new(),
         report: RefCell::default(),
     };
     eprintln!("Running {REPEATS} times without faults.");
+    eprintln!("One of these runs waits {} s for late writes.", flags.settle.as_secs());
     let planned = search.learn().await?;
     let faults = if flags.fault.is_empty() { &planned } else { &flags.fault };
 
@@ -168,11 +173,20 @@ async fn search(flags: &RunFlags, output: Output) -> Result<SearchReport, Failur
 
 impl Search<'_> {
     async fn trial(&self, fault: Option<&Fault>) -> Result<Trial, Failure> {
+        self.trial_with(Patience { quiet: self.quiet, watches_for_late_writes: false }, fault).await
+    }
+
+    async fn trial_with(
+        &self,
+        patience: Patience,
+        fault: Option<&Fault>,
+    ) -> Result<Trial, Failure> {
         let _turn = self.runs.acquire().await;
         Box::pin(Trial::run(
             self.flags,
             &self.preparation,
             &self.starts,
+            patience,
             fault.map(|fault| (fault, &self.expectation)),
         ))
         .await
@@ -186,7 +200,20 @@ impl Search<'_> {
 
     /// Makes the runs without faults, and returns the faults for their requests.
     async fn learn(&mut self) -> Result<Vec<Fault>, Failure> {
-        let mut trials = self.plain_trials(REPEATS).await?;
+        let patience = Patience { quiet: self.quiet, watches_for_late_writes: true };
+        let others = rt::sleep(STAGGER).then(|()| self.plain_trials(REPEATS - 1));
+        let (long, mut trials) = try_join(self.trial_with(patience, None), others).await?;
+        if let Some(pause) = long.end.late_pause {
+            self.quiet += pause;
+            eprintln!(
+                "The controller pauses for {} s, so each run waits {} s for its end.",
+                pause.as_secs(),
+                self.quiet.as_secs()
+            );
+            trials = self.plain_trials(REPEATS).await?;
+        } else {
+            trials.insert(0, long);
+        }
         let rules = &self.flags.ignore;
         let expect = |trials: &[Trial]| {
             let states = Vec::from_iter(trials.iter().map(|trial| trial.end.state.clone()));
@@ -218,7 +245,7 @@ impl Search<'_> {
         if !has_controller_written {
             return Err(Failure::new(
                 "without faults, the controller wrote nothing that is compared",
-                "let the command wait for the result, or raise --quiet",
+                "let the command wait for the result, or raise --settle",
             ));
         }
         self.expectation = expect(&trials);

@@ -17,6 +17,7 @@ use rt::IgnoreError as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Semaphore;
 
 pub(super) struct Trial {
@@ -34,6 +35,17 @@ pub(super) struct TrialEnd {
     pub(super) state: EndState,
     /// Whether the writes have stopped.
     pub(super) is_quiet: bool,
+    /// The longest time without a change, if the result has changed after `Patience::quiet`.
+    pub(super) late_pause: Option<Duration>,
+}
+
+/// How long a run waits for the controller.
+#[derive(Clone, Copy)]
+pub(super) struct Patience {
+    /// How long a state must stay to count as the end.
+    pub(super) quiet: Duration,
+    /// Whether the run then goes on until `--settle`, to see if that was too early.
+    pub(super) watches_for_late_writes: bool,
 }
 
 /// Dropping it kills the command with all its processes.
@@ -54,6 +66,7 @@ impl Trial {
         flags: &RunFlags,
         preparation: &Preparation,
         starts: &Semaphore,
+        patience: Patience,
         fault: Option<(&Fault, &Expectation)>,
     ) -> Result<Self, Failure> {
         let turn = starts.acquire().await;
@@ -96,9 +109,15 @@ impl Trial {
             };
             drop(command);
             if failure.is_some() {
-                return Ok(TrialEnd { failure, state: trial.state(), is_quiet: true });
+                let state = trial.state();
+                return Ok(TrialEnd { failure, state, is_quiet: true, late_pause: None });
             }
-            Ok(trial.settle(flags, expectation).await)
+            let began = rt::now();
+            let mut end = trial.settle(flags, patience.quiet, expectation).await;
+            if patience.watches_for_late_writes && end.is_quiet {
+                end.late_pause = trial.late_pause(flags, &end.state, began).await;
+            }
+            Ok(end)
         };
         let end = rt::race(testing, trial.run_controller(flags, &kubeconfig.0)).await?;
         Ok(Self { end, ..trial })
@@ -152,8 +171,40 @@ impl Trial {
         EndState::of(&self.running)
     }
 
+    /// Waits until `--settle` after `began`. Returns the longest pause between two changes, if the
+    /// result then differs from `end`, which has lasted for `--quiet`.
+    async fn late_pause(
+        &self,
+        flags: &RunFlags,
+        end: &EndState,
+        began: rt::Instant,
+    ) -> Option<Duration> {
+        let mut version = end.version(&flags.ignore);
+        let mut changed = rt::now();
+        let mut earlier_silence = flags.quiet;
+        let mut longest = Duration::ZERO;
+        while rt::now().since(began) < flags.settle {
+            rt::sleep(POLL * 2).await;
+            let newest = self.state().version(&flags.ignore);
+            if newest != version {
+                longest = longest.max(earlier_silence + rt::now().since(changed));
+                earlier_silence = Duration::ZERO;
+                changed = rt::now();
+                version = newest;
+            }
+        }
+        // A status that only gets a new time is no result.
+        let expected = Expectation::of(std::slice::from_ref(end), &flags.ignore);
+        (!expected.differences(&self.state()).is_empty()).then_some(longest)
+    }
+
     /// Silence alone is not the end, because a controller may wait long before a retry.
-    async fn settle(&self, flags: &RunFlags, expectation: Option<&Expectation>) -> TrialEnd {
+    async fn settle(
+        &self,
+        flags: &RunFlags,
+        quiet: Duration,
+        expectation: Option<&Expectation>,
+    ) -> TrialEnd {
         let began = rt::now();
         let mut changed = began;
         let mut active = began;
@@ -172,15 +223,14 @@ impl Trial {
             if changed == now || proxy.last_watch.is_none() || proxy.held_until > Some(now) {
                 active = now;
             }
-            let is_late = now.since(began) >= flags.settle + flags.quiet;
+            let is_late = now.since(began) >= flags.settle + quiet;
             let matches = || expectation.is_none_or(|it| it.differences(&state).is_empty());
-            if is_late
-                || now.since(active) >= flags.quiet && *is_expected.get_or_insert_with(matches)
-            {
+            if is_late || now.since(active) >= quiet && *is_expected.get_or_insert_with(matches) {
                 return TrialEnd {
                     failure: None,
                     state,
-                    is_quiet: now.since(changed) >= flags.quiet,
+                    is_quiet: now.since(changed) >= quiet,
+                    late_pause: None,
                 };
             }
         }

@@ -9,7 +9,8 @@ use regex::Regex;
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
-/// The modules that give the same result after the translation, unless [`tests_destination`].
+/// The modules that give the same result after the translation, unless [`tests_destination`]. Those
+/// that judge the data of later packets, such as `string`, are missing.
 const REPEATABLE_MODULES: &[&str] = &[
     "addrtype",
     "connlimit",
@@ -19,7 +20,6 @@ const REPEATABLE_MODULES: &[&str] = &[
     "hashlimit",
     "hl",
     "iprange",
-    "length",
     "mac",
     "multiport",
     "pkttype",
@@ -28,7 +28,6 @@ const REPEATABLE_MODULES: &[&str] = &[
     "sctp",
     "set",
     "statistic",
-    "string",
     "tcp",
     "tcpmss",
     "time",

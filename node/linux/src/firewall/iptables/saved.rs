@@ -202,7 +202,11 @@ impl SavedTable {
                 None if conditions.repeatable.is_empty() => {}
                 None => own.push(clause(Verdict::Count)),
             }
-            for clause in own {
+            for mut clause in own {
+                // The list drops the returned packets too, so that must be reported.
+                if clause.verdict == Verdict::Drop && !clause.is_final() {
+                    clause.conditions.is_uncertain |= !returned.is_empty();
+                }
                 if clause.verdict == Verdict::Accept {
                     let missed = returned.iter().filter_map(|left| left.and(&clause.conditions));
                     let verdict = Verdict::Drop;

@@ -165,6 +165,12 @@ fn a_client_that_input_drops_reaches_no_service() {
             vec!["-s 192.0.2.7/32 -i eth0 -j RETURN".to_owned(), "-i eth0 -j ACCEPT".to_owned()],
             true,
         ),
+        (
+            "-A INPUT -i eth0 -j a\n-A a -s 192.0.2.7/32 -j RETURN\n-A a -j DROP",
+            vec!["-i eth0 -j RETURN".to_owned()],
+            false,
+        ),
+        ("-A INPUT -m string --string curl --algo bm -j DROP", all(), false),
         // These never hold for the first packet of a connection.
         ("-A INPUT -p tcp -m tcp ! --tcp-flags FIN,SYN,RST,ACK SYN -j DROP", vec![], true),
         ("-A INPUT -p tcp -m tcp --tcp-flags FIN,SYN FIN,SYN -j DROP", vec![], true),
