@@ -188,9 +188,9 @@ fn no_refusal_quotes_a_value_of_an_immutable_field() {
 fn an_object_names_the_operation_that_is_taken_back() {
     let cluster = Cluster::start(18_589, &["--members", "1", "--nodes", "0"]);
     let map = |name| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}});
-    let maps = format!("{}\n{}", map("first"), map("second"));
-    std::fs::write(cluster.path("maps.json"), maps).expect("writes");
-    expect(&cluster, "apply --yes -f maps.json", 0, "second");
+    let maps = format!("{}\n---\n{}", map("first"), map("second"));
+    std::fs::write(cluster.path("maps.yaml"), maps).expect("writes");
+    expect(&cluster, "apply --yes -f maps.yaml", 0, "second");
     expect(&cluster, "undo 1..now --operation --yes", 1, "a range is no operation");
     expect(&cluster, "undo configmap/first --operation --yes", 0, "second");
     let left = cluster.kubectl(&["get", "configmaps", "-o", "name"]);

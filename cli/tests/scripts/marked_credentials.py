@@ -383,8 +383,7 @@ def try_case(case):
     return None
 
 
-FLEX_DRIVER = """\
-#!/bin/sh
+FLEX_DRIVER = """#!/bin/sh
 [ "$1" = mount ] && echo "cannot mount with $3" && exit 1
 echo '{"status": "Success", "capabilities": {"attach": false}}'
 """
