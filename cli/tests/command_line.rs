@@ -303,5 +303,14 @@ fn a_simulation_without_nodes_takes_the_same_flags() {
 #[test]
 fn the_scenarios_are_built_in() {
     assert!(text(&run("simulate --list").stdout).contains("Nodes are drained"));
+    for (list, name) in [
+        ("faults", "power-loss"),
+        ("workloads", "manifests"),
+        ("invariants", "log_matching"),
+        ("injected-bugs", "vote-not-saved"),
+    ] {
+        let listed = run(&format!("simulate --list {list}"));
+        assert!(text(&listed.stdout).lines().any(|line| line.starts_with(name)), "{list}");
+    }
     assert!(text(&run("simulate --scenario five-members --print").stdout).contains("members 5"));
 }

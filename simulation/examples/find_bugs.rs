@@ -1,7 +1,6 @@
-//! Searches for a seed that finds each injected bug, and records it in `injected-bugs.txt` and
-//! `docs/internals/simulation.md`. Optional arguments: the number of seeds to try, and names of
-//! bugs.
-use simulation::search::find_bug::{Detection, with_table};
+//! Searches for a seed that finds each injected bug, and records it in `injected-bugs.txt`.
+//! Optional arguments: the number of seeds to try, and names of bugs.
+use simulation::search::find_bug::Detection;
 use std::fs::{read_to_string, write};
 
 #[global_allocator]
@@ -9,7 +8,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const SEEDS: u64 = 100;
 const SCENARIOS: &str = "simulation/injected-bugs.txt";
-const PAGE: &str = "docs/internals/simulation.md";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let (numbers, names): (Vec<String>, Vec<String>) =
@@ -38,6 +36,5 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
     }
 
-    write(PAGE, with_table(&read_to_string(PAGE)?, &detections))?;
     std::process::exit(missed.min(1));
 }

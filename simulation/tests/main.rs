@@ -1,9 +1,9 @@
 //! The crate's integration tests. They share one executable to save link time.
 mod clusters;
 mod dns;
-mod docs;
 mod file_names;
 mod ingress;
+mod injected_bugs;
 mod pod_network;
 mod policies;
 mod recorder;

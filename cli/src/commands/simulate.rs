@@ -1,5 +1,6 @@
 //! `rutter simulate`: runs one simulated cluster for each seed, under faults. Fails if a run
 //! violates an invariant.
+mod lists;
 mod search;
 
 use crate::directory::entries;
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, clap::Args)]
 pub(crate) struct Simulate {
     /// Number of runs. Each run uses the next seed.
-    #[arg(long, alias = "seeds", default_value_t = 20)]
+    #[arg(long, default_value_t = 20)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     runs: u64,
     /// The first seed [default: 1]. With --search, the seed of its choices [default: random].
@@ -34,9 +35,9 @@ pub(crate) struct Simulate {
     /// open. Flags that change the size or the faults disable its `expect` lines.
     #[arg(long, value_name = "NAME|FILE")]
     scenario: Option<PathBuf>,
-    /// List the built-in scenarios and exit.
-    #[arg(long)]
-    list: bool,
+    /// List the built-in scenarios, or something else that the simulator knows, and exit.
+    #[arg(long, value_name = "WHAT", num_args = 0..=1, default_missing_value = "scenarios")]
+    list: Option<lists::SimulatorList>,
     /// Start from a real cluster's log: the directory of a stopped member, or a copy of it. The
     /// simulated nodes get the names of the real ones.
     #[arg(long, value_name = "DIR", conflicts_with = "nodes")]
@@ -80,28 +81,15 @@ pub(crate) const MARKS_FILE: &str = "marks.json";
 /// More threads bring no benefit, and the kernel may refuse them.
 const THREADS_MAX: i64 = 1_024;
 
-/// The name and the text of each file in `simulation/scenarios`.
-const SCENARIOS: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/scenarios.rs"));
-
 /// A file takes precedence over a built-in scenario of the same name.
 fn read_scenario(path: &Path) -> Result<String, Failure> {
     std::fs::read_to_string(path).or_else(|error| {
-        let built_in = SCENARIOS.iter().find(|(name, _)| path == Path::new(name));
+        let built_in = lists::SCENARIOS.iter().find(|(name, _)| path == Path::new(name));
         built_in.map(|(_, text)| (*text).to_owned()).ok_or_else(|| {
             let next = "name a file, or a scenario of `rutter simulate --list`";
             Failure::new(format!("{}: {error}", path.display()), next)
         })
     })
-}
-
-fn list_scenarios(output: Output) {
-    let width = SCENARIOS.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
-    for (name, text) in SCENARIOS {
-        let comment: Vec<_> = text.lines().map_while(|line| line.strip_prefix("# ")).collect();
-        let description = comment.join(" ");
-        let scenario = serde_json::json!({"name": name, "description": description});
-        output::print(output, &scenario, |_| format!("{name:width$}  {description}\n"));
-    }
 }
 
 /// Looks up an injected bug by its name.
@@ -110,7 +98,7 @@ fn parse_bug(name: &str) -> Result<Bug, String> {
         return Err("this build has no injected bugs; use that of `make up`".into());
     }
     let found = Bug::ALL.iter().copied().find(|bug| bug.name() == name);
-    found.ok_or_else(|| "there is no such bug; docs/internals/simulation.md lists them".into())
+    found.ok_or_else(|| "there is no such bug; `--list injected-bugs` lists them".into())
 }
 
 impl Simulate {
@@ -192,8 +180,8 @@ impl Simulate {
 }
 
 pub(crate) fn run(flags: &Simulate, output: Output) -> Result<(), Failure> {
-    if flags.list {
-        list_scenarios(output);
+    if let Some(list) = flags.list {
+        lists::print(list, output);
         return Ok(());
     }
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);

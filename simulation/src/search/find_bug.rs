@@ -76,15 +76,3 @@ impl Detection {
         in_fresh_thread(&scenario, Capture::default()).violations
     }
 }
-
-/// Returns the text of `docs/internals/simulation.md` with a new table of `detections`.
-#[must_use]
-pub fn with_table(page: &str, detections: &[Detection]) -> String {
-    const HEADER: &str = "| bug | effect | seed | violated invariant |\n|---|---|---|---|\n";
-    let (before, rest) = page.split_once(HEADER).unwrap_or((page, ""));
-    let after = rest.split_once("\n\n").map_or("", |(_, after)| after);
-    let row = |Detection { bug, seed, invariant, .. }: &Detection| {
-        format!("| {} | {} | {seed} | {invariant} |\n", bug.name(), bug.description())
-    };
-    format!("{before}{HEADER}{}\n{after}", detections.iter().map(row).collect::<String>())
-}
