@@ -10,12 +10,18 @@ use store::history::query::{ChangeQuery, Scope};
 /// Returns the present object, or else its last version, if the caller may read it.
 ///
 /// # Errors
-/// 503 if the log cannot be read.
+/// 410 if a damaged part of the log may hold a later version, and 503 if the log cannot be read.
 pub fn last_version(past: Past<'_>, key: &Key) -> Result<Option<Arc<Object>>, Status> {
     let last = match past.present.get_key(key) {
         Some(present) => Some(present.clone()),
         None => {
-            let newest = past.changes(&ChangeQuery::newest(Scope::object(key), 1))?;
+            let query = ChangeQuery::newest(Scope::object(key), 1);
+            // Most names that are looked up never existed, and damage must not make that an error.
+            // But a version that was found is the last only if no newer part is damaged.
+            if past.readable_changes(&query)?.is_empty() {
+                return Ok(None);
+            }
+            let newest = past.changes(&query)?;
             newest.first().map(|change| change.event.object.clone())
         }
     };

@@ -76,7 +76,7 @@ pub fn at_time(past: Past<'_>, time: Millis) -> Result<Revision, Status> {
 /// # Errors
 /// 503 if the log cannot be read.
 pub fn time_of(past: Past<'_>, revision: Revision) -> Result<Option<Millis>, Status> {
-    let changes = past.changes(&ChangeQuery::revisions(revision, revision))?;
+    let changes = past.readable_changes(&ChangeQuery::revisions(revision, revision))?;
     Ok(changes.first().map(|change| change.event.time))
 }
 

@@ -72,14 +72,25 @@ impl Past<'_> {
     /// and the memory, so use `search` if a client chooses the query.
     ///
     /// # Errors
-    /// 503 if the log cannot be read.
+    /// 410 if a damaged part of the log may hold one of them, and 503 if the log cannot be read.
     pub fn changes(&self, query: &ChangeQuery) -> Result<Vec<RecordedChange>, Status> {
         let through = query.through.min(self.present.revision());
         self.history.changes(&ChangeQuery { through, ..query.clone() }).map_err(unreadable)
     }
 
-    /// Like `changes`, but `wanted` selects before the limit applies, and the page ends early after
-    /// a bounded amount of work or memory. `wanted` sees the changes in no particular order.
+    /// Like `changes`, but without those in damaged parts of the log. It serves to look up a name
+    /// or a time, where a missing change can only make the lookup find nothing.
+    ///
+    /// # Errors
+    /// 503 if the log cannot be read.
+    pub fn readable_changes(&self, query: &ChangeQuery) -> Result<Vec<RecordedChange>, Status> {
+        let through = query.through.min(self.present.revision());
+        let page = self.history.readable_changes(&ChangeQuery { through, ..query.clone() });
+        Ok(page.map_err(unreadable)?.items)
+    }
+
+    /// Like `readable_changes`, but `wanted` selects before the limit applies, and the page ends
+    /// early after a bounded amount of work or memory. `wanted` sees the changes in any order.
     ///
     /// # Errors
     /// 503 if the log cannot be read.

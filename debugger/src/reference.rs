@@ -50,7 +50,7 @@ pub fn kind(past: Past<'_>, name: &str) -> Result<Arc<Kind>, Status> {
         return Ok(kind.clone());
     }
     // Discovery tells every user the kinds, so they are not filtered.
-    let deletions = past.changes(&deletions(Scope::resource(DEFINITIONS, None)))?;
+    let deletions = past.readable_changes(&deletions(Scope::resource(DEFINITIONS, None)))?;
     let deleted = deletions.iter().flat_map(|change| from_crd(&change.event.object.value()));
     if let Some(kind) = KindRegistry::new(deleted.map(Arc::new)).by_name(&name) {
         return Ok(kind.clone());

@@ -63,6 +63,17 @@ pub enum HistoryError {
         /// The log index of the first entry whose hash is wrong.
         index: u64,
     },
+    /// An answer needs changes from a damaged part of the log.
+    #[error(
+        "changes between the revisions {after} and {through} are damaged in this member's log; \
+         ask another member"
+    )]
+    Unreadable {
+        /// The last revision before the damage.
+        after: Revision,
+        /// The last revision in it.
+        through: Revision,
+    },
 }
 
 impl HistoryError {
@@ -76,7 +87,7 @@ impl HistoryError {
                 matches!(error, SnapshotError::Damaged(_) | SnapshotError::Hash { .. })
             }
             Self::Record { error, .. } => !matches!(error, RecordError::Version(_)),
-            Self::Chain { .. } => true,
+            Self::Chain { .. } | Self::Unreadable { .. } => true,
             Self::NoBaseSnapshot | Self::NotRetained { .. } => false,
         }
     }

@@ -465,6 +465,10 @@ fn damaged_entries_are_left_out_until_they_are_repaired() {
         page.items.iter().map(|one| one.event.object.value_at(&["value"])).collect();
     assert!(page.damage.is_some() && values.len() < 41);
     assert_eq!([values.first(), values.last()], [Some(&json!(41)), Some(&json!(1))]);
+    // Only an answer that needs the damaged part fails.
+    assert!(member.indexed.changes(&query).is_err_and(|error| error.damaged()));
+    let newest = member.indexed.changes(&ChangeQuery { limit: 1, ..query }).expect("reads");
+    assert_eq!(newest[0].event.object.value_at(&["value"]), json!(41));
 
     member.disk = MemoryDisk::from(intact);
     member.restart();

@@ -174,12 +174,15 @@ impl Sweep<'_> {
     /// must stay. Returns `None` if that does not show its whole deletion.
     async fn deleted_owner(&self, key: Key, uid: String) -> Option<OwnerState> {
         let reading = self.server.state().member().read_history(move |history| {
-            let changes = history
-                .changes(&ChangeQuery::newest(Scope::object(&key), OWNER_CHANGES_MAX))
-                .ok()?;
+            let query = ChangeQuery::newest(Scope::object(&key), OWNER_CHANGES_MAX);
+            let page = history.readable_changes(&query).ok()?;
+            // A damaged part may hide the finalizer, so the versions before it prove nothing.
+            let is_newer_than_damage =
+                |revision| page.damage.is_none_or(|damage| revision > damage.through);
             let versions = || {
-                changes
+                page.items
                     .iter()
+                    .take_while(|change| is_newer_than_damage(change.event.revision))
                     .filter_map(|change| change.event.before.as_ref())
                     .filter(|one| one.uid.to_string() == uid)
             };

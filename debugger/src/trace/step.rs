@@ -88,7 +88,7 @@ pub(super) struct Steps {
 impl Steps {
     /// Reads the revisions `first ..= last`, and the rest of the command that made `last`.
     pub(super) fn read(past: Past<'_>, first: Revision, last: Revision) -> Result<Self, Status> {
-        let newest = past.changes(&ChangeQuery::revisions(last, last))?;
+        let newest = past.readable_changes(&ChangeQuery::revisions(last, last))?;
         let through = newest.first().map_or(last, |change| change.command.last);
         let mut all = Self { steps: Vec::new(), through, bytes: 0, has_damage: false };
 

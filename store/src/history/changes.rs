@@ -3,7 +3,9 @@ use crate::history::History;
 use crate::history::index::IndexError;
 use crate::history::index::postings::{Posting, Postings, Term};
 use crate::history::index::reader::IndexReader;
-use crate::history::query::{Authors, ChangeQuery, Page, RecordedChange, Scope, is_client};
+use crate::history::query::{
+    Authors, ChangeQuery, DamagedWindow, Page, RecordedChange, Scope, is_client,
+};
 use crate::history::walk::Collector;
 use crate::limits::{
     INDEX_AHEAD_CHANGES_MAX, INDEX_WATCH_BYTES, INDEX_WATCH_REVISIONS, PAGE_BYTES_MAX,
@@ -54,26 +56,46 @@ impl History {
         })
     }
 
-    /// Returns the retained changes that match, newest first, without those in damaged parts of the
-    /// log. Only the query bounds the work and the memory. The call blocks.
+    /// Returns the retained changes that match, newest first. Only the query bounds the work and
+    /// the memory. The call blocks.
+    ///
+    /// # Errors
+    /// If the log cannot be read, or if a damaged part of it may hold one of the changes.
+    pub fn changes(&self, query: &ChangeQuery) -> Result<Vec<RecordedChange>, HistoryError> {
+        let Page { items, damage, .. } = self.readable_changes(query)?;
+        let Some(DamagedWindow { after, through }) = damage else { return Ok(items) };
+
+        // The search may have gone on into the damage after it had found all that was asked for.
+        let newer = items.iter().take_while(|change| change.event.revision > through);
+        if newer.count() < query.limit {
+            return Err(HistoryError::Unreadable { after, through });
+        }
+        Ok(items)
+    }
+
+    /// Like `changes`, but goes on past damaged parts of the log, and names the newest of them.
     ///
     /// # Errors
     /// If the log cannot be read.
-    pub fn changes(&self, query: &ChangeQuery) -> Result<Vec<RecordedChange>, HistoryError> {
+    pub fn readable_changes(
+        &self,
+        query: &ChangeQuery,
+    ) -> Result<Page<RecordedChange>, HistoryError> {
         let mut rest = query.clone();
-        let mut changes = Vec::new();
+        let mut all = Page { items: Vec::new(), unexamined: None, damage: None };
         while rest.limit > 0 {
             let page = self.search(&rest, &|_| true)?;
             rest.limit -= page.items.len();
-            changes.extend(page.items);
+            all.items.extend(page.items);
+            all.damage = all.damage.or(page.damage);
             let Some(unexamined) = page.unexamined else { break };
             rest.through = unexamined;
         }
-        Ok(changes)
+        Ok(all)
     }
 
-    /// Like `changes`, but `wanted` selects before the limit applies, and the page ends early after
-    /// a bounded amount of work or memory. `wanted` sees the changes in no particular order.
+    /// Like `readable_changes`, but `wanted` selects before the limit applies, and the page ends
+    /// early after a bounded amount of work or memory. `wanted` sees the changes in any order.
     ///
     /// # Errors
     /// If the log cannot be read.
