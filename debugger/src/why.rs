@@ -49,7 +49,7 @@ mod trial;
 mod unit;
 mod verdict;
 
-use crate::limits::{WHY_REFERENCES_MAX, WHY_VERSIONS_MAX};
+use crate::limits::WHY_VERSIONS_MAX;
 use crate::past::Past;
 use crate::{advice, moment, operation, reference};
 use answer::{Cause, Certainty, Explanation, Question, Repair, Verdict};
@@ -292,9 +292,10 @@ fn of_lacking(
     question: &Question,
 ) -> Option<Explanation> {
     let is_workload = |key: &Key| WORKLOADS.contains(&&*key.resource);
-    let mut workloads = overview::applications(inquiry, namespace, is_workload)
+    let workloads = overview::applications(inquiry, namespace, is_workload)
         .filter(|workload| selector.matches(&workload.facet));
-    for workload in workloads.by_ref().take(WHY_REFERENCES_MAX) {
+    // An exhausted inquiry ends the search, and its answer then calls nothing healthy.
+    for workload in workloads.take_while(|_| !inquiry.is_exhausted()) {
         let pods = inquiry.pods_of(workload);
         if pods.first().is_some_and(|pod| needs::first_broken(inquiry, pod).is_some()) {
             let answer = of_diagnosis(rules::diagnose(inquiry, workload), question);
@@ -302,10 +303,6 @@ fn of_lacking(
                 return Some(answer);
             }
         }
-    }
-    if let rest @ 1.. = workloads.count() {
-        let rest = text::count(rest, "workload");
-        inquiry.omit(format!("The connections of {rest} were not examined."));
     }
     None
 }

@@ -1,5 +1,6 @@
 //! The beginning and the end of a problem, and what a workload needs.
 use super::{Shop, assert_finds, object};
+use crate::testing::objects;
 use crate::why::answer::{NeedRole, Question, Verdict};
 use serde_json::json;
 use std::time::Duration;
@@ -68,6 +69,26 @@ fn a_ready_client_that_a_policy_shuts_out_has_a_problem() {
     let answer = shop.assert_undo(&["deploy/web", "ingress/front"], edit);
     assert_finds(&answer, "on port 80, because of networkpolicy/db");
     assert_eq!(answer.episode.expect("an episode").since.revision, edit);
+}
+
+#[test]
+fn a_lost_connection_is_found_behind_many_healthy_workloads() {
+    let mut shop = Shop::new();
+    for number in 0..40 {
+        let mut idle = objects::deployment("shop", &format!("app-{number}"), 1);
+        idle["spec"]["template"]["spec"]["containers"][0]["resources"] = json!({});
+        shop.create("alice", idle);
+    }
+    assert!(shop.ask(&Question::default()).healthy);
+
+    let pods = |app| json!({"podSelector": {"matchLabels": {"app": app}}});
+    let mut spec = pods("db");
+    spec["ingress"] = json!([{"from": [pods("blog")]}]);
+    shop.create(
+        "bob",
+        object("networking.k8s.io/v1", "NetworkPolicy", "db", json!({"spec": spec})),
+    );
+    assert_finds(&shop.ask(&Question::default()), "on port 80, because of networkpolicy/db");
 }
 
 #[test]
