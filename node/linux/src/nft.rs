@@ -104,9 +104,21 @@ async fn run(arguments: &[&str], text: &str) -> Result<(), NftError> {
         Some(Ok(output)) => {
             let stderr: String =
                 String::from_utf8_lossy(&output.stderr).chars().take(500).collect();
-            Err(NftError::Rejected { output: stderr.trim().to_owned() })
+            tracing::debug!(%stderr, "nft has rejected a script");
+            Err(NftError::Rejected { output: causes(&stderr) })
         }
     }
+}
+
+/// Returns nft's errors without the rules that it quotes and the chains that it suggests. They have
+/// the names of every tenant's Services, and the error becomes an Event.
+fn causes(stderr: &str) -> String {
+    let mut lines = stderr.lines();
+    // The first line is always a message, even if it lacks the word. A quoted rule never has it.
+    let messages = lines.next().into_iter().chain(lines.filter(|line| line.contains("Error: ")));
+    let causes: Vec<&str> =
+        messages.filter_map(|message| message.split("; did you mean").next()).collect();
+    causes.join("; ")
 }
 
 /// Applies a script that deletes rules, for a caller that must go on after a failure.
@@ -183,4 +195,19 @@ pub(crate) fn table(prefix: &str, agent: &str) -> String {
     let name: String =
         agent.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
     format!("{prefix}_{name}")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_error_names_no_service() {
+        let stderr = "/dev/stdin:3:23-36: Error: No such file or directory; did you mean chain \
+            'svc_bank_db' in table ip 'rutter'?\nadd rule ip rutter svc_bank_dc accept\n   ^^^^\n\
+            /dev/stdin:4:1-9: Error: Could not process rule: Busy\nadd chain svc_bank_x\n^^^^\n";
+        assert_eq!(
+            super::causes(stderr),
+            "/dev/stdin:3:23-36: Error: No such file or directory; \
+             /dev/stdin:4:1-9: Error: Could not process rule: Busy"
+        );
+    }
 }
