@@ -4,12 +4,16 @@
 //! two ways to read. `view` costs nothing, but may lag behind the leader. `linearizable` asks a
 //! majority, and then has every write that any member acknowledged before the call.
 mod disk_alarm;
+mod divergence;
 mod freshness_check;
 mod leader;
+mod raft_metrics;
 pub(crate) mod raft_node;
+pub(crate) mod rpc_server;
 mod service_check;
 pub(crate) mod standalone;
 pub(crate) mod start;
+mod storage_metrics;
 
 use crate::backup::export::{self, ExportError};
 use crate::history::entries::LogLine;
@@ -18,8 +22,6 @@ use crate::member::raft_node::{RaftNode, Role, Status};
 use crate::member::standalone::StandaloneMember;
 use crate::member::start::{Options, StartError};
 use crate::membership::{ChangeError, MembershipEntry};
-use crate::raft::runtime::WatchReceiver;
-use crate::raft::types::MemberInfo;
 use crate::read_index::Unavailable;
 use crate::rpc::codec::MembershipChange;
 use crate::snapshot::LogEnd;
@@ -27,6 +29,8 @@ use crate::state::clock::ClockReading;
 use crate::state::freshness::Freshness;
 use crate::state::{Health, Leadership, MemberState};
 use crate::submit::{Proposer, SubmitError, timestamps};
+use crate::types::MemberInfo;
+use crate::types::runtime::WatchReceiver;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use model::cluster::Format;

@@ -8,9 +8,9 @@
 use crate::limits::{JOINT_MEMBERSHIP_MAX, MEMBERSHIP_RETRY_PAUSE, MEMBERSHIP_WAIT_MAX};
 use crate::raft::role::RoleWatch;
 use crate::raft::state_machine::Raft;
-use crate::raft::types::{MemberInfo, Membership, StoredMembership};
 use crate::rpc::codec::MembershipChange;
 use crate::state::MemberState;
+use crate::types::{MemberInfo, Membership, StoredMembership};
 use model::injected_bugs::{Bug, injected};
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Precondition};

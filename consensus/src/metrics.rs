@@ -1,7 +1,5 @@
 //! The metrics of consensus and of the log, with etcd's names where it has the same metric.
 pub(crate) mod contacts;
-pub(crate) mod gauges;
-pub(crate) mod storage;
 
 use contacts::Contacts;
 use rt::monitor::{Metric, Monitor, Series};

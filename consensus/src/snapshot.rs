@@ -7,8 +7,8 @@ pub(crate) mod checkpoint;
 pub(crate) mod rebuild;
 pub(crate) mod receive;
 
-use crate::raft::entry::entry_of;
-use crate::raft::types::{Payload, SnapshotMeta, StoredMembership};
+use crate::rpc::entry::entry_of;
+use crate::types::{Payload, SnapshotMeta, StoredMembership};
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read, Write};
 use store::apply::apply_entry;

@@ -5,22 +5,24 @@
 //! no longer counts as the leader.
 pub(crate) mod clock;
 pub(crate) mod disk_alarms;
+pub(crate) mod divergence_marker;
 pub(crate) mod freshness;
+pub(crate) mod pending;
 mod service;
 pub(crate) mod sizes;
+pub(crate) mod state_hashes;
 pub(crate) mod watermark;
 
 use crate::config::WriteLimits;
-use crate::divergence::marker;
-use crate::divergence::state_hashes::StateHashes;
 use crate::limits::REBUILDS_MAX;
 use crate::metrics::Metrics;
-use crate::raft::runtime::{WatchReceiver, WatchSender, watch_channel};
 use crate::state::clock::{Clock, ClockReading};
 use crate::state::disk_alarms::{DiskAlarms, DiskLevel};
+use crate::state::pending::PendingCommands;
 use crate::state::sizes::StateSizes;
+use crate::state::state_hashes::StateHashes;
 use crate::state::watermark::Watermark;
-use crate::submit::pending::PendingCommands;
+use crate::types::runtime::{WatchReceiver, WatchSender, watch_channel};
 use futures::FutureExt as _;
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
@@ -241,7 +243,8 @@ impl MemberState {
     /// Stops the member from serving. Only the first reason is kept.
     pub(crate) fn mark_unhealthy(&self, reason: Health) {
         if let (Health::Diverged { index, reason: error }, Some(disk)) = (&reason, &self.disk)
-            && let Err(error) = marker::write(&**disk, &format!("at log index {index}: {error}"))
+            && let Err(error) =
+                divergence_marker::write(&**disk, &format!("at log index {index}: {error}"))
         {
             tracing::error!(
                 %error,

@@ -10,7 +10,6 @@
 //! Retries are safe because the fold applies each id once. A command that depends on what only a
 //! leader knows names its term (`Proposer`), and is never forwarded to a later leader.
 mod pace;
-pub(crate) mod pending;
 pub(crate) mod timestamps;
 
 use crate::limits::{
@@ -20,11 +19,11 @@ use crate::limits::{
 };
 use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
-use crate::raft::types::{Record, Term, Types};
 use crate::rpc::codec::{Request, Response};
 use crate::state::sizes::priority::NODE_ACTOR;
 use crate::state::{Leadership, MemberState};
 use crate::submit::timestamps::Timestamps;
+use crate::types::{Record, Term, Types};
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, Stream, StreamExt};

@@ -2,10 +2,10 @@
 //! backup. All entries keep their index, and the base snapshot is copied too. Old membership
 //! entries become blank entries.
 use crate::limits::READ_BYTES_MAX;
-use crate::raft::types::{MemberInfo, Membership, Payload, StoredMembership, Vote, term_of};
 use crate::rpc::codec::{encode_payload, encode_vote};
 use crate::snapshot::StateSnapshot;
 use crate::snapshot::rebuild::{io_error, save_base};
+use crate::types::{MemberInfo, Membership, Payload, StoredMembership, Vote, term_of};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

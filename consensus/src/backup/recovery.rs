@@ -3,13 +3,13 @@
 //!
 //! A `Recovery` first only reads, so that the caller can report what is lost. It then appends a
 //! membership of one member and the caller's entries, in a higher term and in one atomic write.
-use crate::divergence::marker;
 use crate::limits::READ_BYTES_MAX;
-use crate::raft::types::{MemberInfo, Membership, Payload, Vote, term_of};
 use crate::rpc::codec::{decode_vote, encode_payload, encode_vote};
 use crate::snapshot::checkpoint::{Checkpoint, Checkpoints};
 use crate::snapshot::rebuild::save_base;
 use crate::snapshot::{LogEnd, StateSnapshot};
+use crate::state::divergence_marker;
+use crate::types::{MemberInfo, Membership, Payload, Vote, term_of};
 use bytes::Bytes;
 use model::command::Entry;
 use model::revision::{Millis, Revision};
@@ -149,7 +149,7 @@ impl Recovery {
         checkpoint: Option<Checkpoint>,
     ) -> Result<Self, RecoveryError> {
         // A recovery would make this member's wrong state that of the whole cluster.
-        if let Some(reason) = marker::read(&**disk)? {
+        if let Some(reason) = divergence_marker::read(&**disk)? {
             return Err(RecoveryError::Diverged(reason));
         }
         let checkpoint = match checkpoint {

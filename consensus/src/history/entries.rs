@@ -1,7 +1,7 @@
 //! Decodes retained log entries for display.
 use crate::limits::{LOG_LINES_MAX, READ_BYTES_MAX};
-use crate::raft::entry::entry_of;
-use crate::raft::types::{MemberInfo, Payload};
+use crate::rpc::entry::entry_of;
+use crate::types::{MemberInfo, Payload};
 use model::command::Entry;
 use model::record;
 use store::log::error::LogError;

@@ -1,19 +1,19 @@
 //! A member that runs Raft: its membership changes, its status and its shutdown.
 use crate::history::entries::{LogLine, lines};
 use crate::limits::{MEMBERSHIP_WAIT_MAX, PEER_SILENCE, RETRY_PAUSE, STOP_FLUSH_WAIT};
+use crate::member::rpc_server::RpcServer;
 use crate::membership::{ChangeError, MembershipEntry, change, members_of};
 use crate::raft::flush::until_durable;
 use crate::raft::log_storage::LogStorage;
 use crate::raft::network::Peers;
 use crate::raft::role::RoleWatch;
 use crate::raft::state_machine::{Raft, SnapshotStore};
-use crate::raft::types::MemberInfo;
 use crate::read_index::{ReadIndexClient, Unavailable};
 use crate::rpc::codec::{MembershipChange, Request, Response};
-use crate::rpc::server::RpcServer;
 use crate::state::sizes::Admitted;
 use crate::state::{Health, MemberState};
 use crate::submit::{Proposer, SubmitError, Submitter};
+use crate::types::MemberInfo;
 use bytes::Bytes;
 use model::command::{Command, Outcome};
 use model::revision::Revision;

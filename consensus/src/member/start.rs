@@ -1,29 +1,29 @@
 //! Starts openraft with its log storage, state machine and network, and the member's background
 //! tasks.
 use crate::config::Tuning;
-use crate::divergence::{self, marker};
 use crate::history::fetch::Fetcher;
 use crate::history::indexing;
 use crate::history::maintenance::{Maintenance, Schedule};
 use crate::limits::{APPEND_ENTRIES_MAX, HEARTBEAT_MS, LEADER_LEASE_MIN, SNAPSHOT_CHUNK_WAIT_MAX};
 use crate::member::disk_alarm::AlarmTask;
 use crate::member::raft_node::RaftNode;
-use crate::member::{freshness_check, service_check};
+use crate::member::rpc_server::RpcServer;
+use crate::member::{divergence, freshness_check, raft_metrics, service_check, storage_metrics};
 use crate::raft::elections::Elections;
 use crate::raft::log_storage::LogStorage;
 use crate::raft::network::Peers;
 use crate::raft::role::{self, RoleWatch};
 use crate::raft::state_machine::{Raft, SnapshotStore, StateMachine};
-use crate::raft::types::MemberInfo;
 use crate::read_index::ReadIndexClient;
 use crate::retention::RetentionTask;
-use crate::rpc::server::RpcServer;
 use crate::rpc::transport::Transport;
 use crate::snapshot::checkpoint::{CheckpointStore, Checkpoints};
 use crate::snapshot::rebuild::io_error;
+use crate::state::divergence_marker;
 use crate::state::freshness::FreshnessTracker;
 use crate::state::{Health, Leadership, MemberState};
 use crate::submit::Submitter;
+use crate::types::MemberInfo;
 use futures::FutureExt as _;
 use openraft::{Config, SnapshotPolicy};
 use openraft_rt::{WatchReceiver, WatchSender};
@@ -188,7 +188,7 @@ impl RaftNode {
             rt::spawn("history index", indexing::run(shared.clone(), indexer));
         }
         let _metrics = [
-            crate::metrics::gauges::register(info.id, &shared, &raft, &inner),
+            raft_metrics::register(info.id, &shared, &raft, &inner),
             start_storage_tasks(info.id, &shared, &raft, &peers, &snapshots).await,
         ];
 
@@ -231,7 +231,7 @@ async fn start_storage_tasks(
 ) -> rt::monitor::Registration {
     let SnapshotStore { log, history, tuning, .. } = snapshots.clone();
     shared.measure_disk(&log).await;
-    let metrics = crate::metrics::storage::register(shared, &log, snapshots);
+    let metrics = storage_metrics::register(shared, &log, snapshots);
     let maintenance = Maintenance {
         me,
         shared: shared.clone(),
@@ -253,7 +253,8 @@ async fn start_storage_tasks(
 }
 
 fn check_divergence_marker(disk: &dyn Disk) -> Result<(), StartError> {
-    let marker = marker::read(disk).map_err(|error| StartError::Log(error.to_string()))?;
+    let marker =
+        divergence_marker::read(disk).map_err(|error| StartError::Log(error.to_string()))?;
     marker.map_or(Ok(()), |error| Err(StartError::Diverged(error)))
 }
 

@@ -1,7 +1,7 @@
 //! Which members answer this one, from the requests that Raft sends anyway. Logs when a member
 //! stops answering, and when it returns.
 use crate::limits::PEER_SILENCE;
-use crate::raft::types::MemberInfo;
+use crate::types::MemberInfo;
 use parking_lot::{Mutex, MutexGuard};
 use rt::monitor::{Metric, Monitor, Series};
 use std::collections::BTreeMap;

@@ -8,8 +8,8 @@
 use crate::limits::{SPLIT_VOTE_SPREAD_MAX, SPLIT_VOTE_SPREAD_MIN};
 use crate::raft::role::RoleWatch;
 use crate::raft::state_machine::Raft;
-use crate::raft::types::{Types, Vote};
 use crate::rpc::codec::VoteRequest;
+use crate::types::{Types, Vote};
 use model::backoff::doubling;
 use openraft::errors::Fatal;
 use openraft::raft::TransferLeaderRequest;

@@ -4,8 +4,8 @@
 //! A caller must write to the log before it joins the queue. The thread takes the waiting callers
 //! first and flushes afterwards, so the flush covers the writes of all callers that it notifies.
 use crate::limits::NO_SPACE_PAUSE;
-use crate::raft::types::Types;
 use crate::state::{Health, MemberState};
+use crate::types::Types;
 use openraft::storage::IOFlushed;
 use rt::IgnoreError as _;
 use std::io;

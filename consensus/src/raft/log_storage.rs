@@ -9,14 +9,14 @@ use crate::config::Tuning;
 use crate::limits::{
     APPEND_BYTES_MAX, COMMIT_FLUSH_DELAY, INLINE_READ_ENTRIES_MAX, READ_BYTES_MAX,
 };
-use crate::raft::entry::entry_of;
 use crate::raft::flush;
 use crate::raft::flush::{FlushQueue, FlushWaiter, wait};
 use crate::raft::state_machine::SnapshotStore;
-use crate::raft::types::{Entry, LogId, Payload, Types, Vote, log_id, term_of};
 use crate::raft::vote;
+use crate::rpc::entry::entry_of;
 use crate::snapshot::rebuild::blocking;
 use crate::state::MemberState;
+use crate::types::{Entry, LogId, Payload, Types, Vote, log_id, term_of};
 use futures::Stream;
 use model::injected_bugs::Bug;
 use openraft::OptionalSend;

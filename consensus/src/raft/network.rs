@@ -7,7 +7,6 @@ use crate::limits::{
     APPENDS_IN_FLIGHT_MAX, FORWARDER_DURATION, HEARTBEAT_MS, HEARTBEAT_REPEATS_MAX,
     SNAPSHOT_CHUNK_WAIT_MAX,
 };
-use crate::raft::types::{LogId, MemberInfo, Membership, Snapshot, Types, Vote};
 use crate::rpc::append_order;
 use crate::rpc::append_timeout::InFlightAppends;
 use crate::rpc::codec::{
@@ -17,6 +16,7 @@ use crate::rpc::commit_notices;
 use crate::rpc::transport::{RequestClass, Transport, TransportError};
 use crate::snapshot::StateSnapshot;
 use crate::state::{Health, MemberState};
+use crate::types::{LogId, MemberInfo, Membership, Snapshot, Types, Vote};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};

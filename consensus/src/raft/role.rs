@@ -1,8 +1,8 @@
 //! Publishes a member's vote, role and membership when they change. openraft's own channel for them
 //! wakes each subscriber at every append.
-use crate::raft::runtime::{WatchReceiver, watch_channel};
 use crate::raft::state_machine::Raft;
-use crate::raft::types::Types;
+use crate::types::Types;
+use crate::types::runtime::{WatchReceiver, watch_channel};
 use openraft::metrics::RaftServerMetrics;
 use openraft_rt::{WatchReceiver as _, WatchSender as _};
 

@@ -17,14 +17,14 @@ use crate::limits::{
     READ_BYTES_MAX, SEAL_WAIT_MAX, SNAPSHOT_SPACE_PAUSE_MAX,
 };
 use crate::raft::flush::{FlushQueue, until_durable};
-use crate::raft::types::{
-    Entry, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types, log_id, term_of,
-};
 use crate::rpc::codec::payload_size;
 use crate::snapshot::StateSnapshot;
 use crate::snapshot::checkpoint::Checkpoints;
 use crate::snapshot::rebuild::{blocking, rebuild, save_base, skip_damage};
 use crate::state::{Health, MemberState};
+use crate::types::{
+    Entry, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types, log_id, term_of,
+};
 use futures::{FutureExt, Stream, StreamExt};
 use model::backoff::doubling;
 use model::cluster::{self, Format};

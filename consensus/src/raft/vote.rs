@@ -5,8 +5,8 @@
 //! makes it know that vote after a crash too: the vote is durable before the member responds, and
 //! it is read again at each start.
 use crate::raft::flush::{FlushQueue, until_durable};
-use crate::raft::types::Vote;
 use crate::rpc::codec::{decode_vote, encode_vote};
+use crate::types::Vote;
 use std::io;
 use store::log::Log;
 

@@ -2,7 +2,7 @@
 //! large appends over a slow network would be repeated without end, and a lagging follower would
 //! never catch up.
 use crate::limits::{APPEND_BYTES_A_SECOND_MIN, APPEND_WAIT_MAX};
-use crate::raft::types::{Entry, Payload};
+use crate::types::{Entry, Payload};
 use model::injected_bugs::{Bug, injected};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -50,7 +50,7 @@ fn record_bytes(entry: &Entry) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::types::{Record, log_id};
+    use crate::types::{Record, log_id};
     use model::revision::Millis;
 
     #[test]

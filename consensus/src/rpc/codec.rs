@@ -5,9 +5,9 @@
 mod frame;
 mod raft_types;
 
-use crate::raft::types::{Entry, LogId, MemberInfo, Vote};
 use crate::rpc::transport::RequestClass;
 use crate::state::disk_alarms::DiskLevel;
+use crate::types::{Entry, LogId, MemberInfo, Vote};
 use bytes::Bytes;
 use frame::InFrame;
 pub(crate) use frame::Malformed;

@@ -4,7 +4,7 @@
 //! A read on a follower does not wait for this: the heartbeat that confirms its index carries the
 //! commit index too.
 use crate::limits::COMMIT_NOTICE_DELAY;
-use crate::raft::types::{Payload, Types};
+use crate::types::{Payload, Types};
 use futures::{Stream, StreamExt};
 use openraft::raft::AppendEntriesRequest;
 
@@ -58,7 +58,7 @@ impl SentAppends {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::types::{Entry, Record, Vote, log_id};
+    use crate::types::{Entry, Record, Vote, log_id};
     use model::revision::Millis;
 
     fn append(committed: u64, entry: Option<(u64, Payload)>) -> Append {

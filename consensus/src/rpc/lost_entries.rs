@@ -1,12 +1,12 @@
 //! Detects a leader that lacks committed entries. Raft excludes that, unless a member has started
 //! from an older copy of its directory and has voted again. This member may then have the only copy
 //! of acknowledged writes, so it stops before Raft would overwrite them.
-use crate::raft::types::{Payload, term_of};
 use crate::rpc::codec::{AppendRequest, decode_vote};
+use crate::types::{Payload, term_of};
 use store::log::Log;
 
 /// Returns the index of a committed entry that a leader of the current or a later term contradicts.
-pub(super) fn contradicted(log: &Log, append: &AppendRequest) -> Option<u64> {
+pub(crate) fn contradicted(log: &Log, append: &AppendRequest) -> Option<u64> {
     // Only one entry is compared: the last that the leader sends although it is committed here, or
     // else the one that the append continues.
     let committed = log.committed()?;

@@ -1,5 +1,5 @@
 //! `Transport` is the interface that carries encoded requests and responses between members.
-use crate::raft::types::MemberInfo;
+use crate::types::MemberInfo;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 

@@ -1,5 +1,5 @@
-//! The files of a crate do not import each other in a cycle. In control and apiserver, the
-//! top-level modules do not either, so they form layers.
+//! The files of a crate do not import each other in a cycle. In control, apiserver and consensus,
+//! the top-level modules do not either, so they form layers.
 use crate::repository::{assert_none, code_of, crate_folders, sources};
 use crate::{read, root};
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,21 +101,30 @@ fn no_cycle_of_files_inside_a_crate() {
 }
 
 #[test]
-fn the_modules_of_control_and_apiserver_form_no_cycle() {
-    for name in ["control", "apiserver"] {
+fn the_modules_of_control_apiserver_and_consensus_form_no_cycle() {
+    for name in ["control", "apiserver", "consensus"] {
         assert_eq!(cycle(&top_level_imports(name)), None, "{name}");
     }
 }
 
-/// The API server's `lib.rs` lists the modules from the top layer down. This keeps that list true.
 #[test]
 fn a_module_of_apiserver_imports_only_those_listed_after_it() {
-    let lib = read(&root().join("apiserver/src/lib.rs"));
+    assert_listed_layers("apiserver");
+}
+
+#[test]
+fn a_module_of_consensus_imports_only_those_listed_after_it() {
+    assert_listed_layers("consensus");
+}
+
+/// The crate's `lib.rs` lists the modules from the top layer down. This keeps that list true.
+fn assert_listed_layers(folder: &str) {
+    let lib = read(&root().join(folder).join("src/lib.rs"));
     let items = lib.lines().filter_map(|line| line.strip_prefix("//! - `")?.split('`').next());
     let listed: Vec<&str> = items.collect();
 
     let mut found = Vec::new();
-    for (from, imported) in top_level_imports("apiserver") {
+    for (from, imported) in top_level_imports(folder) {
         let Some(position) = listed.iter().position(|name| *name == from[0]) else {
             found.push(format!("{} is not listed", from[0]));
             continue;
@@ -123,7 +132,7 @@ fn a_module_of_apiserver_imports_only_those_listed_after_it() {
         let higher = imported.iter().filter(|to| listed[..position].contains(&to[0].as_str()));
         found.extend(higher.map(|to| format!("{} imports {}", from[0], to[0])));
     }
-    assert_none(&found, "keep to the layers in apiserver/src/lib.rs");
+    assert_none(&found, &format!("keep to the layers in {folder}/src/lib.rs"));
 }
 
 /// The other top-level modules that each top-level module of a crate imports. A module counts

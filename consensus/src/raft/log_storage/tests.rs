@@ -3,11 +3,11 @@
 use super::LogStorage;
 use crate::config::Tuning;
 use crate::limits::COMMIT_FLUSH_DELAY;
-use crate::raft::runtime::Runtime;
 use crate::raft::state_machine::{SnapshotStore, StateMachine};
-use crate::raft::types::{Entry, Membership, Payload, Types, log_id};
 use crate::snapshot::checkpoint::Checkpoints;
 use crate::state::{Health, MemberState};
+use crate::types::runtime::Runtime;
+use crate::types::{Entry, Membership, Payload, Types, log_id};
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{AsyncRuntime, StorageError};

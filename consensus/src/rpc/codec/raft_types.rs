@@ -1,7 +1,7 @@
 //! The encodings of openraft's types, in messages and in the log. They do not depend on the layout
 //! that a version of openraft gives these types.
 use super::frame::{FrameReader, FrameWriter, InFrame, Malformed};
-use crate::raft::types::{Entry, LogId, Membership, Payload, Record, Vote, log_id, term_of};
+use crate::types::{Entry, LogId, Membership, Payload, Record, Vote, log_id, term_of};
 use bytes::Bytes;
 use model::revision::Millis;
 use rkyv::rancor::Failure;

@@ -1,7 +1,7 @@
 //! Every message survives a round trip, and no input makes the decoder panic.
 use super::frame::VERSION;
 use super::*;
-use crate::raft::types::{Membership, Payload, Record, log_id};
+use crate::types::{Membership, Payload, Record, log_id};
 use model::revision::Millis;
 use proptest::prelude::*;
 use std::collections::BTreeSet;

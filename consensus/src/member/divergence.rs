@@ -4,9 +4,6 @@
 //! Raft makes the logs equal, but cannot notice a bug or faulty memory that gives equal logs
 //! different states. A member is marked as diverged only if a majority of all voters agrees on
 //! another hash.
-pub(crate) mod marker;
-pub(crate) mod state_hashes;
-
 use crate::limits::{COMPARE_EVERY, READ_ROUND_MAX};
 use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;

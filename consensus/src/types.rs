@@ -1,4 +1,6 @@
 //! The type configuration for openraft, and short names for its generic types.
+pub(crate) mod runtime;
+
 use bytes::Bytes;
 use model::revision::Millis;
 use serde::{Deserialize, Serialize};
@@ -74,7 +76,7 @@ openraft::declare_raft_types!(
         NodeId = u64,
         Node = MemberInfo,
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>,
-        AsyncRuntime = crate::raft::runtime::Runtime,
+        AsyncRuntime = crate::types::runtime::Runtime,
 );
 
 pub(crate) type Entry = openraft::alias::EntryOf<Types>;

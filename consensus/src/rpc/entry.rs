@@ -1,6 +1,6 @@
 //! Converts a frame of the store's log into a Raft entry.
-use crate::raft::types::{Entry, log_id};
 use crate::rpc::codec::decode_payload;
+use crate::types::{Entry, log_id};
 use std::io;
 use store::log::frame::{Frame, Kind};
 

@@ -8,7 +8,6 @@ use crate::membership::{ChangeError, change};
 use crate::raft::elections::Elections;
 use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
-use crate::raft::types::{Snapshot, Vote};
 use crate::read_index::ReadIndexClient;
 use crate::rpc::append_order::AppendOrder;
 use crate::rpc::codec::{
@@ -19,6 +18,7 @@ use crate::rpc::lost_entries::contradicted;
 use crate::snapshot::receive::SnapshotReceiver;
 use crate::state::{Health, MemberState};
 use crate::submit::{ProposalResult, Proposer, Submitter};
+use crate::types::{Snapshot, Vote};
 use bytes::Bytes;
 use futures::FutureExt;
 use model::record;
