@@ -256,10 +256,7 @@ impl NetworkSync {
             return Box::pin(async move {
                 let mut updated = true;
                 for (routes, changed) in calls {
-                    updated &= routes.update(&changed).await.unwrap_or_else(|error| {
-tracing::warn!(%error, "cannot change single routes; will apply all of them");
-false
-});
+                    updated &= change_routes(&*routes, &changed).await;
                 }
                 // After `false`, `finish` schedules a complete update at once.
                 Ok(Applied::RouteChanges(updated))
@@ -488,6 +485,14 @@ false
     pub(crate) fn problem(&self, part: NetworkPart) -> Option<&NetworkProblem> {
         self.schedules[part as usize].problem.as_ref()
     }
+}
+
+/// Changes only the routes in `changed`. Returns false if all routes must be applied instead.
+async fn change_routes(routes: &dyn Routes, changed: &RouteChanges) -> bool {
+    routes.update(changed).await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot change single routes; will apply all of them");
+        false
+    })
 }
 
 /// A machine with only IPv6 may be a node of an IPv4 cluster, but its address is of no use there.
