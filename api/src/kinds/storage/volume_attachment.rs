@@ -1,4 +1,5 @@
 //! VolumeAttachment: asks a driver to attach a volume to a node.
+use crate::format::digest::sha256_hex;
 use crate::kinds::core::persistent_volume::is_for_one_node;
 use crate::kinds::core::pod;
 use crate::kinds::selectable_fields::SelectableField;
@@ -17,7 +18,6 @@ use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use model::injected_bugs::{Bug, injected};
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
 
 pub const STRATEGY: Strategy = Strategy {
     resource: "volumeattachments.storage.k8s.io",
@@ -92,12 +92,6 @@ impl<'a> Attachable<'a> {
     pub fn attachment_name(&self, node: &str) -> String {
         format!("csi-{}", sha256_hex(&[&self.handle, self.attacher, node]))
     }
-}
-
-/// The SHA-256 of the concatenated parts, from which Kubernetes derives the names of CSI volumes.
-#[must_use]
-pub fn sha256_hex(parts: &[&str]) -> String {
-    Sha256::digest(parts.concat()).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 const COLUMNS: &[Column] = &[

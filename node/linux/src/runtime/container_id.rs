@@ -1,6 +1,6 @@
 //! The ids of containers. They have 64 hexadecimal digits, as log collectors and other tools
 //! expect. The second half identifies the sandbox.
-use api::kinds::storage::volume_attachment::sha256_hex;
+use api::format::digest::sha256_hex;
 
 pub(super) fn new(sandbox: &str) -> String {
     format!("{:016x}{:016x}{}", rt::random(), rt::random(), suffix(sandbox))

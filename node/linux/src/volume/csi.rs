@@ -11,7 +11,7 @@ use crate::context::Context as _;
 use crate::limits::VOLUME_PLUGIN_WAIT;
 use crate::tree::ignore_missing;
 use ::messages::CsiNodeDriver;
-use api::kinds::storage::volume_attachment::sha256_hex;
+use api::format::digest::sha256_hex;
 use grpc::{Code, Status};
 use messages as csi;
 use node::volume::DriverError;

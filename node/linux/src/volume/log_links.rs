@@ -1,7 +1,7 @@
 //! The links `POD_NAMESPACE_CONTAINER-ID.log` in `/var/log/containers`, from whose names log
 //! collectors learn the pod (kubelet: `legacyLogSymlink`).
 use crate::tree::{self, ignore_missing};
-use api::kinds::storage::volume_attachment::sha256_hex;
+use api::format::digest::sha256_hex;
 use node::pod::spec::Pod;
 use std::io;
 use std::path::{Path, PathBuf};
