@@ -39,8 +39,12 @@ pub(crate) fn current() -> LogFormat {
     CURRENT.get().copied().unwrap_or(LogFormat::Text)
 }
 
-/// Writes each event as a line of JSON. The formatter of tracing-subscriber would leave the control
-/// characters beyond ASCII as they are, with which a tenant could steer the reader's terminal.
+/// Writes each event as a line of JSON.
+///
+/// The JSON formatter of tracing-subscriber cannot write the documented fields: it calls the time
+/// `timestamp`, writes the level in capitals, and has the spans as a list. It would also redact no
+/// credentials, and leave the control characters beyond ASCII as they are, with which a tenant
+/// could steer the reader's terminal.
 pub(crate) struct JsonLines;
 
 impl<S, N> FormatEvent<S, N> for JsonLines

@@ -4,6 +4,7 @@ pub mod reference;
 
 pub use error::ImageError;
 
+use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
 
 #[must_use]
@@ -14,11 +15,7 @@ pub fn digest_of(bytes: &[u8]) -> String {
 /// Formats a hash as `sha256:HEX`.
 #[must_use]
 pub fn digest_text(digest: &[u8]) -> String {
-    use std::fmt::Write as _;
-    digest.iter().fold(String::from("sha256:"), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("a String accepts every write");
-        text
-    })
+    format!("sha256:{}", HEXLOWER.encode(digest))
 }
 
 /// Returns the hex digits of a sha256 digest, validated so that they are safe as a file name.

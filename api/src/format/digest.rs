@@ -1,8 +1,9 @@
 //! SHA-256 digests as text, from which Kubernetes derives names and ids.
+use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
 
 /// The SHA-256 of the concatenated parts, as 64 hexadecimal digits in lower case.
 #[must_use]
 pub fn sha256_hex(parts: &[&str]) -> String {
-    Sha256::digest(parts.concat()).iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(&Sha256::digest(parts.concat()))
 }

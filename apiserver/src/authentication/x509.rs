@@ -2,10 +2,10 @@
 //! groups.
 use super::agent::AgentCertificate;
 use api::user::{AGENT, CREDENTIAL, UserInfo};
+use data_encoding::HEXLOWER;
 use model::revision::Millis;
 use ring::digest::{SHA256, digest};
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// The user of a certificate that the caller has verified; `None` if it has no common name.
@@ -17,10 +17,7 @@ pub fn user(der: &[u8]) -> Option<UserInfo> {
     // A group in a legacy encoding, such as BMPString, grants no rights.
     let groups: Vec<&str> =
         subject.iter_organization().filter_map(|group| group.as_str().ok()).collect();
-    let mut credential = "X509SHA256=".to_owned();
-    for byte in digest(&SHA256, der).as_ref() {
-        write!(credential, "{byte:02x}").expect("a String accepts every write");
-    }
+    let credential = format!("X509SHA256={}", HEXLOWER.encode(digest(&SHA256, der).as_ref()));
     let mut extra = BTreeMap::from([(CREDENTIAL.into(), vec![credential.into()])]);
     if let Some(agent) = AgentCertificate::of(&certificate) {
         extra.insert(AGENT.into(), agent.to_extra());

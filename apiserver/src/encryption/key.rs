@@ -5,6 +5,7 @@
 //! value, so an unchanged value keeps its ciphertext and a write without a change stays one.
 use api::format::base64::{decode, encode};
 use api::kinds::core::service_account::{ACCOUNT_NAME, ACCOUNT_UID};
+use data_encoding::HEXLOWER;
 use model::object::key::Key;
 use model::object::{Body, BodyError, raw};
 use model::reserved_names::{JOIN_TOKEN_HASH, JOIN_TOKEN_PREFIX, SEALED_WITH};
@@ -42,7 +43,7 @@ impl EncryptionKey {
         let cipher = UnboundKey::new(&AES_256_GCM, derive("rutter cipher").as_ref());
         let id = derive("rutter id");
         Self {
-            id: id.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect(),
+            id: HEXLOWER.encode(&id.as_ref()[..8]),
             cipher: LessSafeKey::new(cipher.expect("the HMAC has 32 bytes")),
             nonces: hmac::Key::new(HMAC_SHA256, derive("rutter nonce").as_ref()),
             secret,

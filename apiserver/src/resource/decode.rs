@@ -10,6 +10,7 @@ use api::kind::Kind;
 use api::schema::{self, structure};
 use api::status::Status;
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use hyper::header::CONTENT_TYPE;
 use serde_json::Value;
 
@@ -224,7 +225,7 @@ fn unrecognized(kind: &Kind, reason: &str, bytes: &[u8]) -> String {
     let mut excerpt = match head.first() {
         None => "<empty>".to_owned(),
         Some(b'{') => String::from_utf8_lossy(head).into_owned(),
-        Some(_) => head.iter().map(|byte| format!("{byte:02x}")).collect(),
+        Some(_) => HEXLOWER.encode(head),
     };
     if bytes.len() > EXCERPT_BYTES {
         excerpt.push_str(" ...");

@@ -10,6 +10,7 @@ use api::typed::meta_v1::OwnerReference;
 use api::usage::{CUSTOM_GROUP, EXTERNAL_GROUP, GROUP};
 use model::revision::Millis;
 use model::usage::{Sample, TimedSample, Usage};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use store::view::View;
@@ -186,13 +187,7 @@ fn segment(name: &str) -> Result<String, String> {
 
 /// Percent-encodes all but the unreserved characters of RFC 3986.
 fn escape(text: &str) -> String {
-    text.bytes().map(escape_byte).collect()
-}
-
-/// Percent-encodes one byte, unless it is an unreserved character.
-fn escape_byte(byte: u8) -> String {
-    match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    }
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }

@@ -1,7 +1,6 @@
 //! X.509 subjects with several groups (DER, X.690; RFC 5280). rcgen supports only one value per
 //! attribute, so this module replaces the subject of a certificate and signs it again.
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use pem::{EncodeConfig, LineEnding, Pem};
 use rcgen::{KeyPair, SigningKey as _};
 
 const SEQUENCE: u8 = 0x30;
@@ -13,7 +12,6 @@ const VERSION: u8 = 0xa0;
 /// `commonName` and `organizationName`, as object identifiers.
 const COMMON_NAME: [u8; 5] = [0x06, 3, 0x55, 4, 3];
 const ORGANIZATION: [u8; 5] = [0x06, 3, 0x55, 4, 10];
-const LINE: usize = 64;
 
 /// One value in DER.
 #[derive(Clone, Copy)]
@@ -114,13 +112,6 @@ fn encode_element(tag: u8, content: &[u8]) -> Vec<u8> {
 }
 
 pub(crate) fn pem(label: &str, der: &[u8]) -> String {
-    let text = STANDARD.encode(der);
-    let mut out = format!("-----BEGIN {label}-----\n");
-    for (at, letter) in text.chars().enumerate() {
-        if at > 0 && at % LINE == 0 {
-            out.push('\n');
-        }
-        out.push(letter);
-    }
-    out + &format!("\n-----END {label}-----\n")
+    let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    pem::encode_config(&Pem::new(label, der), config)
 }

@@ -57,8 +57,8 @@ const MAY_IMPORT: &[(&str, &str)] = &[
 ];
 
 /// Libraries without I/O that every pure crate may use.
-const PURE_LIBRARIES: [&str; 5] =
-    ["base64", "ipnet", "parking_lot", "percent-encoding", "thiserror"];
+const PURE_LIBRARIES: [&str; 6] =
+    ["base64", "data-encoding", "ipnet", "parking_lot", "percent-encoding", "thiserror"];
 
 /// The libraries that each pure crate may use. None of them reads a clock, a random number, a file
 /// or a socket.

@@ -4,6 +4,7 @@ use crate::error::Error;
 use crate::meter::Meter;
 use crate::standard;
 use crate::value::Value;
+use data_encoding::HEXLOWER;
 
 const PRECISION_DEFAULT: usize = 6;
 const PRECISION_MAX: usize = 100;
@@ -56,8 +57,8 @@ impl Writer<'_> {
             ('d' | 'b' | 'o' | 'x' | 'X', Value::Int(number)) => integer(verb, (*number).into()),
             ('d' | 'b' | 'o' | 'x' | 'X', Value::Uint(number)) => integer(verb, (*number).into()),
             ('b', Value::Bool(value)) => u8::from(*value).to_string(),
-            ('x' | 'X', Value::String(text)) => hexadecimal(text.as_bytes()),
-            ('x' | 'X', Value::Bytes(bytes)) => hexadecimal(bytes),
+            ('x' | 'X', Value::String(text)) => HEXLOWER.encode(text.as_bytes()),
+            ('x' | 'X', Value::Bytes(bytes)) => HEXLOWER.encode(bytes),
             ('f' | 'e', Value::Double(number)) => {
                 self.meter.charge(DOUBLE_COST)?;
                 double(verb, precision, *number)
@@ -130,11 +131,6 @@ fn integer(verb: char, number: i128) -> String {
         'd' => number.to_string(),
         _ => format!("{sign}{size:x}"),
     }
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
 /// Writes a double for the locale `en_US`: `1,234.500000` or `1.234500×10⁰³`.

@@ -1,5 +1,7 @@
 //! The forms of a request's path. A proxy and the server behind it must agree on which rule a path
 //! belongs to, although servers decode and split paths in different ways.
+use data_encoding::HEXLOWER_PERMISSIVE;
+use percent_encoding::{percent_decode_str, percent_encode_byte};
 use std::borrow::Cow;
 
 /// Returns the form in which rules and requests are compared: repeated slashes are one, and exactly
@@ -14,7 +16,7 @@ pub fn normalize(path: &str) -> Cow<'_, str> {
         match byte {
             b'/' if normal.ends_with('/') => {}
             _ if is_literal(byte) => normal.push(byte.into()),
-            _ => normal.extend(['%', hex_digit(byte >> 4), hex_digit(byte & 15)]),
+            _ => normal.push_str(percent_encode_byte(byte)),
         }
     }
     normal.into()
@@ -23,14 +25,7 @@ pub fn normalize(path: &str) -> Cow<'_, str> {
 /// Decodes the escapes of a path. A `%` that starts no escape stands for itself.
 #[must_use]
 pub fn decode(path: &str) -> Vec<u8> {
-    let mut decoded = Vec::with_capacity(path.len());
-    let mut rest = path.as_bytes();
-    while let Some(&first) = rest.first() {
-        let (byte, length) = escaped_byte(rest).map_or((first, 1), |byte| (byte, 3));
-        decoded.push(byte);
-        rest = &rest[length..];
-    }
-    decoded
+    percent_decode_str(path).collect()
 }
 
 /// Returns a normalized path as some servers read it, if that differs: servlet containers drop the
@@ -73,13 +68,8 @@ fn is_literal(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"/-._~!$&'()*+,;=:@".contains(&byte)
 }
 
-fn hex_digit(value: u8) -> char {
-    b"0123456789ABCDEF"[usize::from(value)].into()
-}
-
 /// Returns the byte of the escape at the start of `text`.
 fn escaped_byte(text: &[u8]) -> Option<u8> {
-    let [b'%', high, low, ..] = text else { return None };
-    let value = char::from(*high).to_digit(16)? * 16 + char::from(*low).to_digit(16)?;
-    value.try_into().ok()
+    let digits = text.strip_prefix(b"%")?.get(..2)?;
+    HEXLOWER_PERMISSIVE.decode(digits).ok()?.pop()
 }

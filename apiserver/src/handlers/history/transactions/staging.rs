@@ -24,6 +24,7 @@ use debugger::undo::{conflicts_of_apply, needs_token};
 use hyper::header::{CONTENT_TYPE, HeaderValue, USER_AGENT};
 use hyper::{HeaderMap, Method};
 use model::object::key::Key;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -379,6 +380,9 @@ fn withheld(error: &Status) -> Status {
     Status::new(error.code, error.reason, message)
 }
 
+/// The bytes that are percent-encoded in a segment of a path.
+const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b':');
+
 fn path(target: &RequestInfo) -> String {
     let RequestInfo { group, version, resource, namespace, name, .. } = target;
     let mut segments =
@@ -388,15 +392,5 @@ fn path(target: &RequestInfo) -> String {
         segments.push(namespace);
     }
     segments.extend([&**resource, name].into_iter().filter(|segment| !segment.is_empty()));
-    segments.into_iter().map(|segment| format!("/{}", escape(segment))).collect::<Vec<_>>().concat()
-}
-
-/// Percent-encoding (RFC 3986).
-fn escape(text: &str) -> String {
-    let escape = |byte: u8| match byte {
-        b'-' | b'.' | b'_' | b':' => char::from(byte).into(),
-        _ if byte.is_ascii_alphanumeric() => char::from(byte).into(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(escape).collect()
+    segments.iter().map(|segment| format!("/{}", utf8_percent_encode(segment, SEGMENT))).collect()
 }

@@ -7,7 +7,8 @@ use http_body_util::Full;
 use https::body::pieces;
 use https::{Protocol, Tls};
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
-use std::fmt::{self, Write as _};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use std::fmt;
 
 /// The version in the `User-Agent`.
 const VERSION: &str = "1.36";
@@ -224,15 +225,9 @@ fn remove_dot_segments(path: &str) -> String {
 
 /// Drops the fragment, and percent-encodes the bytes that a request line cannot have.
 fn escape(path: &str) -> String {
-    let mut escaped = String::new();
-    for byte in path.bytes().take_while(|byte| *byte != b'#') {
-        if byte.is_ascii_graphic() && !b"\"<>`".contains(&byte) {
-            escaped.push(byte.into());
-        } else {
-            write!(escaped, "%{byte:02X}").expect("a String accepts every write");
-        }
-    }
-    escaped
+    const FORBIDDEN: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
+    let without_fragment = path.split_once('#').map_or(path, |(start, _)| start);
+    utf8_percent_encode(without_fragment, FORBIDDEN).to_string()
 }
 
 #[cfg(test)]
