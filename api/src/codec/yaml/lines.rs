@@ -1,63 +1,66 @@
-//! Finds the line numbers of duplicate keys in YAML. The result is exact for block style. For flow
-//! style it is the last line that contains the key.
+//! Finds the lines of duplicate keys in YAML. It reads the bodies of clients, so it builds no paths
+//! as `field_lines.rs` does: those could be far larger than the document.
+use serde_saphyr::granit_parser::{Event, Parser};
+use std::collections::BTreeSet;
 
-/// Returns the line (from 1) and the key of each path in `duplicates`.
+/// A map whose end has not been read.
+#[derive(Default)]
+struct OpenMap {
+    keys: BTreeSet<String>,
+    /// The number of keys and values so far, which alternate.
+    nodes: usize,
+}
+
+/// Returns the line (from 1) and the last name of each path in `duplicates`. The line is 1 if the
+/// text has no repeated key of that name, as when two spellings of a number are the same key.
 #[must_use]
 pub fn duplicate_lines(document: &[u8], duplicates: &[String]) -> Vec<(usize, String)> {
-    let text = String::from_utf8_lossy(document);
-    let mut seen = block_duplicates(&text);
-    let mut found = Vec::new();
+    let repeated = repeated_keys(&String::from_utf8_lossy(document));
+    let mut found: Vec<(usize, String)> = Vec::new();
     for path in duplicates {
-        let name = path.rsplit(['.', ']']).next().unwrap_or(path);
-        let at = seen.iter().position(|(_, key)| key == name);
-        let line = at.map(|at| seen.remove(at).0).unwrap_or_else(|| last_line_with(&text, name));
-        found.push((line, name.to_owned()));
+        let name = last_name(path);
+        let earlier = found.iter().filter(|(_, other)| other == name).count();
+        // An alias repeats the duplicates of its anchor, so there may be more paths than keys.
+        let key = repeated.iter().filter(|(_, other)| other == name).take(earlier + 1).last();
+        found.push((key.map_or(1, |(line, _)| *line), name.to_owned()));
     }
     found
 }
 
-fn last_line_with(text: &str, name: &str) -> usize {
-    let lines = text.lines().enumerate();
-    lines
-        .filter(|(_, line)| line.contains(name) && line.contains(':'))
-        .last()
-        .map_or(1, |(at, _)| at + 1)
+fn last_name(path: &str) -> &str {
+    path.rsplit(['.', ']']).next().unwrap_or(path)
 }
 
-/// Returns the line and name of each repeated key in a block mapping.
-fn block_duplicates(text: &str) -> Vec<(usize, String)> {
+/// Returns the line and the last name of each key of the first document that its map has already.
+fn repeated_keys(text: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
-    // The open blocks, each with its indentation and its keys so far.
-    let mut blocks: Vec<(usize, Vec<String>)> = Vec::new();
-    for (at, line) in text.lines().enumerate() {
-        let mut rest = line.trim_start_matches(' ');
-        if rest.is_empty() || rest.starts_with('#') {
-            continue;
+    // A list is `None`.
+    let mut open: Vec<Option<OpenMap>> = Vec::new();
+    // The parser of the document's values reports a syntax error.
+    for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
+        if event.is_node()
+            && let Some(Some(map)) = open.last_mut()
+        {
+            if map.nodes.is_multiple_of(2)
+                && let Some((key, _)) = event.scalar()
+                && !map.keys.insert(key.to_owned())
+            {
+                found.push((span.start.line(), last_name(key).to_owned()));
+            }
+            map.nodes += 1;
         }
-        let mut indent = line.len() - rest.len();
-        while let Some(item) = rest.strip_prefix("- ") {
-            // Each list item starts a new block.
-            blocks.retain(|(known, _)| *known <= indent);
-            let inner = item.trim_start_matches(' ');
-            indent += rest.len() - inner.len();
-            rest = inner;
-        }
-        blocks.retain(|(known, _)| *known <= indent);
-        let Some(name) = key(rest) else { continue };
-        match blocks.last_mut().filter(|(known, _)| *known == indent) {
-            Some((_, names)) if names.contains(&name) => found.push((at + 1, name)),
-            Some((_, names)) => names.push(name),
-            None => blocks.push((indent, vec![name])),
+
+        match event {
+            Event::MappingStart { .. } => open.push(Some(OpenMap::default())),
+            Event::SequenceStart { .. } => open.push(None),
+            Event::MappingEnd { .. } | Event::SequenceEnd { .. } => {
+                open.pop();
+            }
+            Event::DocumentEnd { .. } => break,
+            _ => {}
         }
     }
     found
-}
-
-fn key(text: &str) -> Option<String> {
-    let (name, after) = text.split_once(':')?;
-    let name = name.trim().trim_matches(['"', '\'']);
-    ((after.is_empty() || after.starts_with(' ')) && !name.starts_with(['{', '[']))
-        .then(|| name.to_owned())
 }
 
 #[cfg(test)]
@@ -72,5 +75,13 @@ mod tests {
             duplicate_lines(text.as_bytes(), &["spec.ports[1].name".into(), "spec.foo".into()]);
         assert_eq!(messages, [(9, "name".to_owned()), (10, "foo".to_owned())]);
         assert_eq!(duplicate_lines(b"{\"a\": 1,\n\"a\": 2}", &["a".into()]), [(2, "a".to_owned())]);
+    }
+
+    #[test]
+    fn a_text_block_a_value_or_a_later_document_is_no_duplicate() {
+        let text = "text: |\n  a: 1\n  a: 2\nmap: {b: a, a: 1,\n  a: 2,\n  a: 3}\nlast: {a: 4}\n\
+            ---\na: 1\na: 2\n";
+        let found = duplicate_lines(text.as_bytes(), &["map.a".into(), "map.a".into()]);
+        assert_eq!(found, [(5, "a".to_owned()), (6, "a".to_owned())]);
     }
 }
