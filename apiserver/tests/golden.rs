@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 const DIFFERS: &[(&str, &str)] = &[
     ("version", "it is another version, and not compiled by Go"),
     ("api legacy", "serverAddressByClientCIDRs, which current clients do not use"),
+    ("create malformed json", "the error message of Go's JSON parser"),
     ("create wrong kind", "the words of Go's conversion"),
     ("get yaml", "quotes round keys that have a colon or a dot"),
     ("get future rv", "the revision that is current"),

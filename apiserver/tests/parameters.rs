@@ -242,8 +242,7 @@ fn invalid_bodies() -> Vec<Row> {
             MERGE,
             "{x",
             400,
-            "\"error decoding patch: invalid character 'x' looking for beginning of object key \
-             string\"",
+            "\"error decoding patch: key must be a string at line 1 column 2\"",
         ),
         row("PUT", &scale, "", r#"{"spec":7}"#, 400, "cannot be handled as a Scale"),
         row("PUT", &scale, "", "", 400, "a Scale is required"),

@@ -1,6 +1,5 @@
 //! Parses JSON bodies, with limits on depth and memory, and detection of duplicate fields.
 mod invalid_unicode;
-mod syntax_error;
 
 use crate::status::Status;
 use model::json::parsed::Parsed;
@@ -20,18 +19,15 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
 /// Like [`parse`]. Invalid Unicode becomes U+FFFD, as in Go.
 ///
 /// # Errors
-/// The message of Go's decoder, or the limit on memory that the values exceed.
+/// The syntax error with its line and column, or the limit that the values exceed. The message
+/// quotes nothing of `bytes`.
 pub fn read(bytes: &[u8]) -> Result<Parsed, String> {
     memory::check(bytes).map_err(|error| error.to_string())?;
 
-    let refused = match parse_nested(bytes) {
-        Ok(parsed) => return Ok(parsed),
-        Err(why) => why,
-    };
-    match syntax_error::find(bytes) {
-        Some(error) => Err(error),
-        None => parse_nested(&invalid_unicode::replace(bytes)).map_err(|_| refused.to_string()),
-    }
+    parse_nested(&invalid_unicode::replace(bytes)).map_err(|error| {
+        // This is the text of Go's decoder, by which users search for an empty or a cut body.
+        if error.is_eof() { "unexpected end of JSON input".to_owned() } else { error.to_string() }
+    })
 }
 
 /// Sorts strict decoding errors (`unknown field "…"`, `duplicate field "…"`) by position in the
@@ -284,6 +280,14 @@ mod tests {
         for text in ["{bad", "", "{}{}", "{\"a\":}", deep.as_str(), "nul"] {
             assert_eq!(parse(text.as_bytes()).expect_err("no JSON").code, 400);
         }
+    }
+
+    #[test]
+    fn a_syntax_error_has_its_position_and_quotes_nothing() {
+        assert_eq!(
+            parse(b"{\"password\":\n xyz}").expect_err("no JSON").message,
+            "couldn't get version/kind; json parse error: expected value at line 2 column 2"
+        );
     }
 
     proptest! {

@@ -1,9 +1,15 @@
 //! Replaces invalid UTF-8 and unpaired surrogates in JSON with U+FFFD, as Go's decoder does.
+use std::borrow::Cow;
 
 const REPLACEMENT: &[u8] = "\u{fffd}".as_bytes();
 
 /// Returns the text with each invalid character replaced. It does not check the JSON syntax.
-pub(super) fn replace(bytes: &[u8]) -> Vec<u8> {
+pub(super) fn replace(bytes: &[u8]) -> Cow<'_, [u8]> {
+    // Only the escapes that begin in this way can be surrogates.
+    if str::from_utf8(bytes).is_ok_and(|text| !text.contains("\\ud") && !text.contains("\\uD")) {
+        return bytes.into();
+    }
+
     let mut out = Vec::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         replace_surrogates(chunk.valid().as_bytes(), &mut out);
@@ -11,7 +17,7 @@ pub(super) fn replace(bytes: &[u8]) -> Vec<u8> {
             out.extend_from_slice(REPLACEMENT);
         }
     }
-    out
+    out.into()
 }
 
 fn replace_surrogates(mut rest: &[u8], out: &mut Vec<u8>) {
@@ -52,13 +58,14 @@ mod tests {
         for (text, want) in [
             (&b"\"a\xff\xfeb\""[..], "\"a\u{fffd}\u{fffd}b\""),
             (b"\"\\ud800\"", "\"\u{fffd}\""),
+            (b"\"\\uD800\"", "\"\u{fffd}\""),
             (b"\"\\udc00\\ud800x\"", "\"\u{fffd}\u{fffd}x\""),
             (b"\"\\ud83d\\ude00\"", "\"\\ud83d\\ude00\""),
             (b"\"\\\\ud800\\n\\u00e4\"", "\"\\\\ud800\\n\\u00e4\""),
             (b"\"\\", "\"\\"),
             (b"\"\\u12", "\"\\u12"),
         ] {
-            assert_eq!(String::from_utf8(replace(text)).expect("UTF-8"), want);
+            assert_eq!(str::from_utf8(&replace(text)).expect("UTF-8"), want);
         }
     }
 }
