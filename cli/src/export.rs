@@ -19,8 +19,6 @@ pub(crate) const RECORDING_FILE: &str = "recording";
 /// The unpacked bytes of an export. It is about a month of a cluster with one change a second.
 pub(crate) const BYTES_MAX: u64 = 2 << 30;
 const LOG_FOLDER: &str = "log/";
-/// The first bytes of each gzip file (RFC 1952).
-const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// Why a file cannot be unpacked.
 #[derive(Debug)]
@@ -28,15 +26,20 @@ enum Flaw {
     Foreign,
     TooLarge,
     Damaged(io::Error),
+    /// The operating system cannot read it.
+    Unreadable(io::Error),
 }
 
-/// Whether the file begins like one of gzip. Returns false if it cannot be read.
-pub(crate) fn is_compressed(path: &Path) -> bool {
-    let mut head = [0; 2];
-    // Reading would consume a pipe.
-    path.is_file()
-        && File::open(path).and_then(|mut file| file.read_exact(&mut head)).is_ok()
-        && head == GZIP_MAGIC
+impl From<io::Error> for Flaw {
+    /// The decoder and tar pass on the errors of the file, and their own have no such code.
+    fn from(error: io::Error) -> Self {
+        if error.raw_os_error().is_some() { Self::Unreadable(error) } else { Self::Damaged(error) }
+    }
+}
+
+/// Whether the name ends with `.gz`. That decides for a flag that also takes other files.
+pub(crate) fn has_gzip_name(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "gz")
 }
 
 /// Writes the files of a log as an export.
@@ -60,14 +63,12 @@ pub(crate) fn pack(log: &dyn Disk, output: &mut dyn Write) -> io::Result<()> {
 /// Returns the files of the log in an export.
 ///
 /// # Errors
-/// If the file is cut, damaged, too large or no export. No part of such a file is used.
+/// If the file is unreadable, cut, damaged, too large or no export. No part of such a file is used.
 pub(crate) fn unpack(path: &Path) -> Result<MemoryDisk, Failure> {
     let shown = path.display();
-    let mut file = File::open(path)
-        .map_err(|error| Failure::new(format!("{shown}: {error}"), "check the path"))?;
-    let unpacked =
-        if is_compressed(path) { read(&mut file, BYTES_MAX) } else { Err(Flaw::Foreign) };
-    unpacked.map_err(|flaw| match flaw {
+    let file = File::open(path).map_err(Flaw::Unreadable);
+    file.and_then(|mut file| read(&mut file, BYTES_MAX)).map_err(|flaw| match flaw {
+        Flaw::Unreadable(error) => Failure::new(format!("{shown}: {error}"), "check the path"),
         Flaw::Foreign => Failure::new(
             format!("{shown} is no export"),
             "name a directory with a log, or a file of `rutter export`",
@@ -90,12 +91,14 @@ fn read(input: &mut dyn Read, bytes_max: u64) -> Result<MemoryDisk, Flaw> {
 
     // gzip checks its checksum only at its end.
     let mut rest = archive.into_inner();
-    if !matches!(files, Err(Flaw::Foreign)) {
-        io::copy(&mut rest, &mut io::sink()).map_err(Flaw::Damaged)?;
+    let is_gzip = rest.get_ref().header().is_some();
+    if is_gzip && !matches!(files, Err(Flaw::Foreign | Flaw::Unreadable(_))) {
+        io::copy(&mut rest, &mut io::sink())?;
     }
     match files {
+        Err(flaw @ Flaw::Unreadable(_)) => Err(flaw),
         _ if rest.limit() == 0 => Err(Flaw::TooLarge),
-        // The gzip is intact, but has something else than tar.
+        // The file is no gzip, or has something else than tar.
         _ if !has_begun => Err(Flaw::Foreign),
         files => files.map(MemoryDisk::from),
     }
@@ -107,13 +110,13 @@ fn read_entries(
     has_begun: &mut bool,
 ) -> Result<BTreeMap<String, Vec<u8>>, Flaw> {
     let mut files = BTreeMap::new();
-    for entry in archive.entries().map_err(Flaw::Damaged)? {
-        let mut entry = entry.map_err(Flaw::Damaged)?;
+    for entry in archive.entries()? {
+        let mut entry = entry?;
         let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         match path.strip_prefix(LOG_FOLDER) {
             Some(name) if *has_begun => {
                 let mut bytes = Vec::new();
-                entry.read_to_end(&mut bytes).map_err(Flaw::Damaged)?;
+                entry.read_to_end(&mut bytes)?;
                 // Such a file could be far larger than the limit for the unpacked export.
                 if store::disk::compressed_file::is_compressed(&bytes) {
                     return Err(Flaw::Foreign);
@@ -154,6 +157,17 @@ mod tests {
             changed[at] ^= 0x10;
             assert!(unpack(&changed).ok().is_none_or(|found| found == files), "changed at {at}");
         }
+    }
+
+    #[test]
+    fn a_file_without_gzip_is_foreign_but_a_read_error_is_reported() {
+        for text in ["", "a", "apiVersion: v1\nkind: ConfigMap\n"] {
+            assert_matches!(read(&mut text.as_bytes(), BYTES_MAX), Err(Flaw::Foreign));
+        }
+
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut unreadable = File::open(dir.path()).expect("a directory opens");
+        assert_matches!(read(&mut unreadable, BYTES_MAX), Err(Flaw::Unreadable(_)));
     }
 
     #[test]

@@ -24,6 +24,7 @@ pub(crate) struct CheckFlags {
     #[arg(required = true, value_name = "FILES")]
     files: Vec<PathBuf>,
     /// What exists already: earlier manifests, definitions or policies, or else one recording.
+    /// The name of an export must end with .gz.
     #[arg(long, value_name = "PATH")]
     from: Vec<PathBuf>,
     /// The namespace of the objects that name none.

@@ -52,8 +52,8 @@ pub(crate) struct ExportFlags {
     /// End with this moment. Default: the newest.
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     until: Option<When>,
-    /// The audit logs of all API servers of the recorded cluster, also with gzip. They name the
-    /// users of the changes.
+    /// The audit logs of all API servers of the recorded cluster, with gzip if a name ends with
+    /// .gz. They name the users of the changes.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     audit_log: Vec<PathBuf>,
     /// Keep the values of variables, arguments, ConfigMaps and all other fields, and the recorded
@@ -260,7 +260,7 @@ fn find_authors(period: &LogPeriod, files: &[PathBuf], dir: &Path) -> Result<Aut
     for path in files {
         let shown = path.display();
         let read = File::open(path).map_err(AuditError::from).and_then(|file| {
-            let input: Box<dyn Read> = if export::is_compressed(path) {
+            let input: Box<dyn Read> = if export::has_gzip_name(path) {
                 Box::new(MultiGzDecoder::new(file))
             } else {
                 Box::new(file)
