@@ -68,13 +68,13 @@ impl Contacts {
         self.leader_until.fetch_max(arrived.after(PEER_SILENCE).0, Relaxed);
     }
 
-    pub(super) fn hears_leader(&self) -> bool {
+    pub(crate) fn hears_leader(&self) -> bool {
         rt::now().0 < self.leader_until.load(Relaxed)
     }
 
     /// Whether the member counts as reachable. The time since its first failure decides that,
     /// because a leader without a majority may send nothing more.
-    pub(super) fn answers(&self, id: u64) -> bool {
+    pub(crate) fn answers(&self, id: u64) -> bool {
         self.lock().get(&id).is_none_or(|failing| rt::now().since(failing.since) < PEER_SILENCE)
     }
 
