@@ -70,7 +70,7 @@ fn run(dir: &Path) -> Result<(), ShimError> {
     // The agent waits for this line and reads no further output.
     println!("ready");
     discard_stdout().cannot("redirect stdout")?;
-    event_loop::EventLoop::new(dir.to_owned(), record, engine, listener, exits).run()
+    event_loop::EventLoop::new(dir.to_owned(), engine, listener, exits).run()
 }
 
 /// Redirects stdout to `/dev/null`. Stderr stays connected to the log file.

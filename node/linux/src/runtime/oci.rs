@@ -351,7 +351,7 @@ pub(super) fn add_pod_files(
     }
     let message = spec.termination_path.starts_with('/').then(|| dir.join(TERMINATION_FILE));
     spec.mounts = with_pod_files(spec, pod_dir, message.as_deref());
-    // With this path, the shim would assume a further mount before all others.
+    // With this path, a shim of the previous version would assume a further mount.
     spec.termination_path.clear();
 }
 

@@ -9,7 +9,7 @@ use super::engine::ShimEngine;
 use super::error::ShimError;
 use super::log::LogWriter;
 use super::oci_engine::Operation;
-use super::protocol::{ContainerRecord, SandboxRecord, ShimReply, ShimRequest, frame, take_frame};
+use super::protocol::{ContainerRecord, ShimReply, ShimRequest, frame, take_frame};
 use crate::limits::{RUNTIME_CALLS_MAX, SHIM_REQUEST_MAX};
 use model::revision::Millis;
 use nix::errno::Errno;
@@ -37,7 +37,6 @@ const TICK: Duration = Duration::from_secs(1);
 enum Token {
     Listener,
     Session(u64),
-    Peer(u64),
     Stdin(u64),
     Output(u64, bool),
     Exit,
@@ -99,7 +98,6 @@ enum Purpose {
 
 pub(super) struct EventLoop {
     dir: PathBuf,
-    record: SandboxRecord,
     engine: ShimEngine,
     listener: UnixListener,
     /// Readable when a child has exited.
@@ -117,14 +115,12 @@ pub(super) struct EventLoop {
 impl EventLoop {
     pub(super) fn new(
         dir: PathBuf,
-        record: SandboxRecord,
         engine: ShimEngine,
         listener: UnixListener,
         exits: SignalFd,
     ) -> Self {
         Self {
             dir,
-            record,
             engine,
             listener,
             exits,
@@ -173,19 +169,6 @@ impl EventLoop {
             if !flags.is_empty() || matches!(session.state, SessionState::Exec { .. }) {
                 tokens.push(Token::Session(*key));
                 fds.push(PollFd::new(session.stream.as_fd(), flags));
-            }
-            if let SessionState::Connecting { peer, .. } = &session.state {
-                tokens.push(Token::Peer(*key));
-                fds.push(PollFd::new(peer.as_fd(), PollFlags::POLLOUT));
-            }
-            if let SessionState::Forward { peer, to_peer, peer_ended, .. } = &session.state {
-                let mut flags = PollFlags::empty();
-                flags.set(PollFlags::POLLIN, !peer_ended && session.output.len() < PENDING_MAX);
-                flags.set(PollFlags::POLLOUT, !to_peer.is_empty());
-                if !flags.is_empty() {
-                    tokens.push(Token::Peer(*key));
-                    fds.push(PollFd::new(peer.as_fd(), flags));
-                }
             }
         }
         for (key, child) in &self.children {
@@ -248,10 +231,7 @@ impl EventLoop {
             SessionState::Attach { container, .. } => {
                 self.child_of(container).is_some_and(|child| has_capacity(&child))
             }
-            SessionState::Connecting { .. } | SessionState::Waiting => {
-                session.input.len() < PENDING_MAX
-            }
-            SessionState::Forward { to_peer, .. } => to_peer.len() < PENDING_MAX,
+            SessionState::Waiting => session.input.len() < PENDING_MAX,
             _ => true,
         }
     }
@@ -260,7 +240,6 @@ impl EventLoop {
         match token {
             Token::Listener => self.accept(),
             Token::Session(key) => self.read_session(key, flags),
-            Token::Peer(key) => self.handle_peer(key),
             Token::Stdin(key) => self.write_stdin(key),
             Token::Output(key, is_stderr) => {
                 if flags.contains(PollFlags::POLLOUT) {
@@ -324,21 +303,6 @@ impl EventLoop {
                         self.forward_frames(&mut session, child, stdin);
                     }
                 }
-                SessionState::Forward { to_peer, peer_ended, .. } => {
-                    to_peer.append(&mut session.input);
-                    if *peer_ended && session.output.is_empty() {
-                        session.state = SessionState::Closing;
-                    }
-                }
-                SessionState::Connecting { until, port, .. } => {
-                    if rt::now() >= *until {
-                        let reply = ShimReply::Failed(format!(
-                            "cannot connect to port {port} in the pod: timed out"
-                        ));
-                        session.state = SessionState::Closing;
-                        session.send(&reply);
-                    }
-                }
                 SessionState::Events | SessionState::Closing => session.input.clear(),
             }
             self.sessions.insert(key, session);
@@ -352,9 +316,8 @@ impl EventLoop {
             SessionState::AwaitingRequest
             | SessionState::Waiting
             | SessionState::Events
-            | SessionState::Attach { .. }
-            | SessionState::Connecting { .. } => session.ended,
-            SessionState::Exec { .. } | SessionState::Forward { .. } => false,
+            | SessionState::Attach { .. } => session.ended,
+            SessionState::Exec { .. } => false,
         };
         let leaving: Vec<u64> = self
             .sessions
@@ -395,16 +358,10 @@ impl EventLoop {
     /// Serves the request of the session `key`. The caller sends a refusal.
     fn handle_request(&mut self, key: u64, request: ShimRequest) -> Result<(), ShimReply> {
         let state = match request {
-            // The reply to these four follows when the runtime or the connection is ready.
+            // The reply to these three follows when the runtime is ready.
             ShimRequest::Start { id } => return self.start(key, &id),
             ShimRequest::Exec { id, exec } => return self.exec(key, &id, &exec),
             ShimRequest::Update { id, limits } => return self.update(key, &id, limits),
-            // Only an agent of version 0.1.0 asks for this, after a node has returned to it.
-            ShimRequest::Forward { port } => {
-                let Some(session) = self.sessions.get_mut(&key) else { return Ok(()) };
-                let connecting = session.connect(&self.record, port);
-                return connecting.map_err(|error| ShimReply::Failed(error.to_string()));
-            }
             ShimRequest::Signal { id, signal } => {
                 self.signal(&id, signal)?;
                 SessionState::Closing
@@ -558,31 +515,6 @@ impl EventLoop {
         }
     }
 
-    fn handle_peer(&mut self, key: u64) {
-        let Some(session) = self.sessions.get_mut(&key) else { return };
-        session.connected();
-        let SessionState::Forward { peer, to_peer, peer_ended, .. } = &mut session.state else {
-            return;
-        };
-        let mut buffer = [0; 16 * 1024];
-        match peer.read(&mut buffer) {
-            Ok(0) => *peer_ended = true,
-            Ok(count) => session.output.extend_from_slice(&buffer[..count]),
-            Err(error)
-                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
-            // Only earlier agents forward through the shim, and their stream cannot carry an error.
-            Err(_) => *peer_ended = true,
-        }
-        match peer.write(to_peer) {
-            Ok(count) => {
-                to_peer.drain(..count);
-            }
-            Err(error)
-                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
-            Err(_) => session.broken = true,
-        }
-    }
-
     fn flush(&mut self) {
         for session in self.sessions.values_mut() {
             while !session.output.is_empty() {
@@ -596,19 +528,6 @@ impl EventLoop {
                         session.broken = true;
                         session.output.clear();
                     }
-                }
-            }
-            let ended = session.ended;
-            if let SessionState::Forward { peer, to_peer, shutdown_sent, .. } = &mut session.state {
-                if !to_peer.is_empty() {
-                    // The bytes stay after an error, so `handle_peer` meets it again.
-                    if let Ok(count) = peer.write(to_peer) {
-                        to_peer.drain(..count);
-                    }
-                } else if ended && !*shutdown_sent {
-                    *shutdown_sent = true;
-                    peer.shutdown(std::net::Shutdown::Write)
-                        .ignore_error("the connection has ended, which the next read shows");
                 }
             }
         }

@@ -3,7 +3,7 @@
 //! `/dev/null` and `/dev/pts/N` over other paths (CVE-2025-31133, CVE-2025-52565).
 use super::error::ShimError;
 use crate::context::Context as _;
-use node::runtime::{ContainerSpec, Mount};
+use node::runtime::ContainerSpec;
 use node::system_error::SystemError;
 use std::io::ErrorKind::{InvalidInput, NotADirectory, NotFound};
 use std::path::{Component, Path, PathBuf};
@@ -23,10 +23,7 @@ pub(super) fn check(rootfs: &Path, shm: &Path, spec: &ContainerSpec) -> Result<(
     let mut tree = Tree { mounts: vec![("/".into(), Some(rootfs))] };
     tree.mounts.extend(["/dev", "/proc", "/sys"].map(|path| (path.into(), None)));
     tree.mounts.push(("/dev/shm".into(), Some(shm)));
-    // Only an agent of version 0.1.0 leaves this file out of the mounts, and mounts it first.
-    let termination = Mount { target: spec.termination_path.clone(), ..Mount::default() };
-    let has_termination = spec.termination_path.starts_with('/');
-    for mount in has_termination.then_some(&termination).into_iter().chain(&spec.mounts) {
+    for mount in &spec.mounts {
         let mut links_left = LINKS_MAX;
         let target = tree.resolve("/".into(), Path::new(&mount.target), &mut links_left)?;
         let replaces_dev = ["/", "/dev", "/dev/null"].iter().any(|path| target == Path::new(path))
@@ -97,6 +94,7 @@ impl Tree<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use node::runtime::Mount;
     use std::os::unix::fs::symlink;
 
     #[test]
@@ -123,9 +121,6 @@ mod tests {
         assert!(allowed(&volume, &["/data", "/data/in", "/dev/shm", "/loop"]));
         assert!(allowed(Path::new("/dev"), &["/dev"]));
         assert!(!allowed(&volume, &[&"/deep".repeat(818)]), "the path is too long to check");
-        let termination_path = "/devices/null".into();
-        let spec = ContainerSpec { termination_path, ..ContainerSpec::default() };
-        assert!(check(&rootfs, &volume, &spec).is_err());
         for targets in [
             &["/"][..],
             &["/dev/"],

@@ -133,10 +133,6 @@ pub enum ShimRequest {
         id: String,
         stdin: bool,
     },
-    /// The connection's bytes follow the reply.
-    Forward {
-        port: u16,
-    },
     /// A line with a container's id follows for each change.
     Events,
     Discard {
