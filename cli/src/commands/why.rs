@@ -108,14 +108,6 @@ async fn ask_with_outputs(
     question: &mut Question,
 ) -> Result<Explanation, Failure> {
     let mut answer = ask(server, question).await?;
-    // A member of 0.1.0 names one container, and knows only the field `output`.
-    if let (Some(container), []) = (&answer.container, &answer.containers[..]) {
-        question.output = last_output(server, container).await;
-        let last = question.output.iter().filter_map(|output| output.lines().last());
-        let quoted_output = last.map(String::from).collect();
-        return Ok(Explanation { quoted_output, ..ask(server, question).await? });
-    }
-
     let mut tried = Vec::new();
     for _ in 0..OUTPUT_ROUNDS_MAX {
         let mut has_new_output = false;

@@ -3,7 +3,7 @@ import { useQuery } from "@tanstack/react-query";
 import { useScope } from "../model/scope";
 import { shownDirectory } from "../model/shell";
 import { useMay } from "./access";
-import { hasCode, send } from "./client";
+import { send } from "./client";
 import { ask } from "./history";
 import { PODS, resourcePath } from "./kinds";
 import { momentKey } from "./queries";
@@ -94,9 +94,8 @@ export interface Need {
   role: "Configuration" | "Service" | "Dependency" | "Backend" | "Policy" | "Storage" | "Access";
 }
 
-/** An older member omits the optional fields. */
 export interface Explanation {
-  headline?: string;
+  headline: string;
   healthy: boolean;
   verdict?: "Healthy" | "Progressing" | "Confirmed" | "Likely" | "Tie" | "External" | "Unknown";
   episode?: Episode | null;
@@ -105,7 +104,7 @@ export interface Explanation {
   needs?: Need[];
   findings: Finding[];
   container: Container | null;
-  containers?: Container[];
+  containers: Container[];
   causes: (Cause & { certainty: "Recorded" | "Proved" | "Probable" })[];
   suspects: Suspect[];
   others: Finding[];
@@ -125,7 +124,7 @@ export function useExplanation(namespace: string | undefined, object?: string, i
   const isStopped = useSession().mode === "stopped";
   const resource = "explanations.history.rutter.dev";
   const may = useMay(!isStopped && { verb: "create", resource, namespace });
-  const mayAsk = isWanted && (isStopped || may);
+  const isAvailable = isWanted && (isStopped || may);
   const subject = `${namespace} ${object}`;
   const { data, error } = useQuery<Explanation>({
     queryKey: [momentKey(at), "explanation", subject],
@@ -133,10 +132,8 @@ export function useExplanation(namespace: string | undefined, object?: string, i
     // The answer for the last moment stays until the next one arrives, as the rows of a list do.
     placeholderData: (old, query) => (query?.queryKey[2] === subject ? old : undefined),
     staleTime: at ? Infinity : FRESH_MS,
-    enabled: mayAsk === true,
+    enabled: isAvailable === true,
   });
-  // An older member refuses the field `at`.
-  const isAvailable = mayAsk && !(at && hasCode(error, 400, 422));
   const explanation = isAvailable ? data : undefined;
   const isPending = isAvailable !== false && !explanation && !error;
   return { isAvailable, isPending, explanation, error };
@@ -148,16 +145,12 @@ export async function explain(namespace?: string, object?: string, at?: string) 
   const askWith = (added: object) =>
     ask<Explanation>("Explanation", { namespace, spec: { ...spec, ...added } });
   let answer = await askWith({});
-  // A member of 0.1.0 names one container, and knows only the field `output`.
-  if (answer.container && !answer.containers) {
-    return askWith({ output: await lastOutput(answer.container) });
-  }
 
   const tried = new Set<string>();
   const outputs: Record<string, string> = {};
   for (let round = 0; round < OUTPUT_ROUNDS_MAX; round++) {
     let hasNewOutput = false;
-    for (const container of answer.containers ?? []) {
+    for (const container of answer.containers) {
       const id = `${container.namespace}/${container.pod}/${container.name}`;
       const run = `${id} ${container.previous}`;
       if (tried.has(run)) continue;

@@ -1,13 +1,8 @@
-// Reads an answer of `rutter why`: its first line, the changes that it blames, and the health that
-// follows from it. Where there is an answer, it decides the health, and the status only words it.
+// Reads an answer of `rutter why`: the changes that it blames, and the health that follows from
+// it. Where there is an answer, it decides the health, and the status only words it.
 import { objectName, type Reference } from "../api/objects";
 import type { Explanation, Finding, Suspect } from "../api/why";
 import { CORDONED, STOPPED, type Health, type Level } from "./health";
-
-/** A member of 0.1.0 sends no headline. */
-export function headlineOf({ headline, findings }: Explanation): string {
-  return headline || (findings.at(-1)?.text ?? "No object reports a problem.");
-}
 
 export function verdictLevel({ healthy, verdict }: Explanation): Level {
   if (verdict === "Progressing") return "idle";

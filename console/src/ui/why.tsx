@@ -3,7 +3,7 @@ import { Link } from "@tanstack/react-router";
 import type { ReactNode } from "react";
 import { parseReference } from "../api/objects";
 import type { Episode, Explanation, Finding, Repair } from "../api/why";
-import { blamedSuspects, headlineOf, verdictLevel } from "../model/explanation";
+import { blamedSuspects, verdictLevel } from "../model/explanation";
 import { count, localizeTimes } from "../model/format";
 import type { Level } from "../model/health";
 import { Command } from "./command";
@@ -35,7 +35,7 @@ export function Why({ explanation, level = verdictLevel(explanation), showsNames
       <div className="flex min-w-0 flex-1 flex-col gap-3 wrap-anywhere">
         <div className="flex flex-wrap items-start gap-2">
           <p className="min-w-0 flex-1 basis-64 text-[14px]/5 font-semibold">
-            {localizeTimes(headlineOf(explanation))}
+            {localizeTimes(explanation.headline)}
           </p>
           {subject && <Similar finding={subject} />}
           {showsNamespace && subject?.namespace && <Tag>{subject.namespace}</Tag>}

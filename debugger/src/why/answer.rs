@@ -32,7 +32,7 @@ pub struct Question {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Explanation {
-    /// What is wrong and why, in one line without revisions. An older member leaves it empty.
+    /// What is wrong and why, in one line without revisions.
     pub headline: String,
     /// False if a finding is a problem. It is true for the verdicts `Healthy` and `Progressing`.
     pub healthy: bool,
@@ -41,7 +41,7 @@ pub struct Explanation {
     pub episode: Option<Episode>,
     /// The state of the object, and then of the objects that it waits for.
     pub findings: Vec<Finding>,
-    /// The first of `containers`. An older member names only this one.
+    /// The first of `containers`, for a client that reads only one output.
     pub container: Option<Container>,
     /// The containers whose output may tell more. Output is not in the log, so the client reads it
     /// with its own rights, and asks again. The next answer may name further containers.

@@ -40,7 +40,7 @@ pub(super) struct ContainerOutput<'o> {
 
 #[derive(Clone, Copy)]
 struct OutputLine<'o> {
-    /// By the node's clock. An older client sends no times.
+    /// By the node's clock. A client may send lines without times.
     time: Option<Millis>,
     text: &'o str,
 }

@@ -17,7 +17,7 @@ pub(super) fn of(
     recording: Option<&Path>,
     at: Option<&str>,
 ) -> String {
-    let mut sections = vec![headline(answer) + remark, state(answer)];
+    let mut sections = vec![line("", &answer.headline) + remark, state(answer)];
     sections.extend(answer.scheduling.iter().flat_map(scheduling::sections));
     sections.push(suspects(answer));
     let outside = answer.outside.iter().filter(|item| !answer.headline.contains(&item.text));
@@ -51,16 +51,6 @@ pub(super) fn of(
 
 pub(super) fn line(prefix: &str, text: &str) -> String {
     format!("{prefix}{}\n", escape(text))
-}
-
-/// A member of 0.1.0 sends no headline.
-fn headline(answer: &Explanation) -> String {
-    match (answer.headline.as_str(), answer.findings.last()) {
-        ("", Some(finding)) => line("", &finding.text),
-        ("", None) if answer.causes.is_empty() => "No object reports a problem.\n".into(),
-        ("", None) => String::new(),
-        (headline, _) => line("", headline),
-    }
 }
 
 fn state(answer: &Explanation) -> String {

@@ -1,7 +1,7 @@
 // Why an object fails, or how it last failed: in full on the tab Summary, elsewhere as one line.
 import { objectName, type KubeObject, type Reference } from "../../api/objects";
 import { useExplanation, type Explanation } from "../../api/why";
-import { assess, headlineOf } from "../../model/explanation";
+import { assess } from "../../model/explanation";
 import { localizeTimes } from "../../model/format";
 import { healthOf } from "../../model/health";
 import { Fold } from "../../ui/fold";
@@ -35,7 +35,7 @@ export function FullExplanation({ reference, object }: ExplanationProps) {
 export function FoldedExplanation({ reference, object }: ExplanationProps) {
   const { explanation } = useExplanation(reference.namespace, objectName(reference));
   if (explanation?.healthy !== false) return null;
-  const title = localizeTimes(headlineOf(explanation));
+  const title = localizeTimes(explanation.headline);
   const level = assess(healthOf(object), explanation)?.level ?? "bad";
   return (
     <div

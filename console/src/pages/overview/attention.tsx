@@ -4,7 +4,7 @@ import type { ReactNode } from "react";
 import { objectName } from "../../api/objects";
 import { useSession } from "../../api/session";
 import type { Finding } from "../../api/why";
-import { headlineOf, isAbout } from "../../model/explanation";
+import { isAbout } from "../../model/explanation";
 import { count, localizeTimes } from "../../model/format";
 import { flag, scopedCommand } from "../../model/shell";
 import { CORDONED, healthOf, isProblem, type Level } from "../../model/health";
@@ -60,7 +60,7 @@ export function Attention({ survey, status }: { survey: Survey; status?: Cluster
         ))}
         {affected.length > 0 && <Affected objects={affected} />}
         {isComplete && total === 0 && explanation?.verdict === "Progressing" && (
-          <Item level="idle">{headlineOf(explanation)}</Item>
+          <Item level="idle">{explanation.headline}</Item>
         )}
         {isComplete && total === 0 && explanation?.verdict !== "Progressing" && (
           <Item level="good">
@@ -182,7 +182,7 @@ function toFinding({ reference, health, answer }: Assessed): Finding & { level: 
   return {
     object: objectName(reference),
     namespace: reference.namespace ?? null,
-    text: answer ? headlineOf(answer) : text,
+    text: answer ? answer.headline : text,
     level,
   };
 }

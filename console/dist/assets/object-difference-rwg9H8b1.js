@@ -1,2 +1,0 @@
-import{Gi as e,Ni as t,Pt as o,ti as r,ua as i,ut as a}from"./index-kmwPC_KA.js";import{n}from"./editor-26JIvIzj.js";var s=i();function c(i){let{object:c,since:l,until:u,action:d,withStatus:f}=i,p=async e=>{let t={namespace:c.namespace,object:a(c),all:f},{items:o}=await r(`blames`,{...t,until:e});return o.flatMap(({lines:e})=>e.map(({text:e})=>e)).join(`
-`)},{data:m,error:h}=e({queryKey:[t(u),`texts`,i],queryFn:()=>Promise.all([d===`Created`?``:p(l),d===`Deleted`?``:p(u)])});return m?s.jsx(n,{before:m[0],after:m[1]}):s.jsx(o,{error:h})}export{c as default};
