@@ -54,7 +54,6 @@ use crate::limits::{
 use crate::member_protocol::NodeSession;
 use crate::peers::Peers;
 use crate::stop::Stop;
-use api::cluster_network::ClusterNetwork;
 use apiserver::authentication::agent::token_of;
 use apiserver::authentication::signer::Signer;
 use apiserver::encryption::Keys;
@@ -90,10 +89,6 @@ use stream_slots::StreamSlots;
 use tokio::sync::{Semaphore, mpsc};
 use usage::UsageTable;
 use writes::ReportWriter;
-
-/// The refusal of a program that is too old for the cluster's IP families.
-pub(crate) const LACKS_IPV6: &str = "the cluster has IPv6, which this version of Rutter does not \
-    support: install the version that the members run";
 
 /// The name of a node, and the id of the token with which it has joined.
 type Machine = (String, Option<String>);
@@ -341,12 +336,6 @@ impl Nodes {
         // `seen` becomes 0 if this member cannot continue from there, as after a recovery.
         let seen = Box::pin(resume::revision(&self.member, node, seen, position)).await;
         let features = Features::supported().with(Features::NAMESPACES).shared_with(&features);
-        if !features.contains(Features::IPV6)
-            && ClusterNetwork::read(&*self.member.view()).families().has_ipv6()
-        {
-            // Such an agent would apply NetworkPolicies to one family only.
-            return Err(LinkError::Refused(LACKS_IPV6.into()));
-        }
         let guard = Arc::new(NodeGuard::new(&self.member, session, node)?);
         let refusal = guard.check(&self.member.view()).err();
         if let Some(refusal) = refusal {
@@ -367,7 +356,6 @@ impl Nodes {
             session.clone(),
             self.member.now(),
             version.clone(),
-            &features,
             outbox.clone(),
         ));
         let number = self.table.insert(node, connected.clone());

@@ -1,6 +1,5 @@
 //! In-memory node sessions with a standalone member: handshake, updates, reports, streams, liveness
 //! and misbehaving nodes.
-use api::cluster_network::NetworkChoice;
 use apiserver::encryption::Keys;
 use apiserver::encryption::key::EncryptionKey;
 use apiserver::interfaces::metrics_source::MetricsSource as _;
@@ -656,20 +655,4 @@ async fn a_secret_that_was_left_out_is_sent_when_its_key_has_arrived() {
             other => assert_ne!(other, "through", "the Secret is still left out"),
         }
     }
-}
-
-#[tokio::test]
-async fn a_cluster_with_ipv6_refuses_an_agent_without_that_feature() {
-    let member = Member::standalone();
-    let choice = NetworkChoice::from_json(
-        &json!({"clusterCIDR": "fd00:42::/56", "serviceCIDR": "fd00:43::/112"}),
-    );
-    write(&member, choice.for_new_cluster().expect("is valid").write()).await;
-    let nodes = running(Nodes::new(member, "m1", None));
-    assert!(Agent::connect(&nodes, "new", 0).await.receive().await.contains("welcome"));
-
-    let mut old = json!(hello("old", 0));
-    old["hello"]["features"] = json!([Features::MANY_STREAMS]);
-    let reason = Agent::connect_with(&nodes, "old", &old).await.session.closed().await;
-    assert!(reason.to_string().contains("the cluster has IPv6"), "{reason}");
 }

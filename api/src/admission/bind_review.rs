@@ -4,8 +4,6 @@
 //! a review instead of the bind, and keeps the pod's place on the node while the review exists. A
 //! controller asks admission, and marks the review as admitted or deletes it. The scheduler then
 //! binds the pod of an admitted review, and deletes the review in the same command.
-//!
-//! Version 0.1.0 ignores these objects, so they need no new format.
 use super::configuration::Configuration;
 use super::matching::{Action, Labels, Target};
 use super::request::Operation;

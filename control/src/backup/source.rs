@@ -33,7 +33,7 @@ pub struct Header {
     /// The trusted CAs (PEM), the newest first, and the step of their rotation.
     #[serde(default)]
     pub authority: Option<(String, u64)>,
-    /// The member knows `BackupCompletion::is_damaged`. Version 0.1.0 refuses a report that has it.
+    /// Always true. Without it, `rutter backup` of the previous version reports no damage.
     #[serde(default)]
     pub records_damage: bool,
 }

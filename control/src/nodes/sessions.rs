@@ -4,7 +4,6 @@ use crate::limits::{PRESENCE_NODES_MAX, SESSION_END_KEPT};
 use crate::member_protocol::PresenceChange;
 use bytes::Bytes;
 use link::session::Session;
-use messages::Features;
 use model::revision::Millis;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -57,12 +56,10 @@ impl ConnectedNode {
         session: Session,
         since: Millis,
         version: String,
-        features: &Features,
         outbox: mpsc::Sender<Bytes>,
     ) -> Self {
         let began = rt::now();
-        let takes_many = features.contains(Features::MANY_STREAMS);
-        let streams = if takes_many { StreamSlots::many() } else { StreamSlots::few() };
+        let streams = StreamSlots::many();
         let last_report = Mutex::new(began);
         Self { session, began, since, version, streams, outbox, last_report, asked: None.into() }
     }

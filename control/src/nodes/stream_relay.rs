@@ -220,7 +220,7 @@ impl Nodes {
                 );
                 self.stream_connections.record_failure(node);
             }
-            // A member of version 0.1.0 does not pass this request on, but it relays the stream.
+            // The stream itself may still get through, if another member relays it.
             Err(OpenError::Lost(error)) => {
                 tracing::debug!(node, %error, "a request to connect was lost; trying to relay");
             }

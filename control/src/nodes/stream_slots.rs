@@ -14,12 +14,12 @@ pub(super) struct StreamSlots {
 }
 
 impl StreamSlots {
-    /// Returns the slots for a node with the feature `MANY_STREAMS`.
+    /// Returns the slots for a node.
     pub(super) fn many() -> Self {
         Self { followed_logs: Some(Slots::new(FOLLOWED_LOGS_MAX)), ..Self::few() }
     }
 
-    /// Returns the slots for another member, or for an agent of version 0.1.0.
+    /// Returns the slots for another member.
     pub(super) fn few() -> Self {
         Self { followed_logs: None, others: Slots::new(POD_STREAMS_MAX) }
     }

@@ -23,7 +23,7 @@ pub struct JoinRequest {
     pub name: String,
     /// PEM.
     pub public_key: String,
-    /// Whether the program can take part in a cluster with IPv6. Version 0.1.0 cannot.
+    /// Always true. With IPv6, a member of the previous version refuses a request without it.
     #[serde(default)]
     pub supports_ipv6: bool,
 }

@@ -1,8 +1,9 @@
 //! The optional parts of the protocol between a node and a member. A peer ends the session when it
 //! receives an unknown message, so each side announces its features in its first message.
 //!
-//! The first release needs no feature. To extend the protocol, add a name to `SUPPORTED`, and send
-//! the new message or resource only if the session's features contain that name.
+//! To extend the protocol, add a name to `SUPPORTED`, and send the new message or resource only if
+//! the session's features contain that name. Only neighbouring versions run together, so the next
+//! version can drop that check, and the one after it the name.
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -13,9 +14,11 @@ const SUPPORTED: [&str; 2] = [Features::MANY_STREAMS, Features::IPV6];
 pub struct Features(BTreeSet<String>);
 
 impl Features {
-    /// The agent serves about a thousand streams on each connection, instead of 240.
+    /// The agent serves about a thousand streams on each connection. Every agent does, but a member
+    /// of the previous version opens only 240 without this name.
     pub const MANY_STREAMS: &str = "many-streams";
-    /// The agent routes and filters IPv6. A cluster with that family admits no other agent.
+    /// The agent routes and filters IPv6. Every agent does, but in a cluster with that family, a
+    /// member of the previous version refuses an agent without this name.
     pub const IPV6: &str = "ipv6";
     /// The agent receives the Namespaces of its pods. Only an agent that runs plain processes asks
     /// for them, because it must refuse the pods of a namespace with a Pod Security level.

@@ -69,7 +69,7 @@ impl Reporter {
         })
         .await;
         let completion = BackupCompletion {
-            is_damaged: (header.records_damage && integrity != Integrity::Unknown)
+            is_damaged: (integrity != Integrity::Unknown)
                 .then_some(integrity == Integrity::Damaged),
             max_age_seconds: self.max_age.map(|age| age.as_secs()),
             authority_step: self

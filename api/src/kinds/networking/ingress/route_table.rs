@@ -156,8 +156,8 @@ impl PathRoute {
 }
 
 impl RouteTable {
-    /// Leaves out the IPv6 ranges and backends if the cluster lacks that family. A proxy of version
-    /// 0.1.0 could not read them.
+    /// Leaves out the IPv6 ranges and backends if the cluster lacks that family. HAProxy would
+    /// match IPv4 clients against a range such as `::/0`.
     pub fn keep_families(&mut self, families: IpFamilies) {
         if families.has_ipv6() {
             return;
