@@ -5,6 +5,7 @@ Three members and two nodes each have a network namespace and a copy of the prog
 the clients of `clients.py` write, watch and call a Service. After each step, a new pod must start
 on each node, and every earlier container must still be the same process."""
 
+import filecmp
 import json
 import os
 import shutil
@@ -169,13 +170,13 @@ class Checks:
         equal(len(now), len(self.containers) + len(nodes))
         equal(len(running), len(now))
         self.containers, self.processes = now, running
-        say(f"{step}: {versions[leader().program]} leads; {len(now)} pods")
+        say(f"{step}: {names[leader().program]} leads; {len(now)} pods")
 
 
 def replace(machines, program):
     for machine in machines:
         machine.start(program)
-        checks.after(f"{machine.name} runs {versions[program]}")
+        checks.after(f"{machine.name} runs {names[program]}")
 
 
 def change_leading_version():
@@ -228,30 +229,26 @@ def make_copies(program):
     shell(f"{program} record --kubeconfig m1/admin.kubeconfig --to recording --once")
 
 
-def raise_format():
-    raised = json.loads(shell(f"{NEW} member upgrade --dir m1 -o json"))
-    assert raised["format"] > raised["previousFormat"], raised
-    checks.after(f"the format is {raised['format']}")
-
-    last = members[-1]
-    last.launch(OLD)
-    assert last.process.wait(SECONDS) != 0 and "format" in last.process.output()
-    say(f"the old version is refused: {last.process.output().strip()}")
-    replace([last], NEW)
+def keep_format():
+    """Both programs read the same formats, so the old one can return even after this command."""
+    result = json.loads(shell(f"{NEW} member upgrade --dir m1 -o json"))
+    equal(result, {"format": first_format, "previousFormat": first_format})
+    replace(members[-1:], OLD)
+    replace(members[-1:], NEW)
 
 
 def upgrade():
     equal(within("health", status)["format"], first_format)
     replace(members[:1], NEW)
-    refused = subprocess.run([NEW, "member", "upgrade", "--dir", "m1"], capture_output=True)
-    assert refused.returncode != 0, "the format was raised beside old members"
     change_leading_version()
     replace(members[1:] + nodes, NEW)
 
 
 began = time.monotonic()
 versions = {program: shell(f"{program} --version").split()[1] for program in (OLD, NEW)}
-assert versions[OLD] != versions[NEW], f"both programs have the version {versions[OLD]}"
+# Two commits may have the same version number.
+names = {OLD: "the old program", NEW: "the new program"}
+assert not filecmp.cmp(OLD, NEW, shallow=False), "OLD and NEW are the same program"
 with tempfile.TemporaryDirectory(prefix="rutter-upgrade-") as work:
     os.chdir(work)
     shell("ip link add lan up type bridge && ip address add 10.77.0.254/24 dev lan")
@@ -263,14 +260,14 @@ with tempfile.TemporaryDirectory(prefix="rutter-upgrade-") as work:
         service = kubectl("get service web -o jsonpath={.spec.clusterIP}")
         load = clients.Load("m1/admin.kubeconfig", members, nodes, service)
         checks = Checks()
-        checks.after(f"all run {versions[OLD]}")
+        checks.after(f"all run {names[OLD]}")
         Path("passphrase").write_text("correct horse battery staple")
         make_copies(OLD)
 
         upgrade()
         replace((members + nodes)[::-1], OLD)
         upgrade()
-        raise_format()
+        keep_format()
         open_old_copies()
         say(load.stop_and_check())
         recover_old_backup()
