@@ -273,7 +273,7 @@ impl<'a> Staging<'a> {
             "patch" => (
                 Method::PATCH,
                 APPLY_PATCH,
-                format!("fieldManager={}&force={force}", escape(manager)),
+                format!("fieldManager={}&force={force}", utf8_percent_encode(manager, ENCODED)),
             ),
             "delete" => (Method::DELETE, JSON, "propagationPolicy=Background".into()),
             "update" => (Method::PUT, JSON, "fieldValidation=Ignore".into()),
@@ -380,8 +380,8 @@ fn withheld(error: &Status) -> Status {
     Status::new(error.code, error.reason, message)
 }
 
-/// The bytes that are percent-encoded in a segment of a path.
-const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b':');
+/// The bytes that are percent-encoded in a segment of a path, and in a parameter.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b':');
 
 fn path(target: &RequestInfo) -> String {
     let RequestInfo { group, version, resource, namespace, name, .. } = target;
@@ -392,5 +392,5 @@ fn path(target: &RequestInfo) -> String {
         segments.push(namespace);
     }
     segments.extend([&**resource, name].into_iter().filter(|segment| !segment.is_empty()));
-    segments.iter().map(|segment| format!("/{}", utf8_percent_encode(segment, SEGMENT))).collect()
+    segments.iter().map(|segment| format!("/{}", utf8_percent_encode(segment, ENCODED))).collect()
 }
