@@ -651,6 +651,7 @@ impl LinkServer {
         // This is the cluster's stored record of the token, if it has one.
         let kept = join_tokens::kept(&view, &token.id);
         token.check(kept.as_ref(), &issuer.token_key(), token.role, now)?;
+        let families = ClusterNetwork::read(&*view).families();
 
         // 3. Check that the machine may have the name that it asks for.
         let membership = self.member.members();
