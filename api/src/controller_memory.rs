@@ -5,15 +5,13 @@
 //! not written for drift. So it is in a second object, the *memory*, which the API does not serve.
 //!
 //! A controller works on one value all the same: [`load`] adds the memory to the object as
-//! annotations, and [`store`] separates the two again. Version 0.1.0 reads only the annotations, so
-//! they stay in the object until the cluster has format 3. The first `store` after that moves them.
+//! annotations, and [`store`] separates the two again.
 use crate::typed::AnyObject;
 use crate::typed::apps_v1::StatefulSet;
 use crate::typed::autoscaling_v2::HorizontalPodAutoscaler;
 use crate::typed::batch_v1::Job;
 use crate::typed::core_v1::{ConfigMap, Namespace, PersistentVolume};
 use crate::writes::{self, WriteError};
-use model::cluster::Format;
 use model::command::{Change, Condition, Write};
 use model::object::Object;
 use model::object::key::Key;
@@ -71,10 +69,7 @@ pub fn store(
     object: &Object,
     mut value: Value,
 ) -> Result<Vec<Write>, WriteError> {
-    let mut memory = None;
-    if cluster.format() >= Format::V3 {
-        memory = write_memory(cluster, object, take_values(object, &mut value))?;
-    }
+    let memory = write_memory(cluster, object, take_values(object, &mut value))?;
     let mut own = writes::update_if_changed(object, &value)?;
     if memory.is_some() {
         // The memory was derived from this revision of the object.

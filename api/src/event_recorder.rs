@@ -4,7 +4,6 @@
 //! so `kubectl get events` shows an object's Events in the order of time, as with Kubernetes. A
 //! repeated event is found by its digest, and increases the count of the existing Event.
 use crate::typed::core_v1::{Event, Namespace};
-use model::cluster::Format;
 use model::command::Write;
 use model::object::Object;
 use model::object::key::Key;
@@ -114,8 +113,6 @@ impl KubernetesEvent<'_> {
                 value["lastTimestamp"] = now.rfc3339().into();
                 value
             }
-            // Version 0.1.0 finds a repeated Event only under a name without a time.
-            None if cluster.format() < Format::V3 => self.with_fixed_name(about, now),
             None => {
                 let object = about["metadata"]["name"].as_str().unwrap_or("");
                 self.value(about, &EventName::at(object, now, &digest).to_string(), now)

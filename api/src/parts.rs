@@ -3,14 +3,12 @@
 pub mod network;
 pub mod settings;
 
-use crate::status::Status;
 use crate::unstructured::text;
 use crate::validation::checks::entries;
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use model::object::Object;
 use model::object::key::Key;
-use model::object::reader::ObjectReader;
 use serde_json::{Map, Value, json};
 use std::fmt;
 use std::str::FromStr;
@@ -180,19 +178,6 @@ pub fn initial() -> Value {
 fn selects_parts(config_map: &Value) -> bool {
     config_map["metadata"]["name"] == "parts"
         && text(config_map, "/metadata/namespace") == "kube-system"
-}
-
-/// Refuses the settings that the cluster's format does not allow. Ignores every other ConfigMap.
-pub(crate) fn check_format(cluster: &dyn ObjectReader, config_map: &Value) -> Result<(), Status> {
-    if !selects_parts(config_map) {
-        return Ok(());
-    }
-    match entries(config_map, "data").find(|(key, _)| settings::needs_newer_format(cluster, key)) {
-        Some((key, _)) => Err(Status::bad_request(format!(
-            "the setting {key} needs a newer format of the cluster; run `rutter member upgrade`"
-        ))),
-        None => Ok(()),
-    }
 }
 
 /// Refuses unknown parts and malformed values. Ignores every other ConfigMap.

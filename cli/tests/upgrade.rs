@@ -1,4 +1,4 @@
-//! A member starts from the directory of an earlier version.
+//! A member starts from a directory of each format, and its leader migrates the older ones.
 //!
 //! The archives in `directories` are never written again. Each has the only member of a cluster,
 //! and from version 0.2.0 on also a node. Their keys serve only these tests, and some of their
@@ -34,9 +34,11 @@ fn status(members: &Machines) -> Value {
 fn bytes_of_updates(members: &Machines, round: &str) -> u64 {
     let size = || {
         let files = std::fs::read_dir(members.home("m1").join("log")).expect("a log").flatten();
-        let segments =
-            files.filter(|file| file.file_name().to_string_lossy().starts_with("segment"));
-        segments.map(|file| file.metadata().expect("a file").len()).sum::<u64>()
+        // Only the last segment grows. The member may compress the others meanwhile.
+        let is_segment = |name: &str| name.starts_with("segment") && name.ends_with(".log");
+        let segments = files.filter(|file| is_segment(&file.file_name().to_string_lossy()));
+        let last = segments.max_by_key(std::fs::DirEntry::file_name).expect("a segment");
+        last.metadata().expect("a file").len()
     };
     let before = size();
     for number in 0..8 {
@@ -50,12 +52,19 @@ fn identity(members: &Machines, name: &str) -> Value {
     serde_json::from_slice(&bytes).expect("JSON")
 }
 
+/// Waits until the leader has raised the format, and the member's directory names it.
+fn await_format_3(members: &Machines, name: &str) {
+    eventually("the directory names format 3", || {
+        (identity(members, name)["format"] == 3).then_some(())
+    });
+}
+
 #[test]
-fn an_old_directory_continues_and_its_format_can_be_raised() {
+fn a_cluster_of_format_1_continues_in_format_3() {
     let mut members = Machines::new(18_610, &[]);
     unpack(&members, "format-1");
     let old_hash = |members: &Machines| {
-        replay(&members.home("m1"), &["--to", OLD_REVISION]).expect("replays")["hash"].clone()
+        replay(&members.home("m1"), &["--at", OLD_REVISION]).expect("replays")["hash"].clone()
     };
     assert_eq!(old_hash(&members), OLD_HASH);
 
@@ -64,7 +73,8 @@ fn an_old_directory_continues_and_its_format_can_be_raised() {
     members.join("m2", "m1");
     members.join("m3", "m1");
     members.create("m1", "large", 1, 10_000);
-    assert_eq!(identity(&members, "m2")["format"], 2);
+    await_format_3(&members, "m1");
+    await_format_3(&members, "m2");
     let spliced = bytes_of_updates(&members, "spliced");
     assert!(spliced < 8 * 10_000 * 2 / 3, "{spliced} bytes");
     let password = kubectl(&members, "get secret login -o jsonpath={.data.password}");
@@ -80,22 +90,14 @@ fn an_old_directory_continues_and_its_format_can_be_raised() {
     assert_eq!(old_hash(&members), OLD_HASH);
     members.begin("m1", &[]);
     members.agree("m1", 3);
-    assert_eq!(status(&members)["format"], 2);
-
-    eventually("all members are healthy, and the format is raised", || {
-        members.try_rutter("m2", &["member", "upgrade"]).status.success().then_some(())
-    });
-    let repeated = members.rutter("m2", &["member", "upgrade"]);
-    assert_eq!(repeated, json!({"format": 3, "previousFormat": 3}));
-    eventually("the directory names the format", || {
-        (identity(&members, "m2")["format"] == 3).then_some(())
-    });
+    let upgrade = members.rutter("m2", &["member", "upgrade"]);
+    assert_eq!(upgrade, json!({"format": 3, "previousFormat": 3}));
 }
 
 /// The member was killed with SIGKILL, some writes after a checkpoint. The files beside its
 /// directory have the answers of version 0.1.0.
 #[test]
-fn a_cluster_of_version_0_1_0_continues_unchanged() {
+fn a_cluster_of_format_2_continues_in_format_3_with_the_same_workloads() {
     let mut members = Machines::new(18_615, &[]);
     unpack(&members, "0.1.0");
     let [old_replay, workloads, token] = ["replay.json", "workloads.txt", "reader.token"]
@@ -103,8 +105,10 @@ fn a_cluster_of_version_0_1_0_continues_unchanged() {
     let new = replay(&members.home("m1"), &[]).expect("replays");
     let old: Value = serde_json::from_str(&old_replay).expect("JSON");
     assert_eq!(json!({"revision": new["revision"], "hash": new["hash"]}), old);
+    assert_eq!(identity(&members, "m1")["format"], 2, "reading migrates nothing");
 
     members.begin("m1", &[]);
+    await_format_3(&members, "m1");
     let password = kubectl(&members, "get secret login -o jsonpath={.data.password}");
     assert_eq!(password, api::format::base64::encode(b"before-the-upgrade"));
     let thing = "get thing a -o jsonpath={.size},{.metadata.managedFields[*].manager}";
@@ -125,7 +129,7 @@ fn a_cluster_of_version_0_1_0_continues_unchanged() {
     members.join("m2", "m1");
     members.join("m3", "m1");
     members.agree("m1", 3);
-    assert_eq!(status(&members)["format"], 2);
+    assert_eq!(status(&members)["format"], 3);
 }
 
 #[test]

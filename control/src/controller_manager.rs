@@ -19,6 +19,7 @@
 //! - A controller's clock is the time of the log, so its decision can be computed again.
 pub(crate) mod autoscaler_metrics;
 mod lost_node_keys;
+mod migration;
 mod pacing;
 mod ready_keys;
 mod reviews;
@@ -40,6 +41,7 @@ use apiserver::server::ApiServer;
 use consensus::{Freshness, Leader, Member, SubmitError, Watch};
 use controllers::framework::admission::OpenQuestion;
 use futures::FutureExt;
+use migration::MigrationRound;
 use model::answers::Answers;
 use model::command::{Command, CommandId, Outcome};
 use model::decision::{Decision, ProposedCommand};
@@ -206,8 +208,19 @@ async fn run_term(
     let (completions, mut completed) = mpsc::unbounded_channel();
     // Reading a large cluster can take longer than an election timeout, so it must not occupy a
     // thread that Raft needs.
-    let prepared = rt::blocking("prepare controllers", move || prepare(reconcilers, &view)).await;
-    let Ok((reconcilers, mut queue, reviews)) = prepared else { return "the member is stopping" };
+    let preparing = rt::blocking("prepare controllers", move || {
+        // The scheduler reads nothing that the migration changes.
+        let has_controllers = !reconcilers.iter().all(Reconciler::is_scheduler);
+        let migration = has_controllers.then(|| MigrationRound::of(&view));
+        (migration, prepare(reconcilers, &view))
+    });
+    let Ok((migration, (reconcilers, mut queue, reviews))) = preparing.await else {
+        return "the member is stopping";
+    };
+    // Each decision reads the newest view, so even the first one sees the migrated objects.
+    if let Some(migration) = migration {
+        migration.complete(leader).await;
+    }
     queue.metrics = metrics.clone();
     let mut manager = Manager {
         leader,

@@ -1,5 +1,6 @@
 //! The cluster's format (etcd: the cluster version): a new cluster starts with the highest, an
 //! operator raises that of an older cluster, and a program that cannot read it may not join.
+//! Formats 1 and 2 need no operator, because `controllers::migration` raises them.
 use crate::directory::Directory;
 use crate::error::Cause;
 use crate::error::ControlError;

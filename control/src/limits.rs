@@ -407,3 +407,6 @@ pub const TRACE_TAKEOVER_REVISIONS: u64 = 10_000;
 pub const TRACE_TAKEOVER_OVERLAP: Duration = Duration::from_secs(5);
 /// The characters of a Node's condition that `rutter status` repeats.
 pub(crate) const NODE_MESSAGE_SHOWN_MAX: usize = 4_096;
+/// The rounds of a migration in one term: one for the format, one for the objects, and two for the
+/// commands that have failed or have conflicted with a client's.
+pub(crate) const MIGRATION_ROUNDS_MAX: usize = 4;

@@ -320,14 +320,7 @@ impl WiredMember {
         let stop = self.stop.clone();
         let api = self.api.clone();
         self.tasks.push(rt::spawn("decide", async move {
-            let postponed = stop.unless(crate::bootstrap::parts::set(&member, &parts)).await;
-            if let Some(entries) = postponed.filter(|entries| !entries.is_empty()) {
-                let member = member.clone();
-                let stop = stop.clone();
-                rt::spawn("postponed settings", async move {
-                    stop.unless(crate::bootstrap::parts::set_after_upgrade(&member, entries)).await
-                });
-            }
+            stop.unless(crate::bootstrap::parts::set(&member, &parts)).await;
             if has_cloud {
                 stop.unless(crate::cloud_manager::announce(&member)).await;
             }

@@ -48,6 +48,17 @@ const CLASS: &str = "rutter";
 pub(crate) const CONTROLLER: Controller =
     Controller { name: "ingress", keys, all, decide: |context, key| Ok(decide(context, key)) };
 
+/// A step of the migration. A table of version 0 is from before hosts had owners. Returns the
+/// commands that record what it serves as claims, so that an upgrade takes no route away. The
+/// controller then replaces the table.
+pub(crate) fn claim_served_hosts(view: &View) -> Decision {
+    let stored = stored_table(view);
+    if stored.version >= TABLE_VERSION || proxy::chosen(view).is_none() {
+        return Decision::idle();
+    }
+    table::claim_served_hosts(view, &stored, &mut served_ingresses(view))
+}
+
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     let has_ingresses = |namespace: &str| view.count(Ingress::RESOURCE, Some(namespace)) > 0;
@@ -95,11 +106,6 @@ fn decide(context: Context<'_>, _key: &Key) -> Decision {
     table.keep_families(ClusterNetwork::read(view).families());
     // The claims stay while the part is off, so that the hosts have the same owners afterwards.
     let mut decision = if enabled { claims } else { Decision::idle() };
-    if stored.version < TABLE_VERSION && !decision.commands.is_empty() {
-        // After an upgrade, only the stored table says what was served before. It must stay until
-        // the claims have recorded that.
-        return decision;
-    }
 
     // An Ingress that has left the table loses the proxy's addresses.
     let needed = !table.ingresses.is_empty();

@@ -42,6 +42,7 @@ mod ingress;
 mod job;
 pub mod limits;
 mod memory;
+pub mod migration;
 mod namespace;
 mod node_ipam;
 mod node_lease;

@@ -147,6 +147,7 @@ fn an_upgrade_keeps_what_is_served_and_no_more() {
     for claim in cluster.view().list(HOST_CLAIMS, None) {
         cluster.delete(HOST_CLAIMS, "", &claim.key.name, "");
     }
+    cluster.migrate();
     cluster.select_part("ingress-hosts", "owned");
     assert_eq!(requests(&cluster), ["ac", "bc", "ac"]);
     assert_eq!(served(&cluster, "shop.test", "/"), "cc");

@@ -30,6 +30,7 @@ mod largest_objects;
 mod lifecycle;
 mod load_balancers;
 mod lost_nodes;
+mod migration;
 mod oversized_objects;
 mod questions;
 mod quotas;

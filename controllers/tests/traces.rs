@@ -1,8 +1,6 @@
-//! What controllers leave behind: the order of their Events, and their memory in both formats.
-use crate::cluster::jobs::{self, JOBS};
+//! What controllers leave behind: their Events, and the pods that they adopt.
+use crate::cluster::jobs;
 use crate::cluster::{Cluster, condition, deployment, pod, replica_set, stateful_set};
-use api::controller_memory::{JOB_BACKOFF, REMEMBERED, RESOURCE, load};
-use model::cluster::Format;
 use serde_json::{Value, json};
 
 const DEPLOYMENTS: &str = "deployments.apps";
@@ -44,10 +42,17 @@ fn events_are_listed_in_their_order_also_within_a_millisecond_and_a_command() {
 
 #[test]
 fn a_repeated_event_is_counted_under_its_first_name_of_either_format() {
-    let mut cluster = Cluster::with_format(1, Format::V2);
+    let mut cluster = Cluster::new(1);
     cluster.create(DEPLOYMENTS, deployment("web", 1));
     cluster.settle();
-    cluster.set_format(Format::V3);
+    // In format 2, a name has the digest without the time before it.
+    let mut old = events(&cluster, "web").remove(0);
+    let name = jobs::name(&old);
+    cluster.delete("events", "default", &name, "");
+    let old_name = format!("web.{}", &name[name.len() - 16..]);
+    old["metadata"] = json!({"namespace": "default", "name": old_name});
+    cluster.create("events", old);
+
     for replicas in [0, 1, 0] {
         cluster.advance(1);
         scale(&mut cluster, replicas);
@@ -69,54 +74,6 @@ fn an_object_with_the_longest_name_gets_events() {
     cluster.create(DEPLOYMENTS, long);
     cluster.settle();
     assert_eq!(jobs::name(&events(&cluster, &name)[0]).len(), 253);
-}
-
-#[test]
-fn a_backoff_continues_when_the_format_is_raised_and_its_memory_ends_with_the_job() {
-    let mut cluster = Cluster::with_format(1, Format::V2);
-    cluster.create(JOBS, jobs::job(json!({})));
-    cluster.settle();
-    let first = jobs::name(&jobs::active(&cluster)[0]);
-    cluster.update("pods", "default", &first, |pod| pod["status"]["phase"] = "Failed".into());
-    cluster.settle();
-    assert!(jobs::current_job(&cluster)["metadata"]["annotations"][JOB_BACKOFF].is_string());
-    assert_eq!(cluster.view().count(RESOURCE, None), 0, "version 0.1.0 could not use it");
-
-    cluster.set_format(Format::V3);
-    cluster.settle();
-    assert_eq!(jobs::current_job(&cluster)["metadata"]["annotations"], Value::Null);
-    cluster.advance(9);
-    assert_eq!(jobs::active(&cluster).len(), 0);
-    cluster.advance(2);
-    assert_eq!(jobs::active(&cluster).len(), 1);
-
-    cluster.delete(JOBS, "default", "w", "orphan");
-    cluster.settle();
-    assert_eq!(cluster.view().count(RESOURCE, None), 0);
-}
-
-#[test]
-fn each_annotation_of_version_0_1_0_moves_into_a_memory() {
-    for (resource, names) in REMEMBERED {
-        let mut kinds = api::kinds::builtin().iter();
-        let kind = kinds.find(|kind| &*kind.resource == resource).expect("it is built in");
-        let namespace = if kind.namespaced { "default" } else { "" };
-        let all: Value = names.iter().chain(&["own"]).map(|name| (*name, "1")).collect();
-        let mut cluster = Cluster::with_format(0, Format::V2);
-        let metadata = json!({"namespace": namespace, "name": "a", "annotations": all});
-        cluster.create(
-            resource,
-            json!({"apiVersion": kind.api_version(), "kind": &*kind.kind, "metadata": metadata}),
-        );
-        cluster.run_only(|_| false);
-
-        cluster.set_format(Format::V3);
-        cluster.run_only(|name| name == "memory");
-        let view = cluster.view();
-        let object = view.get(resource, namespace, "a").expect("the object");
-        assert_eq!(object.value()["metadata"]["annotations"], json!({"own": "1"}), "{resource}");
-        assert_eq!(load(&view, object)["metadata"]["annotations"], all, "{resource}");
-    }
 }
 
 #[test]

@@ -4,7 +4,6 @@
 //! because a controller's decision may depend only on the log. A member's flag writes its key.
 use core::ops::RangeInclusive;
 use core::time::Duration;
-use model::cluster::Format;
 use model::object::reader::ObjectReader;
 
 /// The default of [`NODE_PORT_RANGE`].
@@ -79,13 +78,6 @@ impl<T> Setting<T> {
 pub struct Entry {
     pub key: &'static str,
     pub value: String,
-}
-
-/// Whether `key` is one of these settings, and must wait until the cluster's format is raised. A
-/// member of version 0.1.0 would ignore it, and refuse every later edit of the ConfigMap.
-#[must_use]
-pub fn needs_newer_format(cluster: &dyn ObjectReader, key: &str) -> bool {
-    check(key, "").is_some() && cluster.format() < Format::V3
 }
 
 /// Checks a value of the ConfigMap. Returns `None` if `key` is not one of these settings.

@@ -138,6 +138,7 @@ def check():
             within("exec", lambda: "db-0" in kubectl("exec db-0 -- /rutter hello db:8080"))
             assert identities() == before
             assert container_root() == root
+            assert "migrating" not in Path("control.log").read_text(), "format 3 is current"
 
             kubectl("delete pod db-0")
             wait_for_pod("db-0")

@@ -9,7 +9,7 @@ use crate::framework::objects::or_warning;
 use crate::framework::writes::{batch, create, remove, replace};
 use api::kinds::networking::ingress::annotations::SHARE_HOSTS;
 use api::kinds::networking::ingress::route_table::{
-    Fallback, HOST_CLAIMS, HostFallbacks, RouteTable, TABLE_VERSION, wildcard_of,
+    Fallback, HOST_CLAIMS, HostFallbacks, RouteTable, wildcard_of,
 };
 use api::parts::{self, INGRESS_HOSTS};
 use api::typed::core_v1::ConfigMap;
@@ -114,20 +114,12 @@ impl<'a> HostOwners<'a> {
         }));
         requests.retain(|(host, _)| !owners.claims.contains_key(*host));
         requests.sort_by_key(|request| !served.contains_key(request));
-        let mut upgraded = BTreeSet::new();
         for request @ (host, namespace) in requests {
             if owners.claims.contains_key(host) || owners.obstacles.contains_key(&request) {
                 continue;
             }
 
-            // A table of an older version is from before hosts had owners. What it serves is
-            // claimed without a check for overlaps, so that an upgrade takes no route away.
-            if table.version < TABLE_VERSION && served.contains_key(&request) {
-                let host = host.to_owned();
-                let namespace = namespace.to_owned();
-                upgraded.insert(host.clone());
-                owners.insert(Claim { host, namespace, ..Claim::default() });
-            } else if unread.contains(namespace) {
+            if unread.contains(namespace) {
                 let obstacle =
                     format!("namespace {namespace} has too many rules to get a new host");
                 owners.obstacles.insert(request, obstacle);
@@ -136,7 +128,37 @@ impl<'a> HostOwners<'a> {
             }
         }
 
-        // For the same reason, other namespaces keep their rules on such hosts while they use them.
+        owners.forget_unused();
+        owners
+    }
+
+    /// For the migration: gives each host that `table` serves to the first namespace that is served
+    /// on it, without a check for overlaps. Other namespaces keep their rules on such a host while
+    /// they use them. The stored claims stay as they are.
+    pub(super) fn of_served(
+        view: &'a View,
+        table: &RouteTable,
+        all: &'a [IngressRules],
+        fitting: &[&'a IngressRules],
+    ) -> Self {
+        let mut owners = Self::read(view, all);
+        for claim in Vec::from_iter(owners.stored.values().map(|(_, claim)| claim.clone())) {
+            owners.insert(claim);
+        }
+
+        let served = served_rules(table);
+        let mut upgraded = BTreeSet::new();
+        for IngressRules { namespace, hosts, .. } in fitting {
+            for host in hosts.keys() {
+                let is_served = served.contains_key(&(host.as_str(), namespace.as_str()));
+                if is_served && !owners.claims.contains_key(host) {
+                    upgraded.insert(host.clone());
+                    let namespace = namespace.clone();
+                    owners.insert(Claim { host: host.clone(), namespace, ..Claim::default() });
+                }
+            }
+        }
+
         owners.keep(&served, &upgraded);
         owners.forget_unused();
         owners

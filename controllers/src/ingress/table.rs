@@ -69,6 +69,18 @@ pub(super) fn build(
     (table, owners.record(view))
 }
 
+/// Returns the commands that claim the hosts of `stored`, which is from before hosts had owners.
+pub(super) fn claim_served_hosts(
+    view: &View,
+    stored: &RouteTable,
+    ingresses: &mut [ServedIngress<'_>],
+) -> Decision {
+    let mut all = Vec::from_iter(ingresses.iter_mut().map(IngressRules::new));
+    let fitting = translate_fitting(view, ingresses, &mut all);
+    let claiming = Vec::from_iter(fitting.iter().map(|index| &all[*index]));
+    HostOwners::of_served(view, stored, &all, &claiming).record(view)
+}
+
 /// Translates the Ingresses, and returns the indexes of those that fit into the table. The newest
 /// ones of the namespaces that use most of it are left out first, so one namespace cannot displace
 /// the others.

@@ -45,18 +45,13 @@ pub fn all() -> &'static [Controller] {
 impl Cluster {
     /// Returns a converged cluster with the standard namespaces and `nodes` ready nodes.
     pub fn new(nodes: usize) -> Self {
-        Self::with_format(nodes, Format::MAX)
-    }
-
-    /// Like `new`, for a cluster that an earlier version may have founded.
-    pub fn with_format(nodes: usize, format: Format) -> Self {
         let mut cluster = Self {
             model: lead(&View::default(), Millis(1_800_000_000_000)),
             pods_become_ready: true,
             lost: BTreeSet::new(),
             pending_max: usize::MAX,
         };
-        cluster.set_format(format);
+        cluster.set_format(Format::MAX);
         for name in ["default", "kube-system"] {
             if cluster.view().get("namespaces", "", name).is_none() {
                 cluster.create("namespaces", namespace(name));
@@ -74,6 +69,17 @@ impl Cluster {
         let view = self.view();
         let cluster = model::cluster::Cluster { format, ..view.cluster() };
         self.submit(vec![cluster.write(view.cluster_object(model::cluster::SELF))], "");
+    }
+
+    /// Submits the migration's commands, as a new leader does. No controller runs meanwhile.
+    pub fn migrate(&mut self) {
+        // The first round may only raise the format.
+        for _ in 0..2 {
+            for command in controllers::migration::decide(&self.view()).commands {
+                assert_matches!(self.submit(command.writes, ""), Outcome::Done { .. });
+            }
+        }
+        assert_eq!(controllers::migration::decide(&self.view()), Decision::idle());
     }
 
     pub fn view(&self) -> View {

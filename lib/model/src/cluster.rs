@@ -27,7 +27,7 @@ pub struct Format(pub u8);
 impl Format {
     /// Records hold whole objects. It is read, and no longer written.
     pub const V1: Self = Self(1);
-    /// Record version 2, and encrypted Secrets. A log that names no format continues in this one.
+    /// Record version 2, and encrypted Secrets. It stands for a log that names no format.
     pub const V2: Self = Self(2);
     /// Controllers keep their memory in objects of its own, and the names of their Events have the
     /// time. Old files of the log are compressed. Records are those of format 2.
@@ -53,7 +53,7 @@ impl fmt::Display for Format {
 /// The fields of the object `self`. The default stands for a cluster without that object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
-    /// Raised by `rutter member upgrade`.
+    /// A leader raises it to format 3, and `rutter member upgrade` beyond.
     pub format: Format,
     /// Grows with each recovery; 0 before the first.
     pub generation: u64,

@@ -9,7 +9,6 @@ use serde_json::Value;
 
 pub const STRATEGY: Strategy = Strategy {
     resource: "configmaps",
-    prepare: |request, object| crate::parts::check_format(request.cluster, object),
     validate: |_, object, errors| validate(object, errors),
     validate_update: |_, old, new, errors| validate_update(old, new, errors),
     warnings: crate::parts::warnings,

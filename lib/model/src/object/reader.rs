@@ -1,5 +1,4 @@
 //! The interface through which admission plug-ins read the objects of a view.
-use crate::cluster::{self, Cluster, Format};
 use crate::object::Object;
 use std::sync::Arc;
 
@@ -18,10 +17,5 @@ pub trait ObjectReader {
     fn event_by_digest(&self, namespace: &str, digest: &str) -> Option<Arc<Object>> {
         let mut events = self.list("events", Some(namespace)).into_iter();
         events.find(|event| event.key.name.ends_with(digest))
-    }
-
-    /// Returns the cluster's format.
-    fn format(&self) -> Format {
-        Cluster::of(self.get(cluster::RESOURCE, "", cluster::SELF).as_deref()).format
     }
 }
