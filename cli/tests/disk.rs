@@ -183,7 +183,7 @@ fn a_shortened_log_replays_after_a_kill_and_without_its_checkpoint() {
     }
     let to = revision.to_string();
     for name in ["m1", "m2", "m4"] {
-        let replayed = replay(&members.home(name), &["--to", &to]).expect("replays after kill -9");
+        let replayed = replay(&members.home(name), &["--at", &to]).expect("replays after kill -9");
         assert_eq!(
             (replayed["revision"].as_u64(), replayed["hash"].as_str()),
             (Some(revision), Some(&*hash)),
@@ -194,7 +194,7 @@ fn a_shortened_log_replays_after_a_kill_and_without_its_checkpoint() {
             "the replay starts from a snapshot: {replayed}"
         );
         let early =
-            replay(&members.home(name), &["--to", "1"]).expect_err("the revision is not retained");
+            replay(&members.home(name), &["--at", "1"]).expect_err("the revision is not retained");
         assert!(early.contains("the first revision that is kept is"), "{early}");
         std::fs::remove_dir_all(members.home(name).join("state"))
             .expect("the checkpoint is deleted");
@@ -218,7 +218,7 @@ fn a_shortened_log_replays_after_a_kill_and_without_its_checkpoint() {
         );
         assert!(past.status.success(), "{name}: {}", cluster::text(&past.stderr));
         members.stop(name);
-        let replayed = replay(&members.home(name), &["--to", &to]).expect("replays");
+        let replayed = replay(&members.home(name), &["--at", &to]).expect("replays");
         assert_eq!(replayed["hash"].as_str(), Some(&*hash), "{name}");
     }
 }
@@ -250,7 +250,7 @@ fn assert_read_only_copy_replays(members: &mut Machines, to: &str, hash: &str) {
         let copy = members.home("copy").display().to_string();
         tool(&["cp", "-r", &format!("{from}/log"), &copy]).expect("copies");
         tool(&["mount", "-o", "remount,ro", &copy]).expect("remounts");
-        let replayed = replay(&members.home("copy"), &["--to", to])
+        let replayed = replay(&members.home("copy"), &["--at", to])
             .expect("replays a copy that cannot be written");
         assert_eq!(replayed["hash"].as_str(), Some(hash));
     }

@@ -171,7 +171,7 @@ fn check_lost_log(cluster: &mut Cluster) {
     let members = cluster.home().join("members");
     for member in ["m1", "m2", "m3"] {
         let dir = members.join(member).display().to_string();
-        let replay = cluster.rutter(&["replay", "--dir", &dir, "--to", &revision.to_string()]);
+        let replay = cluster.rutter(&["replay", "--dir", &dir, "--at", &revision.to_string()]);
         assert_eq!(replay["revision"], revision, "{member}: {replay}");
         assert_eq!(replay["hash"], hash, "{member}: {replay}");
     }

@@ -140,7 +140,7 @@ fn the_tour_of_the_readme() {
             "replay",
             "--dir",
             &dir.display().to_string(),
-            "--to",
+            "--at",
             &live.0.to_string(),
         ]);
         assert_eq!(

@@ -172,7 +172,7 @@ fn run(mut plan: Box<dyn Plan>) {
 fn check_replays(plan: &dyn Plan, status: &Value) {
     let (revision, hash) = cluster::agreed(status, MEMBERS.len()).expect("the members agree");
     for name in MEMBERS {
-        let state = replay(&plan.member_dir(name), &["--to", &revision.to_string()]).expect(name);
+        let state = replay(&plan.member_dir(name), &["--at", &revision.to_string()]).expect(name);
         assert!(state["revision"] == revision && state["hash"] == hash, "{name}: {state}");
     }
 }

@@ -153,7 +153,7 @@ fn a_backup_follows_through_kills_and_is_recovered_at_a_new_address() {
     let (end, hash) = await_backup(&members);
     refuses(dir, "recover --from backup --to m4", "in use by another `rutter backup`", &["m4"]);
     drop(backup);
-    let copied = replay(&dir.join("backup"), &["--to", &end.to_string()]).expect("replays");
+    let copied = replay(&dir.join("backup"), &["--at", &end.to_string()]).expect("replays");
     assert_eq!(copied["hash"], hash);
     let key = std::fs::read_to_string(dir.join("m1/authority.key")).expect("reads");
     let secret = key.lines().nth(1).expect("a line of the key");

@@ -99,7 +99,7 @@ fn keys_are_rotated_and_forgotten_while_members_die_and_join() {
     assert_eq!(files_with(members.dir.path(), PASSWORD), 0);
     assert_eq!(files_with(members.dir.path(), &encode(PASSWORD.as_bytes())), 0);
     // A member that stops leaves the Service `kubernetes`, which adds revisions.
-    let replayed = replay(&members.home("m1"), &["--to", &revision.to_string()])
+    let replayed = replay(&members.home("m1"), &["--at", &revision.to_string()])
         .expect("the log replays without its keys");
     assert_eq!((&replayed["revision"], &replayed["hash"]), (&json!(revision), &json!(hash)));
 }

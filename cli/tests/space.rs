@@ -168,7 +168,7 @@ fn the_only_member_serves_and_replays_after_a_bit_has_flipped_in_its_history() {
         assert!(code == 0 || last.contains("damaged"), "{line}: {output:?}");
         text(&output.stdout)
     };
-    let replayed = offline(&format!("replay --to {revision}"), 6);
+    let replayed = offline(&format!("replay --at {revision}"), 6);
     let replayed: serde_json::Value = serde_json::from_str(&replayed).expect("JSON");
     assert_eq!(
         (&replayed["hash"], replayed["skipped"].as_array().map(Vec::len)),

@@ -60,7 +60,7 @@ def cluster_with_hollow_node():
             subprocess.run([RUTTER, *backup, "--to", f"{home}/copy"], check=True, stdout=sys.stderr)
 
         fork = clusters.Cluster([RUTTER], f"{home}/fork")
-        line = [RUTTER, "fork", "--dir", f"{home}/copy", "--to", fork.directory]
+        line = [RUTTER, "fork", "--from", f"{home}/copy", "--to", fork.directory]
         subprocess.run(line, check=True, stdout=sys.stderr)
         with clusters.start([RUTTER], "up", "--dir", fork.directory, "--api-port", port):
             yield fork

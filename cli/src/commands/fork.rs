@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 pub(crate) struct Fork {
     /// A backup, the directory of a member or of `rutter up`, or the logs of a simulated run. It is
     /// only read, and its cluster may be running.
-    #[arg(long, alias = "dir", value_name = "DIR")]
+    #[arg(long, value_name = "DIR")]
     from: PathBuf,
     /// An empty directory for the copy.
     #[arg(long, value_name = "DIR")]

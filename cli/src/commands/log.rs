@@ -21,11 +21,10 @@ pub(crate) struct Log {
     #[command(flatten)]
     object: ObjectArgument,
     /// Only changes after this moment: a revision, 15m, 14:02, yesterday, or a mark.
-    #[arg(long, value_name = "WHEN", allow_hyphen_values = true, alias = "from")]
+    #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     since: Option<When>,
     /// Only changes up to this moment.
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true, conflicts_with = "follow")]
-    #[arg(alias = "to")]
     until: Option<When>,
     /// Only changes by this user. `people` leaves out Rutter's components and service accounts.
     #[arg(long, value_name = "USER")]

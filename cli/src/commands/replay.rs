@@ -12,7 +12,7 @@ pub(crate) struct ReplayFlags {
     cluster: ClusterFlags,
     /// The last moment to replay: a revision, 15m, 14:02, yesterday, or a mark. Default: the last
     /// revision known to be committed.
-    #[arg(long, aliases = ["to", "until"], value_name = "WHEN", allow_hyphen_values = true)]
+    #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     at: Option<When>,
     /// Also print each entry.
     #[arg(long)]
