@@ -41,9 +41,9 @@ fn move_memories(view: &View) -> Decision {
     let mut decision = Decision::idle();
     let objects = REMEMBERED.iter().flat_map(|(resource, _)| view.list(resource, None));
     for object in objects.filter(|object| is_in_annotations(object)) {
+        let value = controller_memory::load(view, object);
         // An object that cannot be rewritten keeps its annotations, which `load` still reads. Its
         // controller meets the same error at its next write, and reports it.
-        let value = controller_memory::load(view, object);
         let Ok(writes) = replace_with_memory(view, object, value) else { continue };
         decision.push(writes, "move the controller's memory out of the annotations");
     }

@@ -33,6 +33,7 @@ impl MigrationRound {
             self.submit(leader).await;
 
             let Some(view) = leader.confirm().await else { return };
+            // This fails only while the member is stopping.
             let Ok(next) = rt::blocking("migration", move || Self::of(&view)).await else { return };
             self = next;
         }
