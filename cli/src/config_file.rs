@@ -5,6 +5,7 @@
 //!
 //! A flag gets its value from the first of these that has one: the command line, its environment
 //! variable, the command's section of the file, the top level of the file, and `--default`.
+pub(crate) mod save;
 #[cfg(test)]
 mod tests;
 
@@ -98,12 +99,7 @@ pub(crate) fn add_settings(
     if !arguments.iter().any(|argument| COMMANDS.contains(&argument.as_str())) {
         return Ok(arguments);
     }
-    // The file may have the flags that are required.
-    let mut program = definition.clone().no_binary_name(true);
-    for name in COMMANDS {
-        program =
-            program.mut_subcommand(name, |command| command.mut_args(|flag| flag.required(false)));
-    }
+    let program = with_optional_flags(definition);
     let Ok(matches) = program.clone().try_get_matches_from(&arguments) else {
         return Ok(arguments);
     };
@@ -133,6 +129,16 @@ pub(crate) fn add_settings(
     Ok(arguments)
 }
 
+/// Returns the program's definition without required flags, because the file may have those.
+fn with_optional_flags(definition: &Command) -> Command {
+    let mut program = definition.clone().no_binary_name(true);
+    for name in COMMANDS {
+        program =
+            program.mut_subcommand(name, |command| command.mut_args(|flag| flag.required(false)));
+    }
+    program
+}
+
 /// Turns keys into the flags of one command.
 struct Reader<'a> {
     program: &'a Command,
@@ -144,14 +150,16 @@ impl Reader<'_> {
         let text = std::fs::read_to_string(path)
             .map_err(|error| Failure::new(error, "give --config a readable file"))?;
         let mut top = as_map(parse(&text)?, "the file")?;
+        let has_section = top.contains_key(self.command);
         let section = top.remove(self.command).unwrap_or_default();
         let section = as_map(section, &format!("the section `{}`", self.command))?;
         // Each other command checks its own section, so that a mistake there stops only that one.
         for other in COMMANDS {
             let keys = top.remove(other).unwrap_or_default();
             let keys = as_map(keys, &format!("the section `{other}`"))?;
-            // `up` runs members and nodes, so their sections would seem to have an effect.
-            if self.command == "up" && !keys.is_empty() {
+            // `up` runs members and nodes, so their sections would seem to have an effect. Beside a
+            // section for `up`, they are clearly those of other services.
+            if self.command == "up" && !has_section && !keys.is_empty() {
                 let error = format!("the command `up` does not read the section `{other}`");
                 return Err(Failure::new(error, "move its keys to the top level"));
             }

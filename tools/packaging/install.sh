@@ -18,6 +18,7 @@ connect_seconds_max=30
 # Five seconds after it has connected, a node asks whether its Node exists. This includes a margin.
 answer_seconds=8
 settings=/etc/rutter
+config=$settings/config.yaml
 flags_line='^[[:space:]]*FLAGS[[:space:]]*='
 
 usage() {
@@ -35,7 +36,7 @@ Commands. The first three need Linux, systemd and root, and pass their flags to 
   node          Also start a node: --join IP:6543
   uninstall     Stop the services and their pods, and remove the program. The data stays
 
-A service keeps its earlier flags, except those that you give again.
+The flags are saved in $config, where each replaces only its own setting.
 A join needs the output of \`rutter token\`: pass --token TOKEN, --token-file FILE or RUTTER_TOKEN.
 END
 }
@@ -73,7 +74,7 @@ parse() {
     member:--found) founds=--found ;;
     # systemd would split or unquote such a word.
     *:*[[:space:]\"\'\\\$\`]*)
-      fail "'$word' has a space, a quote or a dollar sign: put it into $settings/config.yaml"
+      fail "'$word' has a space, a quote or a dollar sign: put it into $config"
       ;;
     *) flags="$flags $word" ;;
     esac
@@ -116,32 +117,18 @@ await_other_runs() {
   flock 9
 }
 
-# Prints the saved flags. Fails if systemd could read them differently than this script, as it does
-# with a continued line or with inner quotes.
-saved_flags() {
-  [ -e "$variables" ] || return 0
-  value=$(sed -nE "s/[[:space:]]*\$//; s/${flags_line}[[:space:]]*//p" "$variables" | tail -n 1 |
-    sed -E "s/^([\"'])(.*)\1\$/\2/")
-  case $value in *[\"\'\\]*) return 1 ;; esac
-  printf '%s\n' "$value"
+# Whether the service will run containers itself, according to its new flags or else its files.
+runs_containers() {
+  case $role:$flags in
+  member:*) return 1 ;;
+  *--runtime*) chosen=$flags ;;
+  *) chosen=$(grep -hsv '^[[:space:]]*#' $config "$variables" || true) ;;
+  esac
+  ! printf '%s\n' "$chosen" | grep -qE "runtime[ =:\"']+(process|cri)"
 }
 
-# kept_flags SAVED: prints each saved flag with its values, unless a new flag has the same name.
-kept_flags() (
-  set -f
-  is_kept=yes
-  for word in $1; do
-    # A negative number is a value.
-    case $word in -[!0-9]*)
-      case "$flags " in *" ${word%%=*}"[\ =]*) is_kept='' ;; *) is_kept=yes ;; esac
-      ;;
-    esac
-    if [ -n "$is_kept" ]; then printf ' %s' "$word"; fi
-  done
-)
-
-# Refuses what cannot work, before anything is changed. Sets the role's unit, the packages that are
-# missing for it, and the file of its saved flags, which it adds to the new ones.
+# Refuses what cannot work, before anything is changed. Sets the role's unit, its file of variables,
+# and the packages that are missing for it.
 check_machine() {
   unit='' missing=''
   [ ! -d "$program" ] || fail "$program is a folder: remove it, or choose another --prefix"
@@ -164,19 +151,11 @@ check_machine() {
     fi
   done
 
-  # A member that lost its saved addresses to one new flag would listen only on 127.0.0.1.
   variables=$settings/$role.env
-  saved=$(saved_flags) || fail "cannot add to FLAGS in $variables: put it on one line, without" \
-    "inner quotes or backslashes, or edit it and restart $unit yourself"
-  flags=$(kept_flags "$saved")$flags
-
-  case $role:$flags in
-  member:* | *--runtime[\ =]process* | *--runtime[\ =]cri*) ;;
-  *)
+  if runs_containers; then
     has runc || missing=runc
     has nft || missing="${missing:+$missing }nftables"
-    ;;
-  esac
+  fi
   [ -z "$missing" ] || has apt-get || fail "containers need these packages: install $missing"
 }
 
@@ -237,7 +216,7 @@ install_units() {
     sed "s|@BIN@|$prefix/bin|" "$file" >"$prefix/lib/systemd/system/${file##*/}"
   done
   cp "$work/$name/systemd/rutter.sysusers" "$prefix/lib/sysusers.d/rutter.conf"
-  sh "$work/$name/systemd/postinst" prepare >/dev/null
+  sh "$work/$name/systemd/postinst" prepare "$program" >/dev/null
   # An earlier run may have been killed, and its service then runs with flags that are not saved.
   for folder in /run/systemd/system/rutter*.service.d; do
     if [ -e "$folder/first-start.conf" ]; then abandon_start "$(basename "$folder" .service.d)"; fi
@@ -335,12 +314,35 @@ abandon_start() {
   if systemctl --quiet is-enabled "$1"; then systemctl --no-block start "$1"; fi
 }
 
+# save_settings FILE FLAGS: writes the flags, and any in the unit's file of variables, into the
+# role's section of FILE.
+save_settings() (
+  set -f
+  section=$role
+  if [ "$role" = member ]; then section=control; fi
+  # shellcheck disable=SC2086 # Each word is an argument of its own.
+  "$program" save-settings "$section" "$1" "$variables" $2 2>"$work/error" ||
+    fail "cannot save the settings of $unit ($(tail -n 1 "$work/error"))"
+)
+
+# Makes sure that the first start has the earlier settings, and that its flags can be saved.
+prepare_settings() {
+  # The first start replaces FLAGS. A member that lost its addresses would listen only on 127.0.0.1.
+  if grep -qsE "$flags_line" "$variables"; then save_settings $config ''; fi
+  # Without a section of its own, `up` refuses those that a member or a node has left.
+  if [ "$role" = up ] && [ -e $config ]; then save_settings $config ''; fi
+
+  if [ -e $config ]; then cp $config "$work/config.yaml"; fi
+  save_settings "$work/config.yaml" "$flags"
+}
+
 start_service() {
+  (umask 077 && mkdir -p $settings)
+  prepare_settings
   first_start=/run/systemd/system/$unit.service.d/first-start
   first_flags="${flags# } $founds"
 
   is_starting=yes
-  (umask 077 && mkdir -p $settings)
   if [ -n "$token" ] && [ "$role" != up ]; then
     (umask 077 && echo "$token" >"$settings/$role.first-token")
     first_flags="$first_flags --token-file $settings/$role.first-token"
@@ -354,15 +356,13 @@ start_service() {
   echo "starting $unit${flags:+ with$flags}"
   restart "$unit" ||
     fail "$unit did not start (${reason:-no reason}): see \`journalctl -u $unit\`, and try again"
-  { grep -svE "$flags_line" "$variables" || true; } >"$variables.new"
-  echo "FLAGS=${flags# }" >>"$variables.new"
-  mv "$variables.new" "$variables"
+  save_settings $config "$flags"
   forget_first_start
   # This also makes systemd forget the first start.
   systemctl --quiet enable "$unit"
   is_starting=''
 
-  echo "$unit is running, and starts with the machine"
+  echo "$unit is running, and starts with the machine; its settings are in $config"
   warn_of_plain_processes "$unit"
   [ "$role" = node ] || echo "Next steps: sudo rutter status; rutter help kubeconfig"
 }

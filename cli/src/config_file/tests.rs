@@ -27,6 +27,7 @@ fn a_flag_wins_over_a_section_the_top_level_and_a_default() {
         ("up --default members=1", "members: 3", "--members=3"),
         ("up", "members: 3\nup: {members: 5}\nnode:", "--members=5"),
         ("node", "node: {name: a, dir: b}\ncontrol: {name: c}", "--dir=b --name=a"),
+        ("up", "control: {name: a}\nup:", ""),
         ("up", "tls-san: [a, b]", "--tls-san=a --tls-san=b"),
         ("up --tls-san c", "tls-san: [a, b]", ""),
         ("up", "seccomp-default: true", "--seccomp-default"),
@@ -128,7 +129,7 @@ fn the_file_can_set_every_flag() {
 }
 
 #[test]
-fn each_unit_starts_with_the_file_and_with_the_variables_of_version_0_1_0() {
+fn each_unit_starts_with_the_file_and_with_its_variables() {
     let units = [
         include_str!("../../../tools/packaging/rutter.service"),
         include_str!("../../../tools/packaging/rutter-member.service"),
