@@ -8,13 +8,12 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::pin::pin;
 use std::process::ExitStatus;
+use testbed::supervisor::SIGNAL_EXIT_BASE;
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 
 /// The exit code of a command that was not found, as in shells.
 const NOT_FOUND: u8 = 127;
-/// Shells report a command killed by a signal as this plus the signal number.
-pub(crate) const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// `words` are the program and its arguments.
 pub(crate) fn command(words: &[String]) -> Command {
@@ -62,7 +61,12 @@ pub(crate) fn not_started(program: &str, error: &std::io::Error) -> Failure {
 /// Returns the last line that a process has written to its log, for an error message.
 #[must_use]
 pub fn last_line(log: &Path) -> String {
-    let bytes = match std::fs::read(log) {
+    last_line_of(std::fs::read(log))
+}
+
+/// As [`last_line`], for a log that was read earlier.
+pub(crate) fn last_line_of(log: std::io::Result<Vec<u8>>) -> String {
+    let bytes = match log {
         Ok(bytes) => bytes,
         Err(error) => return format!("its log cannot be read: {error}"),
     };

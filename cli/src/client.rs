@@ -247,7 +247,7 @@ impl Connection {
 }
 
 /// Prints each warning of the debugger once, such as the gaps of a recording.
-fn print_new_warnings(headers: &hyper::HeaderMap) {
+pub(crate) fn print_new_warnings(headers: &hyper::HeaderMap) {
     static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     for header in headers.get_all(hyper::header::WARNING) {
         if let Some(quoted) = header.as_bytes().strip_prefix(b"299 - ")

@@ -76,6 +76,12 @@ impl Failure {
     }
 }
 
+impl From<loopback::TemporaryFileError> for Failure {
+    fn from(error: loopback::TemporaryFileError) -> Self {
+        Self::new(error, "set TMPDIR to a writable directory")
+    }
+}
+
 /// For a command that has printed the changes around a damaged part of the log.
 pub(crate) fn damaged_history() -> Failure {
     Failure::incomplete(

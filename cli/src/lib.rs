@@ -16,14 +16,12 @@ mod escape;
 mod export;
 pub mod failure;
 pub mod flags;
-mod forwarding;
 mod help;
 pub mod kubeconfig;
 mod listing;
 mod local_time;
 mod log_directory;
 mod log_format;
-mod loopback;
 mod manifests;
 pub mod operator;
 mod origin;
@@ -34,7 +32,6 @@ mod redaction;
 pub mod replay;
 mod stopped;
 
-use crate::commands::test::supervisor;
 use crate::commands::{asof, log, manual, simulate, status, token, why};
 use crate::flags::{cluster, scope};
 use clap::{CommandFactory as _, Parser};
@@ -165,7 +162,10 @@ pub fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     // The internal commands run without the tokio runtime.
     let code = match arguments.split_first() {
-        Some((name, rest)) if name == supervisor::COMMAND => Some(supervisor::main(rest)),
+        Some((name, rest)) if name == testbed::supervisor::COMMAND => {
+            Some(commands::test::supervise(rest))
+        }
+        Some((name, rest)) if name == config_file::save::COMMAND => Some(save_settings(rest)),
         Some((name, rest)) => os::run_internal_command(name, rest),
         None => None,
     };
@@ -211,6 +211,13 @@ pub fn main() -> ExitCode {
         _ => program::DEFAULT_LOG_FILTER,
     });
     program::run("rutter", cli.output, Box::pin(run(&cli)))
+}
+
+/// Returns the exit code.
+fn save_settings(arguments: &[String]) -> i32 {
+    let Err(failure) = config_file::save::run(&definition(), arguments) else { return 0 };
+    failure.print("rutter", Output::Text);
+    failure.code.into()
 }
 
 async fn run(cli: &Cli) -> Result<(), Failure> {
@@ -295,8 +302,8 @@ mod tests {
             "rutter asof --context c 5m -- true",
             "rutter backup --context c --to d",
             "rutter token --context c",
-            "rutter log -f --from 5m",
-            "rutter replay --to 1m",
+            "rutter log -f --since 5m",
+            "rutter replay --at 1m",
             "rutter record --to d --container-logs --omit events --conceal pods:env.value",
             "rutter record export --dir d --since 1h --audit-log a b --to f",
             "rutter check -n a --from old --from recording new -",

@@ -17,7 +17,7 @@ pub(crate) fn has_log(path: &Path) -> bool {
         directory::entries(&dir.join("log")).is_ok_and(|files| files.iter().any(is_segment))
     };
     let members = directory::folders(&path.join("members")).unwrap_or_default();
-    export::has_gzip_name(path)
+    (export::has_gzip_name(path) && path.is_file())
         || has_segments(path)
         || members.iter().any(|member| has_segments(member))
 }

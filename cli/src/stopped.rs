@@ -7,10 +7,8 @@ use crate::output;
 use crate::replay;
 use control::recovery::secret_keys::SecretKeys;
 use control::single::offline;
-use rt::IgnoreError as _;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use loopback::TemporaryFile;
+use std::path::Path;
 use std::sync::Arc;
 use store::log::Log;
 use store::view::View;
@@ -48,30 +46,4 @@ pub(crate) fn read_keys(member_dir: &Path) -> Result<SecretKeys, Failure> {
 pub(crate) fn open_member(log: Log, member_dir: &Path) -> Result<offline::Member, Failure> {
     let shown = member_dir.display().to_string();
     offline::Member::stopped(log).map_err(|error| replay::bad(&shown, &error))
-}
-
-/// A file with mode 0600 that is removed on drop.
-pub(crate) struct TemporaryFile(pub(crate) PathBuf);
-
-impl TemporaryFile {
-    pub(crate) fn new(text: &str) -> Result<Self, Failure> {
-        let path = std::env::temp_dir().join(format!("rutter-asof-{:016x}", rt::random()));
-        let file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
-        let written = file.and_then(|mut file| {
-            let temporary = Self(path.clone());
-            file.write_all(text.as_bytes()).map(|()| temporary)
-        });
-        written.map_err(|error| {
-            Failure::new(
-                format!("{}: {error}", path.display()),
-                "set TMPDIR to a writable directory",
-            )
-        })
-    }
-}
-
-impl Drop for TemporaryFile {
-    fn drop(&mut self) {
-        std::fs::remove_file(&self.0).ignore_error("the command may have removed it");
-    }
 }

@@ -11,9 +11,8 @@ use crate::flags::cluster::ClusterFlags;
 use crate::flags::scope::ScopedConnection;
 use crate::flags::when::When;
 use crate::kubeconfig;
-use crate::loopback::LoopbackListener;
-use crate::stopped::TemporaryFile;
 use client::KubeconfigFiles;
+use loopback::{LoopbackListener, TemporaryFile};
 use proxy::PastProxy;
 use serde_json::json;
 

@@ -1,22 +1,12 @@
-//! `rutter check`: gives manifests to the API server of a test cluster, and reports its refusals
-//! with their files and lines.
-//!
-//! The command has no rules of its own. Its work is to send the objects as a deployment would, so
-//! that the server refuses nothing that a real one would accept: `order` puts each object after
-//! those that it needs, and `checker` supplies what every cluster has.
-mod checker;
-mod concealed;
-mod order;
-mod report;
-mod requests;
-
+//! `rutter check`: reads the manifests, and prints the problems that `testbed::check` finds.
+use crate::escape::escape;
 use crate::failure::{EXIT_DEGRADED, EXIT_USAGE, Failure, Output};
 use crate::flags::scope::valid_name;
 use crate::manifests::{self, Depth, is_standard_input};
-use crate::{origin, output};
-use checker::{CheckOptions, Checker};
+use crate::{local_time, origin, output};
 use serde_json::json;
 use std::path::PathBuf;
+use testbed::check::{CheckOptions, CheckReport, Problem, Severity};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CheckFlags {
@@ -69,14 +59,9 @@ pub(crate) async fn run(flags: &CheckFlags, output: Output) -> Result<(), Failur
         namespace: flags.namespace.clone(),
         ignores_unknown_kinds: flags.ignore_unknown_kinds,
     };
-    // Expressions need the stack of the runtime's threads.
-    let checking = rt::spawn("check", async move {
-        Checker::start(options).await?.check(&earlier_objects, &manifests).await
-    });
-    let ended = |_| Failure::new("the check has ended early", "report this, with the manifests");
-    let report = checking.await.map_err(ended)??;
+    let report = testbed::check::run(options, earlier_objects, manifests).await?;
 
-    output::print(output, &json!(report), |_| report.text());
+    output::print(output, &json!(report), |_| report_text(&report));
     if report.errors > 0 || (flags.warnings_as_errors && report.warnings > 0) {
         return Err(Failure::new("", "").with_code(EXIT_DEGRADED));
     }
@@ -87,4 +72,26 @@ pub(crate) async fn run(flags: &CheckFlags, output: Output) -> Result<(), Failur
         ));
     }
     Ok(())
+}
+
+/// Each problem has one line, in the form that compilers use and editors understand.
+fn report_text(report: &CheckReport) -> String {
+    let mut lines = Vec::from_iter(report.problems.iter().map(problem_text));
+    lines.extend(report.skipped.iter().map(|sentence| local_time::localize(sentence)));
+    let CheckReport { objects, errors, warnings, .. } = report;
+    lines.push(format!("Objects checked: {objects}. Errors: {errors}. Warnings: {warnings}."));
+    lines.iter().map(|line| escape(line) + "\n").collect()
+}
+
+fn problem_text(problem: &Problem) -> String {
+    let severity = match problem.severity {
+        Severity::Error => "error",
+        Severity::Warning => "warning",
+    };
+    let mut subject = Vec::from_iter(problem.kind.iter().chain(&problem.name).cloned());
+    subject.extend(problem.template.iter().map(|template| format!("of {template}")));
+    let separator = if subject.is_empty() { "" } else { ": " };
+    let message = problem.message.replace('\n', " ");
+    let Problem { file, line, .. } = problem;
+    format!("{file}:{line}: {severity}: {}{separator}{message}", subject.join(" "))
 }

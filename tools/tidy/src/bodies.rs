@@ -25,7 +25,7 @@ const RULES: [Rule; 5] = [
     Rule {
         texts: &["read_alone"],
         // These programs read from one API server, or from the user who has started them.
-        places: &["lib/https/src/body.rs", "lib/client/", "cli/"],
+        places: &["lib/https/src/body.rs", "lib/client/", "lib/loopback/", "lib/testbed/", "cli/"],
         advice: "a member or an agent has many peers, so read within a https::body::Share",
     },
     Rule {
@@ -36,7 +36,7 @@ const RULES: [Rule; 5] = [
     Rule {
         texts: &["BodyExt as _", "BodyExt;", "BodyExt,", "BodyExt}"],
         // These only change the type of a body, and the benchmarks measure the server.
-        places: &["lib/grpc/src/client.rs", "cli/src/forwarding.rs", "tools/bench/"],
+        places: &["lib/grpc/src/client.rs", "lib/loopback/src/forwarding.rs", "tools/bench/"],
         advice: "use https::body, also in a file that turns off clippy's disallowed_methods",
     },
 ];

@@ -16,6 +16,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("lib/https", "model rt"),
     ("lib/grpc", "rt https"),
     ("lib/client", "model rt https"),
+    ("lib/loopback", "model api rt https pki"),
     ("lib/cel", ""),
     ("api", "model cel"),
     ("store", "model"),
@@ -42,10 +43,11 @@ const MAY_IMPORT: &[(&str, &str)] = &[
         "model api rt store link consensus apiserver control node node-ingress scheduler \
          controllers debugger pki reconciler cloud client messages recorder",
     ),
+    ("lib/testbed", "model api rt https client loopback store debugger recorder node control"),
     (
         "cli",
         "model api rt https client store link debugger console control node node-ingress \
-         node-linux simulation pki cloud recorder",
+         node-linux simulation pki cloud recorder loopback testbed",
     ),
     (
         "tools/bench",

@@ -9,7 +9,6 @@ const SIGNS: [&str; 4] = ["target_os", "is_linux()", "\"/proc", "\"/sys/"];
 const ALLOWED: [(&str, &str); 14] = [
     ("cli/src/commands.rs", "lists the commands that need Linux"),
     ("cli/src/commands/cloud/", "belongs to such a command"),
-    ("cli/src/commands/test/supervisor", "finds the processes of a test"),
     ("cli/src/flags.rs", "lists the flags of nodes"),
     ("cli/src/lib.rs", "allows the code that only those commands use"),
     ("cli/src/os", "the commands that need Linux, the allocator and the browser"),
@@ -18,6 +17,7 @@ const ALLOWED: [(&str, &str); 14] = [
     ("lib/link/src/steering.rs", "the members' own socket"),
     ("lib/rt/src/os.rs", "thread priorities, and the sync of a file system"),
     ("lib/rt/src/process.rs", "without /proc, the metrics of the process are absent"),
+    ("lib/testbed/src/supervisor", "finds the processes of a test"),
     ("node/ingress/src/external.rs", "runs only in a pod"),
     ("node/linux/", "is built only for Linux"),
     ("store/src/disk/real.rs", "the reserve of disk space"),

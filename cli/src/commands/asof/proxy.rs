@@ -5,13 +5,13 @@
 //! credential with which it could reach the cluster in another way.
 use crate::client::{ApiClient, Connection};
 use crate::failure::Failure;
-use crate::forwarding::{ProxyBody, ProxyResponse, relay};
-use crate::loopback::Answering;
 use api::status::{Reason, Status};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
+use loopback::Answering;
+use loopback::forwarding::{ProxyBody, ProxyResponse, relay};
 use model::revision::Revision;
 use percent_encoding::percent_decode_str;
 use std::sync::Arc;

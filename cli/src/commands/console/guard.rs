@@ -1,8 +1,8 @@
 //! Decides which requests may use the identity that `rutter console` lends, and which headers pass.
-use crate::forwarding::is_same_secret;
 use api::status::{Reason, Status};
 use hyper::HeaderMap;
 use hyper::header::{self, HeaderValue};
+use loopback::forwarding::is_same_secret;
 use percent_encoding::percent_decode_str;
 
 /// The browser's headers that reach the cluster. Credentials and cookies are not among them.

@@ -3,9 +3,6 @@
 use super::guard;
 use super::upstream::Upstream;
 use crate::client::Connection;
-use crate::forwarding::{
-    ProxyBody, ProxyResponse, new_secret, next_connection, read_body, refusal, relay, whole,
-};
 use api::status::{Reason, Status};
 use bytes::Bytes;
 use hyper::body::Incoming;
@@ -13,6 +10,9 @@ use hyper::header::{self, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::{Request, Response, StatusCode, Uri};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use loopback::forwarding::{
+    ProxyBody, ProxyResponse, new_secret, next_connection, read_body, refusal, relay, whole,
+};
 use parking_lot::Mutex;
 use rt::IgnoreError as _;
 use std::convert::Infallible;

@@ -1,6 +1,4 @@
 //! Stands in for the programs `kube-apiserver` and `etcd` that controller-runtime's envtest starts.
-use super::cluster::keep_log;
-use super::limits::POLL;
 use crate::failure::{Failure, Output};
 use crate::program;
 use api::cluster_network::NetworkChoice;
@@ -16,6 +14,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::str::FromStr;
+use std::time::Duration;
+use testbed::cluster::keep_log;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 const PROGRAMS: [&str; 2] = ["kube-apiserver", "etcd"];
@@ -37,6 +37,8 @@ const FIXED_PLUGINS: &str = "MutatingAdmissionWebhook ValidatingAdmissionWebhook
 const FEATURES: &str = "ContainerRestartRules CRDValidationRatcheting CustomResourceFieldSelectors \
     EnvFiles HostnameOverride ImageVolume InPlacePodVerticalScaling JobManagedBy \
     PodSchedulingReadiness SidecarContainers ValidatingAdmissionPolicy WatchList";
+/// How often a server checks that its parent still runs.
+const PARENT_POLL: Duration = Duration::from_millis(100);
 const USE_REAL: &str = "remove it, or run this suite with the real kube-apiserver";
 
 /// Makes a folder of links to this program, and returns its absolute path.
@@ -86,7 +88,7 @@ pub(crate) fn run_if_named(arguments: &[String]) -> Option<ExitCode> {
     // The kernel's signal would come when the thread of a Go program that started this one ends.
     let orphaned = async move {
         while nix::unistd::getppid() == parent {
-            rt::sleep(POLL).await;
+            rt::sleep(PARENT_POLL).await;
         }
     };
     let flags = ServerFlags(arguments);

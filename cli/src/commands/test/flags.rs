@@ -1,13 +1,12 @@
 //! The flags of `rutter test run`.
-use super::fault::Fault;
-use super::ignore::IgnoreRule;
-use super::limits::NODES_MAX;
 use clap::builder::PossibleValuesParser;
 use clap::{ArgGroup, value_parser};
 use control::single::test_cluster::controller_names;
 use node::hollow::RunTime;
 use std::path::PathBuf;
 use std::time::Duration;
+use testbed::NODES_MAX;
+use testbed::races::{Fault, IgnoreRule};
 
 #[derive(Debug, clap::Args)]
 #[command(group(ArgGroup::new("injection").multiple(true).requires("controller")))]

@@ -1,6 +1,6 @@
 //! The TCP load balancer of `rutter up`: gives the kubeconfig one address and forwards each
 //! connection to a running member. It does not terminate TLS.
-use crate::forwarding::next_connection;
+use loopback::forwarding::next_connection;
 use rt::IgnoreError as _;
 use std::net::SocketAddr;
 use std::sync::Arc;

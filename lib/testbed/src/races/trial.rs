@@ -1,15 +1,14 @@
 //! One run of a controller and a test's command, in a cluster of its own.
-use super::cluster::{Preparation, RunningCluster, keep_log, not_started};
 use super::end_state::{EndState, Expectation};
 use super::fault::Fault;
-use super::flags::RunFlags;
-use super::limits::{POLL, RESTART_FIRST, RESTART_MAX, START_MAX, START_QUIET};
+use super::options::SearchOptions;
 use super::proxy::FaultProxy;
-use super::supervisor;
-use crate::child::last_line;
-use crate::failure::Failure;
-use crate::stopped::TemporaryFile;
+use crate::cluster::{Preparation, RunningCluster, keep_log, not_started};
+use crate::error::TestError;
+use crate::limits::{POLL, RESTART_FIRST, RESTART_MAX, START_MAX, START_QUIET};
+use crate::supervisor;
 use futures::FutureExt as _;
+use loopback::TemporaryFile;
 use model::backoff::doubling;
 use nix::sys::signal::kill;
 use nix::unistd::Pid;
@@ -63,15 +62,15 @@ impl Drop for Supervised {
 impl Trial {
     /// Returns when the controller has ended. `starts` limits the controllers that start at once.
     pub(super) async fn run(
-        flags: &RunFlags,
+        options: &SearchOptions,
         preparation: &Preparation,
         starts: &Semaphore,
         patience: Patience,
         fault: Option<(&Fault, &Expectation)>,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, TestError> {
         let turn = starts.acquire().await;
         let (fault, expectation) = fault.unzip();
-        let running = RunningCluster::start(flags, preparation).await?;
+        let running = RunningCluster::start(preparation).await?;
         let (proxy, kubeconfig) = FaultProxy::start(&running, fault.cloned()).await?;
         let trial =
             Self { running, proxy, output: TemporaryFile::new("")?, end: TrialEnd::default() };
@@ -98,10 +97,10 @@ impl Trial {
                 return Err(trial.not_working("has opened no watch"));
             }
             trial.proxy.state.lock().counts_changes = true;
-            let mut command = trial.spawn(&flags.command, &trial.running.kubeconfig.0)?;
-            let failure = match rt::timeout(flags.timeout, command.0.wait()).await {
+            let mut command = trial.spawn(&options.command, &trial.running.kubeconfig.0)?;
+            let failure = match rt::timeout(options.timeout, command.0.wait()).await {
                 None => {
-                    Some(format!("the command did not end within {} s", flags.timeout.as_secs()))
+                    Some(format!("the command did not end within {} s", options.timeout.as_secs()))
                 }
                 Some(status) => Some(status.map_err(not_started)?)
                     .filter(|status| !status.success())
@@ -113,24 +112,24 @@ impl Trial {
                 return Ok(TrialEnd { failure, state, is_quiet: true, late_pause: None });
             }
             let began = rt::now();
-            let mut end = trial.settle(flags, patience.quiet, expectation).await;
+            let mut end = trial.settle(options, patience.quiet, expectation).await;
             if patience.watches_for_late_writes && end.is_quiet {
-                end.late_pause = trial.late_pause(flags, &end.state, began).await;
+                end.late_pause = trial.late_pause(options, &end.state, began).await;
             }
             Ok(end)
         };
-        let end = rt::race(testing, trial.run_controller(flags, &kubeconfig.0)).await?;
+        let end = rt::race(testing, trial.run_controller(options, &kubeconfig.0)).await?;
         Ok(Self { end, ..trial })
     }
 
     /// Returns the directory with the log and the output.
-    pub(super) async fn keep(&self, below: &Path) -> Result<PathBuf, Failure> {
+    pub(super) async fn keep(&self, below: &Path) -> Result<PathBuf, TestError> {
         let dir = keep_log(&self.running.cluster, below).await?;
         let copied = std::fs::copy(&self.output.0, dir.join("output.txt"));
-        copied.map(|_| dir).map_err(|error| Failure::new(error, "choose another --keep"))
+        copied.map(|_| dir).map_err(|error| TestError::failed(error, "choose another --keep"))
     }
 
-    fn spawn(&self, words: &[String], kubeconfig: &Path) -> Result<Supervised, Failure> {
+    fn spawn(&self, words: &[String], kubeconfig: &Path) -> Result<Supervised, TestError> {
         let output =
             || std::fs::File::options().append(true).open(&self.output.0).map_err(not_started);
         let mut command = supervisor::command(words, kubeconfig)?;
@@ -141,10 +140,10 @@ impl Trial {
     /// Starts the controller again whenever it ends, as a kubelet does. Returns only an error.
     async fn run_controller(
         &self,
-        flags: &RunFlags,
+        options: &SearchOptions,
         kubeconfig: &Path,
-    ) -> Result<TrialEnd, Failure> {
-        let words = ["sh".into(), "-c".into(), flags.controller.clone().unwrap_or_default()];
+    ) -> Result<TrialEnd, TestError> {
+        let words = ["sh".into(), "-c".into(), options.controller.clone()];
         let mut restarts = 0;
         loop {
             let mut process = self.spawn(&words, kubeconfig)?;
@@ -159,12 +158,8 @@ impl Trial {
         }
     }
 
-    fn not_working(&self, what: &str) -> Failure {
-        let what = format!("the controller {what}: {}", last_line(&self.output.0));
-        Failure::new(
-            what,
-            "check --controller and --setup, and use --parallel 1 if it needs a fixed port",
-        )
+    fn not_working(&self, problem: &'static str) -> TestError {
+        TestError::Controller { problem, output: std::fs::read(&self.output.0) }
     }
 
     fn state(&self) -> EndState {
@@ -175,17 +170,17 @@ impl Trial {
     /// result then differs from `end`, which has lasted for `--quiet`.
     async fn late_pause(
         &self,
-        flags: &RunFlags,
+        options: &SearchOptions,
         end: &EndState,
         began: rt::Instant,
     ) -> Option<Duration> {
-        let mut version = end.version(&flags.ignore);
+        let mut version = end.version(&options.ignore);
         let mut changed = rt::now();
-        let mut earlier_silence = flags.quiet;
+        let mut earlier_silence = options.quiet;
         let mut longest = Duration::ZERO;
-        while rt::now().since(began) < flags.settle {
+        while rt::now().since(began) < options.settle {
             rt::sleep(POLL * 2).await;
-            let newest = self.state().version(&flags.ignore);
+            let newest = self.state().version(&options.ignore);
             if newest != version {
                 longest = longest.max(earlier_silence + rt::now().since(changed));
                 earlier_silence = Duration::ZERO;
@@ -194,14 +189,14 @@ impl Trial {
             }
         }
         // A status that only gets a new time is no result.
-        let expected = Expectation::of(std::slice::from_ref(end), &flags.ignore);
+        let expected = Expectation::of(std::slice::from_ref(end), &options.ignore);
         (!expected.differences(&self.state()).is_empty()).then_some(longest)
     }
 
     /// Silence alone is not the end, because a controller may wait long before a retry.
     async fn settle(
         &self,
-        flags: &RunFlags,
+        options: &SearchOptions,
         quiet: Duration,
         expectation: Option<&Expectation>,
     ) -> TrialEnd {
@@ -214,7 +209,7 @@ impl Trial {
             rt::sleep(POLL * 2).await;
             let now = rt::now();
             let newest = self.state();
-            if newest.version(&flags.ignore) != state.version(&flags.ignore) {
+            if newest.version(&options.ignore) != state.version(&options.ignore) {
                 state = newest;
                 changed = now;
                 is_expected = None;
@@ -223,7 +218,7 @@ impl Trial {
             if changed == now || proxy.last_watch.is_none() || proxy.held_until > Some(now) {
                 active = now;
             }
-            let is_late = now.since(began) >= flags.settle + quiet;
+            let is_late = now.since(began) >= options.settle + quiet;
             let matches = || expectation.is_none_or(|it| it.differences(&state).is_empty());
             if is_late || now.since(active) >= quiet && *is_expected.get_or_insert_with(matches) {
                 return TrialEnd {

@@ -20,7 +20,7 @@ const VERSION_COUNTERS: [&str; 4] = [
 
 /// One value of `--ignore`: a resource, or a field of it with all that the field contains.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct IgnoreRule {
+pub struct IgnoreRule {
     /// A plural, with or without its group, or `*`.
     resource: String,
     path: Option<String>,

@@ -1,19 +1,18 @@
 //! Stands between a controller and its cluster, counts its requests, and injects one fault.
-use super::cluster::{RunningCluster, not_started};
 use super::fault::{Activity, Fault, FaultKind};
-use super::limits::{BURST_PAUSE, DELAY, HELD_PIECES_MAX};
-use crate::client::ApiClient;
-use crate::failure::Failure;
-use crate::forwarding::{ProxyBody, ProxyResponse, refusal, whole};
-use crate::loopback::LoopbackListener;
-use crate::stopped::TemporaryFile;
+use crate::cluster::{RunningCluster, connector, not_started};
+use crate::error::TestError;
+use crate::limits::{BURST_PAUSE, DELAY, HELD_PIECES_MAX};
 use api::status::{Reason, Status};
 use bytes::Bytes;
+use client::{ApiConnector, ApiError};
 use control::single::offline::Member;
 use futures::{FutureExt as _, StreamExt as _};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper::{Method, Request};
+use loopback::forwarding::{ProxyBody, ProxyResponse, refusal, whole};
+use loopback::{LoopbackListener, TemporaryFile};
 use model::revision::Revision;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -25,7 +24,7 @@ use tokio::sync::Notify;
 pub(super) const USER: &str = "controller";
 
 pub(super) struct FaultProxy {
-    upstream: ApiClient,
+    upstream: ApiConnector,
     member: Member,
     fault: Option<Fault>,
     pub(super) state: Mutex<ProxyState>,
@@ -56,10 +55,10 @@ impl FaultProxy {
     pub(super) async fn start(
         running: &RunningCluster,
         fault: Option<Fault>,
-    ) -> Result<(Arc<Self>, TemporaryFile), Failure> {
+    ) -> Result<(Arc<Self>, TemporaryFile), TestError> {
         let own = TemporaryFile::new(&running.cluster.kubeconfig(USER).map_err(not_started)?)?;
         let proxy = Arc::new(Self {
-            upstream: ApiClient::new(&crate::kubeconfig::read(&own.0)?)?,
+            upstream: connector(&own)?,
             member: running.cluster.member.clone(),
             fault,
             state: Mutex::default(),
@@ -94,9 +93,16 @@ impl FaultProxy {
         }
     }
 
+    /// Sends the request to the cluster, as the user of the controller.
     async fn forward(&self, request: &Request<Bytes>) -> Result<ProxyResponse, Status> {
-        let sent = async { self.upstream.connect().await?.forward(request).await }.await;
-        Ok(sent.map_err(|failure| Status::unavailable(failure.what))?.map(ProxyBody::new))
+        let unavailable = |error: ApiError| Status::unavailable(error.to_string());
+        let mut connection = self.upstream.connect().await.map_err(unavailable)?;
+        let mut head = Request::builder().method(request.method().clone());
+        for (name, value) in request.headers() {
+            head = head.header(name, value);
+        }
+        let sent = connection.send(head, &request.uri().to_string(), request.body().clone()).await;
+        Ok(sent.map_err(unavailable)?.map(ProxyBody::new))
     }
 
     /// Counts an operation, and returns the fault if its turn has come.

@@ -6,7 +6,7 @@ use super::concealed;
 use super::order::Stage;
 use super::report::{CheckReport, FieldMessage, Severity};
 use super::requests::Collection;
-use crate::failure::Failure;
+use crate::error::TestError;
 use api::admission::persistent_volume_claim_resize;
 use api::codec::manifests::{Manifest, Manifests};
 use api::kind::Kind;
@@ -36,11 +36,13 @@ const DEFINITIONS_POLL: Duration = Duration::from_millis(1);
 /// The fields of a saved object that belong to the cluster from which it was saved.
 const SERVER_FIELDS: [&str; 3] = ["resourceVersion", "uid", "managedFields"];
 
-pub(super) struct CheckOptions {
-    pub(super) origin: Option<Arc<TestOrigin>>,
+/// What the checked manifests are deployed into.
+pub struct CheckOptions {
+    /// The objects of a real cluster.
+    pub origin: Option<Arc<TestOrigin>>,
     /// The namespace of the objects that name none.
-    pub(super) namespace: String,
-    pub(super) ignores_unknown_kinds: bool,
+    pub namespace: String,
+    pub ignores_unknown_kinds: bool,
 }
 
 pub(super) struct Checker {
@@ -56,7 +58,7 @@ pub(super) struct Checker {
 }
 
 impl Checker {
-    pub(super) async fn start(options: CheckOptions) -> Result<Self, Failure> {
+    pub(super) async fn start(options: CheckOptions) -> Result<Self, TestError> {
         let mut config = TestConfig {
             // They give a namespace its service account, and keep the usage of quotas.
             controllers: vec!["service_account".into(), "resource_quota".into()],
@@ -70,7 +72,7 @@ impl Checker {
         }
         let cluster = TestCluster::start(config).await.map_err(|error| {
             let next = "check the loopback interface, and the limit on open files";
-            Failure::new(format!("cannot start the API server: {error}"), next)
+            TestError::failed(format!("cannot start the API server: {error}"), next)
         })?;
 
         let mut report = CheckReport::default();
@@ -83,7 +85,7 @@ impl Checker {
         mut self,
         earlier: &[Manifest],
         checked: &Manifests,
-    ) -> Result<CheckReport, Failure> {
+    ) -> Result<CheckReport, TestError> {
         self.deploy(earlier).await?;
         self.is_earlier = false;
         self.deploy(&checked.objects).await?;
@@ -100,7 +102,7 @@ impl Checker {
         Ok(self.report)
     }
 
-    async fn deploy(&mut self, manifests: &[Manifest]) -> Result<(), Failure> {
+    async fn deploy(&mut self, manifests: &[Manifest]) -> Result<(), TestError> {
         for stage in Stage::ALL {
             let of_stage = || manifests.iter().filter(move |manifest| Stage::of(manifest) == stage);
             for manifest in of_stage() {
@@ -326,7 +328,7 @@ impl Checker {
     }
 
     /// Waits until the kind of a new definition is served, or reports why it never will be.
-    async fn await_definition(&mut self, manifest: &Manifest) -> Result<(), Failure> {
+    async fn await_definition(&mut self, manifest: &Manifest) -> Result<(), TestError> {
         let name = AnyObject::new(&manifest.value).metadata().name();
         let deciding = async {
             loop {
@@ -343,7 +345,7 @@ impl Checker {
             }
         };
         let conflict = rt::timeout(DEFINITIONS_WAIT_MAX, deciding).await.ok_or_else(|| {
-            Failure::new(format!("the definition {name} was not established"), "try again")
+            TestError::failed(format!("the definition {name} was not established"), "try again")
         })?;
         if let Some(conflict) = conflict {
             let message = format!("its kind would not be served: {conflict}");

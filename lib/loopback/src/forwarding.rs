@@ -14,14 +14,14 @@ use rt::IgnoreError as _;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 
-pub(crate) type ProxyBody = UnsyncBoxBody<Bytes, hyper::Error>;
-pub(crate) type ProxyResponse = Response<ProxyBody>;
+pub type ProxyBody = UnsyncBoxBody<Bytes, hyper::Error>;
+pub type ProxyResponse = Response<ProxyBody>;
 
 /// The pause after a failed `accept`, in which other connections can close.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(500);
 
 /// Waits for a connection. An error, such as a lack of file descriptors, only delays it.
-pub(crate) async fn next_connection(listener: &TcpListener) -> TcpStream {
+pub async fn next_connection(listener: &TcpListener) -> TcpStream {
     loop {
         match listener.accept().await {
             Ok((socket, _)) => return socket,
@@ -33,18 +33,18 @@ pub(crate) async fn next_connection(listener: &TcpListener) -> TcpStream {
     }
 }
 
-pub(crate) fn new_secret() -> String {
+pub fn new_secret() -> String {
     format!("{:016x}{:016x}", rt::random(), rt::random())
 }
 
 /// The time taken does not depend on how much of `given` is right.
-pub(crate) fn is_same_secret(given: &[u8], secret: &[u8]) -> bool {
+pub fn is_same_secret(given: &[u8], secret: &[u8]) -> bool {
     let difference = given.iter().zip(secret).fold(0, |all, (given, own)| all | (given ^ own));
     difference == 0 && given.len() == secret.len()
 }
 
 /// Joins the two connections of an upgraded request.
-pub(crate) async fn relay(client: OnUpgrade, cluster: OnUpgrade) {
+pub async fn relay(client: OnUpgrade, cluster: OnUpgrade) {
     // After the upgrade there is no way to report an error.
     let Ok(client) = client.await else { return };
     let Ok(cluster) = cluster.await else { return };
@@ -57,18 +57,18 @@ pub(crate) async fn relay(client: OnUpgrade, cluster: OnUpgrade) {
 
 /// Reads the body of a request. Only the user who started the proxy knows its secret, so there is
 /// nobody to share a budget with.
-pub(crate) async fn read_body(body: Incoming) -> Result<Bytes, Status> {
+pub async fn read_body(body: Incoming) -> Result<Bytes, Status> {
     match read_alone(pieces(body), REQUEST_BYTES_MAX).await {
         Ok(collected) => Ok(collected.into()),
         Err(error) => Err(Status::bad_request(format!("cannot read the request's body: {error}"))),
     }
 }
 
-pub(crate) fn whole(bytes: Bytes) -> ProxyBody {
+pub fn whole(bytes: Bytes) -> ProxyBody {
     ProxyBody::new(Full::new(bytes).map_err(|never| match never {}))
 }
 
-pub(crate) fn refusal(status: Status) -> ProxyResponse {
+pub fn refusal(status: Status) -> ProxyResponse {
     let mut response = Response::new(whole(status.to_value().to_string().into()));
     *response.status_mut() = StatusCode::from_u16(status.code).expect("the code is one of HTTP");
     let json = HeaderValue::from_static("application/json");

@@ -1,16 +1,13 @@
 //! The hollow nodes of a test: which there are, and how they start.
-use super::flags::RunFlags;
-use super::limits::{POLL, START_MAX};
-use crate::failure::Failure;
-use crate::manifests::{self, Depth};
+use crate::error::TestError;
+use crate::limits::{POLL, START_MAX};
 use api::kinds::conditions::is_true;
 use api::typed::core_v1::{Node, Pod};
-use api::unstructured::{at, set, text};
+use api::unstructured::{at, set};
 use control::single::test_cluster::TestCluster;
 use node::hollow::RunTime;
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
 use store::view::View;
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
@@ -20,8 +17,18 @@ const STATE_TAINTS: [&str; 2] = ["node.kubernetes.io/", "node.cloudprovider.kube
 /// The address before that of the first node. Its range is reserved for tests (RFC 2544).
 const ADDRESSES: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 0);
 
+/// Which nodes a cluster gets in addition to those of its origin.
+pub struct NodeOptions {
+    /// `None`: one for each template, or else one unless the origin has ready nodes.
+    pub count: Option<u16>,
+    /// Nodes whose sizes, labels, taints and devices the new ones take in turn.
+    pub templates: Vec<Value>,
+    /// The number of zones. `None`: a template keeps its zone, and other nodes are in the first.
+    pub zones: Option<u8>,
+}
+
 /// The nodes that get an agent.
-pub(super) struct HollowNodes {
+pub(crate) struct HollowNodes {
     /// The names of those that were ready in the cluster of `--from`.
     adopted: Vec<String>,
     /// The Nodes to create.
@@ -30,7 +37,7 @@ pub(super) struct HollowNodes {
 
 impl HollowNodes {
     /// `origin` has the objects with which the cluster starts.
-    pub(super) fn plan(flags: &RunFlags, origin: Option<&View>) -> Result<Self, Failure> {
+    pub(crate) fn plan(options: &NodeOptions, origin: Option<&View>) -> Self {
         let existing = origin.iter().flat_map(|view| view.list(Node::RESOURCE, None));
         let existing = Vec::from_iter(existing.map(|node| node.value()));
         let name_of = |node: &Value| Node::new(node).metadata().name().to_owned();
@@ -38,10 +45,10 @@ impl HollowNodes {
         let adopted = Vec::from_iter(ready.map(name_of));
         let mut taken = std::collections::BTreeSet::from_iter(existing.iter().map(name_of));
 
-        let templates = read_templates(&flags.nodes_from)?;
+        let templates = &options.templates;
         let usual =
             if templates.is_empty() { usize::from(adopted.is_empty()) } else { templates.len() };
-        let count = flags.nodes.map_or(usual, Into::into);
+        let count = options.count.map_or(usual, Into::into);
         let mut new = Vec::with_capacity(count);
         // The next number to try in the name of each template.
         let mut numbers = vec![1; templates.len().max(1)];
@@ -56,24 +63,24 @@ impl HollowNodes {
                 }
             };
             let mut node = from_template(template, &name, address(taken.len()));
-            if flags.zones.is_some() || Node::new(&node).metadata().labels().get(ZONE).is_none() {
-                let zone = index % usize::from(flags.zones.unwrap_or(1)) + 1;
+            if options.zones.is_some() || Node::new(&node).metadata().labels().get(ZONE).is_none() {
+                let zone = index % usize::from(options.zones.unwrap_or(1)) + 1;
                 set(&mut node, &["metadata", "labels", ZONE], format!("zone-{zone}"));
             }
             new.push(node);
         }
-        Ok(Self { adopted, new })
+        Self { adopted, new }
     }
 
     /// Starts the agents with `tasks`, and returns when pods can be bound to the new nodes.
-    pub(super) async fn start(
+    pub(crate) async fn start(
         &self,
         cluster: &TestCluster,
         tasks: &rt::Spawner,
         run_time: RunTime,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), TestError> {
         let created = cluster.create_nodes(&self.new).await;
-        created.map_err(|error| Failure::new(error, "correct the Nodes of --nodes-from"))?;
+        created.map_err(|error| TestError::failed(error, "correct the Nodes of --nodes-from"))?;
 
         // Without its range, an agent would report its Node and all its pods as not ready.
         await_all(cluster, self.adopted.iter().map(String::as_str), has_pod_range).await?;
@@ -107,7 +114,7 @@ async fn await_all(
     cluster: &TestCluster,
     names: impl Iterator<Item = &str>,
     condition: fn(&View, &str) -> bool,
-) -> Result<(), Failure> {
+) -> Result<(), TestError> {
     let waiting = async {
         for name in names {
             while !condition(&cluster.member.view(), name) {
@@ -116,7 +123,7 @@ async fn await_all(
         }
     };
     rt::timeout(START_MAX, waiting).await.ok_or_else(|| {
-        Failure::new("the nodes did not become ready", "check --without, or use --nodes 0")
+        TestError::failed("the nodes did not become ready", "check --without, or use --nodes 0")
     })
 }
 
@@ -136,38 +143,6 @@ fn takes_pods(view: &View, name: &str) -> bool {
 
 fn is_of_state(taint_key: &str) -> bool {
     STATE_TAINTS.iter().any(|prefix| taint_key.starts_with(prefix))
-}
-
-/// Returns the Nodes of the files, after checking the names and types of their fields.
-fn read_templates(paths: &[PathBuf]) -> Result<Vec<Value>, Failure> {
-    let kinds = api::kinds::registry::KindRegistry::new([]);
-    let kind = kinds.by_resource(Node::RESOURCE).expect("the kind is built in");
-    let mut templates = Vec::new();
-    for manifest in manifests::read_objects(paths, Depth::Top)? {
-        let invalid = |field: &str, what: &str| {
-            let what = format!("{}:{}: {what}", manifest.document.file, manifest.line(field));
-            Failure::new(what, "give --nodes-from only valid Nodes")
-        };
-        let mut node = manifest.value.clone();
-        if text(&node, "kind") != &*kind.kind {
-            return Err(invalid("kind", "this object is no Node"));
-        }
-        let (unknown, mismatches) = api::schema::read_all_fields(kind, &mut node);
-        if let Some(mismatch) = mismatches.first() {
-            return Err(invalid(&mismatch.path, &mismatch.message));
-        }
-        // A newer Kubernetes may have more fields, but a misspelled size must not go unnoticed.
-        for field in unknown {
-            let warning = invalid(&field, &format!("unknown field {field:?}"));
-            crate::output::remark(&format!("warning: {}", warning.what));
-        }
-        templates.push(node);
-    }
-    if templates.is_empty() && !paths.is_empty() {
-        let next = "save some with `kubectl get nodes -o yaml`";
-        return Err(Failure::new("the files of --nodes-from have no objects", next));
-    }
-    Ok(templates)
 }
 
 /// The first node of a template has its name, and further ones have a number after it.

@@ -1,23 +1,20 @@
 //! `rutter test run --faults`: learns how a test ends without faults, and then tries each fault.
-use super::cluster::Preparation;
 use super::end_state::{Expectation, Place};
 use super::fault::{self, Activity, Fault};
 use super::findings::{self, FaultFinding, Symptom};
-use super::flags::RunFlags;
 use super::ignore::IgnoreRule;
-use super::limits::{DIFFERENCES_MAX, FURTHER_REPEATS, PROGRESS_EVERY, REPEATS, STAGGER};
+use super::options::SearchOptions;
 use super::proxy::USER;
+use super::report::{Progress, SearchReport};
 use super::trial::{Patience, Trial};
-use crate::escape::escape;
-use crate::failure::{EXIT_DEGRADED, EXIT_UNCONFIRMED, Failure, Output};
-use crate::{output, program};
+use crate::cluster::Preparation;
+use crate::error::TestError;
+use crate::limits::{FURTHER_REPEATS, PROGRESS_EVERY, REPEATS, STAGGER};
 use api::format::shell;
 use api::typed::core_v1::PersistentVolumeClaim;
 use futures::future::{try_join, try_join_all};
 use futures::{FutureExt as _, StreamExt as _};
 use model::watch_event::EventType;
-use serde::Serialize;
-use serde_json::json;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,8 +22,9 @@ use store::history::query::RecordedChange;
 use tokio::sync::Semaphore;
 
 struct Search<'a> {
-    flags: &'a RunFlags,
-    preparation: Preparation,
+    options: &'a SearchOptions,
+    preparation: &'a Preparation,
+    notify: &'a dyn Fn(Progress<'_>),
     /// Limit the runs, and those whose controller is starting.
     runs: Semaphore,
     starts: Semaphore,
@@ -41,129 +39,50 @@ struct Search<'a> {
     report: RefCell<SearchReport>,
 }
 
-#[derive(Default, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct SearchReport {
-    tried: usize,
-    findings: Vec<FaultFinding>,
-    /// The faults after which only some runs have ended differently.
-    unconfirmed: Vec<String>,
-    /// For each of these, the first difference of its first run.
-    unconfirmed_differences: Vec<String>,
-    /// The faults whose request did not come.
-    not_reached: Vec<String>,
-    /// The fields that differ without faults: in each run, and in some.
-    not_compared: Vec<String>,
-    unsteady: Vec<String>,
-    /// The resources and objects that the controller has written, but that are never compared.
-    uncompared_writes: BTreeSet<String>,
-    /// The values of `--ignore`.
-    ignored: Vec<String>,
-    /// Those of `not_reached` that `--fault` names, or whose request each run without faults has.
-    left_out: Vec<String>,
-}
-
-pub(super) async fn run(flags: &RunFlags, output: Output) -> Result<(), Failure> {
-    let interrupted = program::stopped().map(|()| {
-        Err(Failure::new("the search was interrupted", "use --fault to try single faults"))
-    });
-    let report = rt::race(interrupted, Box::pin(search(flags, output))).await?;
-    output::print(output, &json!(report), |_| {
-        let list = |title, names: &[String]| {
-            if names.is_empty() { String::new() } else { format!("{title}: {}\n", names.join(" ")) }
-        };
-        let random = match report.not_compared.len() {
-            0 => String::new(),
-            count => format!("Fields that differ in each run, and were not compared: {count}\n"),
-        };
-        let written = Vec::from_iter(report.uncompared_writes.iter().map(|name| escape(name)));
-        let mut unconfirmed = list("Ended differently in only some runs", &report.unconfirmed);
-        for (fault, difference) in report.unconfirmed.iter().zip(&report.unconfirmed_differences) {
-            unconfirmed += &format!("  {fault}: {}\n", escape(difference));
-        }
-        let mut patience = String::new();
-        if !report.findings.is_empty() {
-            patience = format!(
-                "The operator had {} s after each run. If it retries later, raise --settle.\n",
-                flags.settle.as_secs()
-            );
-        }
-        random
-            + &list("Written by the controller, but not compared", &written)
-            + &list("Not compared because of --ignore", &report.ignored)
-            + &unconfirmed
-            + &list("The controller did not make the request of", &report.not_reached)
-            + &patience
-            + &format!("Faults tried: {}. Findings: {}.\n", report.tried, report.findings.len())
-    });
-    report.verdict()
-}
-
-impl SearchReport {
-    fn verdict(&self) -> Result<(), Failure> {
-        if self.not_reached.len() == self.tried {
-            let next = "check that the command makes the controller act, and any --fault";
-            return Err(Failure::new("no fault was injected", next));
-        }
-        if !self.findings.is_empty() {
-            return Err(Failure::new("", "").with_code(EXIT_DEGRADED));
-        }
-        if let Some(fault) = self.unconfirmed.first() {
-            let next =
-                format!("repeat it with --fault {fault}, and raise --settle on a busy machine");
-            let failure = Failure::new("a fault has changed the result of some runs", next);
-            return Err(failure.with_code(EXIT_UNCONFIRMED));
-        }
-        if !self.left_out.is_empty() {
-            return Err(Failure::incomplete(
-                format!("these faults were not tried: {}", self.left_out.join(" ")),
-                "check that the command makes the controller send their requests",
-            ));
-        }
-        Ok(())
-    }
-}
-
-async fn search(flags: &RunFlags, output: Output) -> Result<SearchReport, Failure> {
+/// Runs the whole search. It must run on the main thread, which starts the supervisors.
+///
+/// # Errors
+/// If a cluster cannot start, or if the test or the controller does not work without faults.
+pub async fn search(
+    options: &SearchOptions,
+    preparation: &Preparation,
+    notify: &dyn Fn(Progress<'_>),
+) -> Result<SearchReport, TestError> {
     let mut search = Search {
-        flags,
-        preparation: Preparation::read(flags, output).await?,
-        runs: Semaphore::new(flags.parallel.into()),
+        options,
+        preparation,
+        notify,
+        runs: Semaphore::new(options.parallel),
         starts: Semaphore::new(std::thread::available_parallelism().map_or(1, Into::into)),
         expectation: Expectation::default(),
-        quiet: flags.quiet,
+        quiet: options.quiet,
         becomes_quiet: true,
         deleted_claims: 0,
         activities: Vec::new(),
         report: RefCell::default(),
     };
-    eprintln!("Running {REPEATS} times without faults.");
-    eprintln!("One of these runs waits {} s for late writes.", flags.settle.as_secs());
+    notify(Progress::Learning);
     let planned = search.learn().await?;
-    let faults = if flags.fault.is_empty() { &planned } else { &flags.fault };
+    let faults = if options.faults.is_empty() { &planned } else { &options.faults };
 
-    eprintln!(
-        "A run that ends differently takes over {} s, and is repeated.",
-        flags.settle.as_secs()
-    );
+    notify(Progress::Learned(search.report.get_mut()));
     let trying = async {
         let tries = futures::stream::iter(faults).map(|fault| search.try_fault(fault));
-        let mut results = tries.buffer_unordered(flags.parallel.into());
+        let mut results = tries.buffer_unordered(options.parallel);
         while let Some(finding) = results.next().await.transpose()? {
-            if let Some(finding) = &finding
-                && output == Output::Text
-            {
-                output::write(output, &finding.text());
+            if let Some(finding) = &finding {
+                notify(Progress::Found(finding));
             }
             let mut report = search.report.borrow_mut();
             report.tried += 1;
             report.findings.extend(finding);
         }
-        Ok::<_, Failure>(())
+        Ok::<_, TestError>(())
     };
     let progress = async {
         loop {
-            eprintln!("Tried {} of {} faults.", search.report.borrow().tried, faults.len());
+            let count = search.report.borrow().tried;
+            notify(Progress::Tried { count, of: faults.len() });
             rt::sleep(PROGRESS_EVERY).await;
         }
     };
@@ -172,7 +91,7 @@ async fn search(flags: &RunFlags, output: Output) -> Result<SearchReport, Failur
 }
 
 impl Search<'_> {
-    async fn trial(&self, fault: Option<&Fault>) -> Result<Trial, Failure> {
+    async fn trial(&self, fault: Option<&Fault>) -> Result<Trial, TestError> {
         self.trial_with(Patience { quiet: self.quiet, watches_for_late_writes: false }, fault).await
     }
 
@@ -180,11 +99,11 @@ impl Search<'_> {
         &self,
         patience: Patience,
         fault: Option<&Fault>,
-    ) -> Result<Trial, Failure> {
+    ) -> Result<Trial, TestError> {
         let _turn = self.runs.acquire().await;
         Box::pin(Trial::run(
-            self.flags,
-            &self.preparation,
+            self.options,
+            self.preparation,
             &self.starts,
             patience,
             fault.map(|fault| (fault, &self.expectation)),
@@ -193,43 +112,39 @@ impl Search<'_> {
     }
 
     /// They begin in different seconds, or a text with a time would look constant.
-    async fn plain_trials(&self, count: usize) -> Result<Vec<Trial>, Failure> {
+    async fn plain_trials(&self, count: usize) -> Result<Vec<Trial>, TestError> {
         let later = |number| rt::sleep(STAGGER * number).then(|()| self.trial(None));
         try_join_all((0..).take(count).map(later)).await
     }
 
     /// Makes the runs without faults, and returns the faults for their requests.
-    async fn learn(&mut self) -> Result<Vec<Fault>, Failure> {
+    async fn learn(&mut self) -> Result<Vec<Fault>, TestError> {
         let patience = Patience { quiet: self.quiet, watches_for_late_writes: true };
         let others = rt::sleep(STAGGER).then(|()| self.plain_trials(REPEATS - 1));
         let (long, mut trials) = try_join(self.trial_with(patience, None), others).await?;
         if let Some(pause) = long.end.late_pause {
             self.quiet += pause;
-            eprintln!(
-                "The controller pauses for {} s, so each run waits {} s for its end.",
-                pause.as_secs(),
-                self.quiet.as_secs()
-            );
+            (self.notify)(Progress::Pauses { pause, quiet: self.quiet });
             trials = self.plain_trials(REPEATS).await?;
         } else {
             trials.insert(0, long);
         }
-        let rules = &self.flags.ignore;
+        let rules = &self.options.ignore;
         let expect = |trials: &[Trial]| {
             let states = Vec::from_iter(trials.iter().map(|trial| trial.end.state.clone()));
             Expectation::of(&states, rules)
         };
         // A race may have hit two of three runs.
         if !expect(&trials).unsteady.is_empty() {
-            eprintln!("They end differently. Running {FURTHER_REPEATS} more times.");
+            (self.notify)(Progress::Disagreement { further_runs: FURTHER_REPEATS });
             trials.extend(self.plain_trials(FURTHER_REPEATS).await?);
         }
         let mut has_controller_written = false;
         for trial in &trials {
             if let Some(failure) = &trial.end.failure {
-                let dir = trial.keep(&self.flags.keep).await?;
+                let dir = trial.keep(&self.options.keep).await?;
                 let log = shell::Command::new("rutter log --dir").path(&dir);
-                return Err(Failure::new(
+                return Err(TestError::failed(
                     format!("without faults, {failure}"),
                     format!("see {}/output.txt, and `{log}`", shell::path(&dir)),
                 ));
@@ -243,7 +158,7 @@ impl Search<'_> {
         }
         // Every fault would then seem harmless.
         if !has_controller_written {
-            return Err(Failure::new(
+            return Err(TestError::failed(
                 "without faults, the controller wrote nothing that is compared",
                 "let the command wait for the result, or raise --settle",
             ));
@@ -251,29 +166,27 @@ impl Search<'_> {
         self.expectation = expect(&trials);
 
         if !self.becomes_quiet {
-            eprintln!("The writes do not stop, so each run takes the whole time of --settle.");
+            (self.notify)(Progress::NeverQuiet);
         }
         for rule in rules {
             // It may still be meant for something that only a fault leaves behind.
             if !trials.iter().any(|trial| trial.end.state.is_covered_by(rule)) {
-                eprintln!("--ignore {rule} matches nothing in the runs without faults.");
+                (self.notify)(Progress::UnusedRule(rule));
             }
         }
         let report = self.report.get_mut();
         report.ignored = rules.iter().map(ToString::to_string).collect();
-        report.not_compared =
-            announce("These differ in each run, and are not compared", &self.expectation.random);
-        report.unsteady =
-            announce("These differ in some runs, perhaps by a race", &self.expectation.unsteady);
+        report.not_compared = texts(&self.expectation.random);
+        report.unsteady = texts(&self.expectation.unsteady);
         let activities = trials.iter().map(|trial| trial.proxy.state.lock().activity.clone());
         self.activities = activities.collect();
         Ok(fault::plan(&self.activities))
     }
 
     /// A run in which the fault has happened; `None` if its request does not come.
-    async fn injected_trial(&self, fault: &Fault) -> Result<Option<Trial>, Failure> {
+    async fn injected_trial(&self, fault: &Fault) -> Result<Option<Trial>, TestError> {
         // A request that only some runs have, such as a retry after a conflict, cannot be demanded.
-        let is_expected = !self.flags.fault.is_empty()
+        let is_expected = !self.options.faults.is_empty()
             || self.activities.iter().all(|run| run.has_request_of(fault));
         for _ in 0..if is_expected { REPEATS } else { 1 } {
             let trial = self.trial(Some(fault)).await?;
@@ -290,7 +203,7 @@ impl Search<'_> {
         Ok(None)
     }
 
-    async fn try_fault(&self, fault: &Fault) -> Result<Option<FaultFinding>, Failure> {
+    async fn try_fault(&self, fault: &Fault) -> Result<Option<FaultFinding>, TestError> {
         let Some(first) = self.injected_trial(fault).await? else { return Ok(None) };
         let uncompared = findings::uncompared_writes(&first).await?;
         self.report.borrow_mut().uncompared_writes.extend(uncompared);
@@ -300,7 +213,7 @@ impl Search<'_> {
         }
 
         let difference = symptoms[0].text.clone();
-        eprintln!("{} has ended differently. Repeating it.", escape(&fault.to_string()));
+        (self.notify)(Progress::Repeating(fault));
         for again in try_join_all((1..REPEATS).map(|_| self.trial(Some(fault)))).await? {
             let repeated = self.symptoms(&again).await?;
             symptoms.retain(|symptom| repeated.iter().any(|other| other.place == symptom.place));
@@ -315,18 +228,18 @@ impl Search<'_> {
             fault: fault.to_string(),
             symptoms,
             around_fault: findings::around_fault(&first).await?,
-            log: first.keep(&self.flags.keep).await?,
-            repeat: findings::repeat_command(fault),
+            log: first.keep(&self.options.keep).await?,
+            repeat: (self.options.repeat_command)(fault),
         }))
     }
 
-    async fn symptoms(&self, trial: &Trial) -> Result<Vec<Symptom>, Failure> {
+    async fn symptoms(&self, trial: &Trial) -> Result<Vec<Symptom>, TestError> {
         let changes = findings::changes(trial).await?;
         let mut symptoms = Vec::from_iter(trial.end.failure.as_deref().map(Symptom::plain));
         if self.becomes_quiet && !trial.end.is_quiet {
             symptoms.push(Symptom::plain("the writes do not stop"));
         }
-        if deleted_claims(&changes, &self.flags.ignore) > self.deleted_claims {
+        if deleted_claims(&changes, &self.options.ignore) > self.deleted_claims {
             symptoms.push(Symptom::plain("a PersistentVolumeClaim was deleted on the way"));
         }
         let cluster = &trial.running.cluster;
@@ -347,36 +260,6 @@ fn deleted_claims(changes: &[RecordedChange], rules: &[IgnoreRule]) -> usize {
         .count()
 }
 
-/// Prints the first places, and returns the texts of all.
-fn announce(title: &str, places: &BTreeSet<Place>) -> Vec<String> {
-    let texts: Vec<_> = places.iter().map(|(group, path)| format!("{group}  {path}")).collect();
-    if !texts.is_empty() {
-        eprintln!("{title} ({} in all):", texts.len());
-    }
-    for text in texts.iter().take(DIFFERENCES_MAX) {
-        eprintln!("  {}", escape(text));
-    }
-    texts
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_search_that_has_tried_all_and_found_nothing_succeeds() {
-        let code = |unconfirmed: usize, left_out: usize, not_reached: usize| {
-            let names = |count| vec!["lost:create:secrets:1".to_owned(); count];
-            let report = SearchReport {
-                tried: 3,
-                unconfirmed: names(unconfirmed),
-                left_out: names(left_out),
-                not_reached: names(not_reached),
-                ..SearchReport::default()
-            };
-            report.verdict().map_or_else(|failure| failure.code, |()| 0)
-        };
-        let codes = [code(0, 0, 0), code(0, 0, 1), code(0, 1, 1), code(1, 1, 1), code(0, 3, 3)];
-        assert_eq!(codes, [0, 0, 6, 7, 1]);
-    }
+fn texts(places: &BTreeSet<Place>) -> Vec<String> {
+    places.iter().map(|(group, path)| format!("{group}  {path}")).collect()
 }

@@ -23,9 +23,9 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-pub(crate) type Answering = BoxFuture<'static, Result<ProxyResponse, Status>>;
+pub type Answering = BoxFuture<'static, Result<ProxyResponse, Status>>;
 
-pub(crate) struct LoopbackListener {
+pub struct LoopbackListener {
     listener: TcpListener,
     address: SocketAddr,
     /// The JavaScript client refuses a server without TLS, and kubectl sends it no token.
@@ -36,7 +36,7 @@ pub(crate) struct LoopbackListener {
 }
 
 impl LoopbackListener {
-    pub(crate) async fn bind() -> Result<Self, Box<dyn Error + Send + Sync>> {
+    pub async fn bind() -> Result<Self, Box<dyn Error + Send + Sync>> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
 
@@ -54,20 +54,20 @@ impl LoopbackListener {
     }
 
     /// The field `cluster` of a kubeconfig. The server's URL ends with `path`.
-    pub(crate) fn cluster(&self, path: &str) -> Value {
+    pub fn cluster(&self, path: &str) -> Value {
         let server = format!("https://{}{path}", self.address);
         let authority = api::format::base64::encode(self.authority_pem.as_bytes());
         json!({"server": server, "certificate-authority-data": authority})
     }
 
     /// The field `user` of a kubeconfig.
-    pub(crate) fn user(&self) -> Value {
+    pub fn user(&self) -> Value {
         json!({"token": self.token})
     }
 
     /// Serves connections forever. `new_handler` returns the handler of one connection, which gets
     /// only the requests with the token, without their credentials.
-    pub(crate) async fn serve<H>(self, new_handler: impl Fn() -> H)
+    pub async fn serve<H>(self, new_handler: impl Fn() -> H)
     where
         H: Fn(Request<Bytes>) -> Answering + Send + Sync + 'static,
     {

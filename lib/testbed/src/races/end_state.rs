@@ -1,7 +1,7 @@
 //! Compares the objects at the end of two runs, apart from the names, uids, times, nodes and
 //! addresses that the cluster has chosen. `ignore.rs` says what else is left out.
-use super::cluster::RunningCluster;
 use super::ignore::{IgnoreRule, is_result, is_result_field, plural};
+use crate::cluster::RunningCluster;
 use api::format::base64;
 use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
 use api::typed::AnyObject;

@@ -1,12 +1,10 @@
 //! The faults that a controller must survive in Kubernetes, and their names. Runs differ in the
 //! order of their requests, so a fault names a verb, a resource and a count.
-use super::limits::OCCURRENCES_MAX;
-use clap::ValueEnum;
+use crate::limits::OCCURRENCES_MAX;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// In the order in which they are tried.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FaultKind {
     /// A write arrives late.
     Late,
@@ -35,8 +33,9 @@ pub(super) struct Activity {
     pub(super) allows_old_data: bool,
 }
 
+/// One fault at one request. Its text is a name such as `lost:create:services:1`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Fault {
+pub struct Fault {
     pub(super) kind: FaultKind,
     pub(super) operation: Operation,
     /// Counts from 1.
@@ -44,6 +43,22 @@ pub(super) struct Fault {
 }
 
 impl FaultKind {
+    /// In the order in which they are tried.
+    const ALL: [Self; 7] =
+        [Self::Late, Self::Lost, Self::Refused, Self::Crash, Self::Stale, Self::Lag, Self::Expired];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Late => "late",
+            Self::Lost => "lost",
+            Self::Refused => "refused",
+            Self::Crash => "crash",
+            Self::Stale => "stale",
+            Self::Lag => "lag",
+            Self::Expired => "expired",
+        }
+    }
+
     fn applies_to(self, verb: &str) -> bool {
         match self {
             Self::Lag | Self::Expired => verb == "watch",
@@ -60,7 +75,7 @@ pub(super) fn plan(runs: &[Activity]) -> Vec<Fault> {
         *most = *count.max(most);
     }
     let mut faults = Vec::new();
-    for &kind in FaultKind::value_variants() {
+    for kind in FaultKind::ALL {
         let most = match kind {
             FaultKind::Stale if !runs.iter().any(|run| run.allows_old_data) => 0,
             FaultKind::Lag => 1,
@@ -83,8 +98,7 @@ impl Activity {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (verb, resource) = &self.operation;
-        let kind = self.kind.to_possible_value().expect("no kind is hidden");
-        write!(f, "{}:{verb}:{resource}:{}", kind.get_name(), self.occurrence)
+        write!(f, "{}:{verb}:{resource}:{}", self.kind.name(), self.occurrence)
     }
 }
 
@@ -93,7 +107,7 @@ impl std::str::FromStr for Fault {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if let [kind, verb, resource, count] = text.split(':').collect::<Vec<_>>()[..]
-            && let Ok(kind) = <FaultKind as ValueEnum>::from_str(kind, false)
+            && let Some(kind) = FaultKind::ALL.into_iter().find(|known| known.name() == kind)
             && let Ok(occurrence @ 1..) = count.parse()
             && kind.applies_to(verb)
         {

@@ -1,13 +1,10 @@
 //! Says how a run has ended differently, with the writes that led there.
 use super::end_state::{COUNT, Difference, Expectation, flatten, is_compared, is_secret_value};
-use super::fault::Fault;
 use super::ignore::plural;
-use super::limits::{CHANGES_MAX, DIFFERENCES_MAX, REPEATS, VALUE_CHARS_MAX, WRITES_MAX};
 use super::proxy::USER;
 use super::trial::Trial;
-use crate::escape::escape;
-use crate::failure::Failure;
-use api::format::shell;
+use crate::error::TestError;
+use crate::limits::{CHANGES_MAX, VALUE_CHARS_MAX, WRITES_MAX};
 use control::single::test_cluster::TestCluster;
 use debugger::describe::{program, short_user};
 use model::object::Object;
@@ -18,25 +15,28 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use store::history::query::{ChangeQuery, RecordedChange, Scope};
 
+/// A fault that has changed the result in each of its runs.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct FaultFinding {
-    pub(super) fault: String,
-    pub(super) symptoms: Vec<Symptom>,
+pub struct FaultFinding {
+    pub fault: String,
+    pub symptoms: Vec<Symptom>,
     /// The controller's writes before and after the fault.
-    pub(super) around_fault: Vec<String>,
-    pub(super) log: PathBuf,
+    pub around_fault: Vec<String>,
+    pub log: PathBuf,
     /// A shell command.
-    pub(super) repeat: String,
+    pub repeat: String,
 }
 
+/// One way in which a run has ended differently.
 #[derive(Serialize)]
-pub(super) struct Symptom {
+pub struct Symptom {
     /// Equal in two runs that are wrong in the same way.
     #[serde(skip)]
     pub(super) place: String,
-    pub(super) text: String,
-    writes: Vec<String>,
+    pub text: String,
+    /// The last writes to the object or field, oldest first.
+    pub writes: Vec<String>,
 }
 
 impl Symptom {
@@ -93,14 +93,14 @@ impl Symptom {
 }
 
 /// The changes of the compared objects, oldest first.
-pub(super) async fn changes(trial: &Trial) -> Result<Vec<RecordedChange>, Failure> {
+pub(super) async fn changes(trial: &Trial) -> Result<Vec<RecordedChange>, TestError> {
     let mut changes = all_changes(trial).await?;
     changes.retain(|change| is_compared(&trial.running, &change.event.object));
     Ok(changes)
 }
 
 /// Names what the controller has written, but what no run compares.
-pub(super) async fn uncompared_writes(trial: &Trial) -> Result<BTreeSet<String>, Failure> {
+pub(super) async fn uncompared_writes(trial: &Trial) -> Result<BTreeSet<String>, TestError> {
     let mut names = BTreeSet::new();
     let changes = all_changes(trial).await?;
     // The first change of a request is the client's. The server adds the others, such as the
@@ -120,7 +120,7 @@ pub(super) async fn uncompared_writes(trial: &Trial) -> Result<BTreeSet<String>,
     Ok(names)
 }
 
-async fn all_changes(trial: &Trial) -> Result<Vec<RecordedChange>, Failure> {
+async fn all_changes(trial: &Trial) -> Result<Vec<RecordedChange>, TestError> {
     let after = trial.running.initial.revision();
     let query = ChangeQuery { after, ..ChangeQuery::newest(Scope::default(), CHANGES_MAX) };
     let read = trial.running.cluster.member.read_history(move |history| history.changes(&query));
@@ -129,11 +129,11 @@ async fn all_changes(trial: &Trial) -> Result<Vec<RecordedChange>, Failure> {
     Ok(changes)
 }
 
-fn unreadable(error: impl std::fmt::Display) -> Failure {
-    Failure::new(format!("cannot read the log of a run: {error}"), "try a shorter scenario")
+fn unreadable(error: impl std::fmt::Display) -> TestError {
+    TestError::failed(format!("cannot read the log of a run: {error}"), "try a shorter scenario")
 }
 
-pub(super) async fn around_fault(trial: &Trial) -> Result<Vec<String>, Failure> {
+pub(super) async fn around_fault(trial: &Trial) -> Result<Vec<String>, TestError> {
     let mut writes = changes(trial).await?;
     writes.retain(|change| &*change.command.actor == USER);
     let injected = trial.proxy.state.lock().injected.map(|(revision, _)| revision);
@@ -143,48 +143,6 @@ pub(super) async fn around_fault(trial: &Trial) -> Result<Vec<String>, Failure> 
     let rest = (after.len() > WRITES_MAX).then(|| format!("and {} more", after.len() - WRITES_MAX));
     let after = after.iter().take(WRITES_MAX).map(summary);
     Ok(before.chain(["the fault begins".into()]).chain(after).chain(rest).collect())
-}
-
-/// This process's command line, for one fault.
-pub(super) fn repeat_command(fault: &Fault) -> String {
-    let mut words = vec!["rutter".to_owned()];
-    let mut given = std::env::args().skip(1);
-    while let Some(word) = given.next().filter(|word| word != "--") {
-        match word.as_str() {
-            "--fault" => {
-                given.next();
-            }
-            _ if word == "--faults" || word.starts_with("--fault=") => {}
-            _ => words.push(word),
-        }
-    }
-    let mut words = Vec::from_iter(words.iter().map(|word| shell::quote(word)));
-    words.extend(["--fault".into(), shell::word(&fault.to_string()), "--".into()]);
-    words.extend(given.map(|word| shell::quote(&word)));
-    words.join(" ")
-}
-
-impl FaultFinding {
-    pub(super) fn text(&self) -> String {
-        let indented = |write| format!("    {write}");
-        let mut lines =
-            vec![format!("{} has changed the result in all {REPEATS} runs:", self.fault)];
-        for symptom in self.symptoms.iter().take(DIFFERENCES_MAX) {
-            lines.push(format!("  {}", symptom.text));
-            lines.extend(symptom.writes.iter().map(indented));
-        }
-        if let Some(more @ 1..) = self.symptoms.len().checked_sub(DIFFERENCES_MAX) {
-            lines.push(format!("  and {more} more"));
-        }
-        lines.push("  The controller's writes:".into());
-        lines.extend(self.around_fault.iter().map(indented));
-        lines.push(format!(
-            "  See all: {}",
-            shell::Command::new("rutter log -A --all --dir").path(&self.log)
-        ));
-        let text: String = lines.iter().map(|line| escape(line) + "\n").collect();
-        format!("{text}  Repeat it: {}\n\n", self.repeat)
-    }
 }
 
 fn summary(change: &RecordedChange) -> String {

@@ -7,20 +7,29 @@ mod portable;
 mod subreaper;
 mod tracker;
 
-use super::limits::GRACE_SECONDS;
-use crate::child::{SIGNAL_EXIT_BASE, not_started};
-use crate::failure::{Failure, Output};
+use crate::error::TestError;
+use crate::limits::GRACE_SECONDS;
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, getpid, getppid, setpgid};
 use rt::IgnoreError as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-pub(super) use tracker::KILL;
+pub(crate) use tracker::KILL;
 use tracker::ProcessTracker;
 
 /// The internal command. Its arguments are the pid of its parent, and the test's command.
-pub(crate) const COMMAND: &str = "test-supervisor";
+pub const COMMAND: &str = "test-supervisor";
+/// Shells report a command killed by a signal as this plus the signal number.
+pub const SIGNAL_EXIT_BASE: i32 = 128;
+
+/// How a supervised command has ended.
+pub struct CommandEnd {
+    /// Its exit code, or why it did not start.
+    pub code: std::io::Result<i32>,
+    /// An error if the processes that it has started could not be found.
+    pub cleanup: std::io::Result<()>,
+}
 
 fn tracker() -> &'static dyn ProcessTracker {
     #[cfg(target_os = "linux")]
@@ -32,11 +41,8 @@ fn tracker() -> &'static dyn ProcessTracker {
 
 /// Runs `words` below a supervisor. The main thread must start it, because the kernel signals the
 /// end of the thread that did.
-pub(super) fn command(
-    words: &[String],
-    kubeconfig: &Path,
-) -> Result<tokio::process::Command, Failure> {
-    let program = tracker().own_program().map_err(|error| not_started("rutter", &error))?;
+pub fn command(words: &[String], kubeconfig: &Path) -> Result<tokio::process::Command, TestError> {
+    let program = tracker().own_program().map_err(TestError::OwnProgram)?;
     let mut command = tokio::process::Command::new(program);
     command.arg0("rutter").arg(COMMAND).arg(getpid().to_string()).args(words);
     // In a pod, some clients would prefer that pod's cluster.
@@ -44,40 +50,28 @@ pub(super) fn command(
     Ok(command)
 }
 
-/// Returns the command's exit code.
-pub(crate) fn main(arguments: &[String]) -> i32 {
-    let [parent, program, arguments @ ..] = arguments else { return 1 };
+/// Runs the command in the supervisor's process. Returns `None`, and starts nothing, if `parent` is
+/// not the pid of this process's parent, as when that has ended already.
+pub fn supervise(parent: &str, program: &str, arguments: &[String]) -> Option<CommandEnd> {
     let signals =
         [Signal::SIGCHLD, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, KILL];
     let signals = SigSet::from_iter(signals);
-    let Ok(parent) = parent.parse().map(Pid::from_raw) else { return 1 };
+    let parent = Pid::from_raw(parent.parse().ok()?);
     let mut command = std::process::Command::new(program);
     let blocked = signals.thread_block().map_err(Into::into);
     let prepared = blocked.and_then(|()| tracker().begin(parent, &mut command));
     if getppid() != parent {
-        return 1;
+        return None;
     }
 
     // SAFETY: the closure makes one system call, and allocates nothing.
     unsafe { command.args(arguments).pre_exec(move || Ok(signals.thread_unblock()?)) };
-    let code = match prepared.and_then(|()| command.spawn()) {
-        Ok(child) => {
-            // In its own group, it survives a SIGKILL of the job.
-            setpgid(getpid(), getpid()).ignore_error("only a group's leader fails here");
-            wait_for(Pid::from_raw(child.id().cast_signed()), signals)
-        }
-        Err(error) => {
-            let failure = not_started(program, &error);
-            failure.print("rutter", Output::Text);
-            failure.code.into()
-        }
-    };
-    if let Err(error) = tracker().kill_all() {
-        let what = format!("cannot find the processes that {program} has started: {error}");
-        Failure::new(what, "install ps, and stop them yourself").print("rutter", Output::Text);
-        return code.max(1);
-    }
-    code
+    let code = prepared.and_then(|()| command.spawn()).map(|child| {
+        // In its own group, it survives a SIGKILL of the job.
+        setpgid(getpid(), getpid()).ignore_error("only a group's leader fails here");
+        wait_for(Pid::from_raw(child.id().cast_signed()), signals)
+    });
+    Some(CommandEnd { code, cleanup: tracker().kill_all() })
 }
 
 /// The terminal sends SIGINT and SIGQUIT to the command itself.

@@ -1,6 +1,4 @@
-//! The result of `rutter check`, as text and as JSON.
-use crate::escape::escape;
-use crate::local_time;
+//! The result of a check. Its fields are those of `rutter check -o json`.
 use api::codec::manifests::{Malformed, Manifest};
 use api::typed::AnyObject;
 use api::unstructured::{items, text};
@@ -9,37 +7,38 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 #[derive(Default, Serialize)]
-pub(super) struct CheckReport {
+pub struct CheckReport {
     /// The number of objects that were checked.
-    pub(super) objects: usize,
-    pub(super) errors: usize,
-    pub(super) warnings: usize,
+    pub objects: usize,
+    pub errors: usize,
+    pub warnings: usize,
     /// The number of objects of which a part was not checked, and that no flag excuses.
-    pub(super) unchecked: usize,
-    problems: Vec<Problem>,
+    pub unchecked: usize,
+    pub problems: Vec<Problem>,
     /// Sentences about what was not checked, or was assumed.
-    pub(super) skipped: BTreeSet<String>,
+    pub skipped: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Severity {
+pub enum Severity {
     /// The API server refuses the object.
     Error,
     Warning,
 }
 
+/// An error or a warning at one line of a file.
 #[derive(Serialize)]
-struct Problem {
-    file: String,
-    line: usize,
+pub struct Problem {
+    pub file: String,
+    pub line: usize,
     /// The template of Helm from which the object was made.
-    template: Option<String>,
-    severity: Severity,
-    kind: Option<String>,
-    name: Option<String>,
-    field: Option<String>,
-    message: String,
+    pub template: Option<String>,
+    pub severity: Severity,
+    pub kind: Option<String>,
+    pub name: Option<String>,
+    pub field: Option<String>,
+    pub message: String,
 }
 
 /// A message about one field of an object.
@@ -116,29 +115,5 @@ impl CheckReport {
     /// Puts the problems into the order of their files and lines.
     pub(super) fn sort(&mut self) {
         self.problems.sort_by(|one, other| (&one.file, one.line).cmp(&(&other.file, other.line)));
-    }
-
-    /// Each problem has one line, in the form that compilers use and editors understand.
-    pub(super) fn text(&self) -> String {
-        let mut lines = Vec::from_iter(self.problems.iter().map(Problem::text));
-        lines.extend(self.skipped.iter().map(|sentence| local_time::localize(sentence)));
-        let Self { objects, errors, warnings, .. } = self;
-        lines.push(format!("Objects checked: {objects}. Errors: {errors}. Warnings: {warnings}."));
-        lines.iter().map(|line| escape(line) + "\n").collect()
-    }
-}
-
-impl Problem {
-    fn text(&self) -> String {
-        let severity = match self.severity {
-            Severity::Error => "error",
-            Severity::Warning => "warning",
-        };
-        let mut subject = Vec::from_iter(self.kind.iter().chain(&self.name).cloned());
-        subject.extend(self.template.iter().map(|template| format!("of {template}")));
-        let separator = if subject.is_empty() { "" } else { ": " };
-        let message = self.message.replace('\n', " ");
-        let Self { file, line, .. } = self;
-        format!("{file}:{line}: {severity}: {}{separator}{message}", subject.join(" "))
     }
 }

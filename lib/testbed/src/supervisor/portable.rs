@@ -4,7 +4,7 @@
 //! variable that the supervisor has set. The variable finds a daemon, whose parent has exited. So a
 //! process escapes only if it both leaves its parent and clears its environment.
 use super::tracker::{KILL, ProcessTracker};
-use crate::commands::test::limits::POLL;
+use crate::limits::POLL;
 use nix::sys::signal::{SigHandler, Signal, kill, signal};
 use nix::unistd::{Pid, getpid, getppid};
 use rt::IgnoreError as _;
