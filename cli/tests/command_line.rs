@@ -105,8 +105,8 @@ const INVALID: &[(&str, i32, &str)] = &[
     ("asof 15m", 2, "COMMAND"),
     ("status --kubeconfig none", 1, "none"),
     ("log --entries --since 5 --until 3", 1, "--since"),
-    ("log --from 5x", 2, "invalid moment"),
-    ("replay --to 5x", 2, "invalid moment"),
+    ("log --since 5x", 2, "invalid moment"),
+    ("replay --at 5x", 2, "invalid moment"),
     ("log --zzz", 2, "found; to pass"),
     ("undo --wait --dry-run", 2, "cannot be used with"),
     ("simulate --scenario none", 1, "--list"),
@@ -303,5 +303,14 @@ fn a_simulation_without_nodes_takes_the_same_flags() {
 #[test]
 fn the_scenarios_are_built_in() {
     assert!(text(&run("simulate --list").stdout).contains("Nodes are drained"));
+    for (list, name) in [
+        ("faults", "power-loss"),
+        ("workloads", "manifests"),
+        ("invariants", "log_matching"),
+        ("injected-bugs", "vote-not-saved"),
+    ] {
+        let listed = run(&format!("simulate --list {list}"));
+        assert!(text(&listed.stdout).lines().any(|line| line.starts_with(name)), "{list}");
+    }
     assert!(text(&run("simulate --scenario five-members --print").stdout).contains("members 5"));
 }

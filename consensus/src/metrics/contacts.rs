@@ -1,7 +1,7 @@
 //! Which members answer this one, from the requests that Raft sends anyway. Logs when a member
 //! stops answering, and when it returns.
 use crate::limits::PEER_SILENCE;
-use crate::raft::types::MemberInfo;
+use crate::types::MemberInfo;
 use parking_lot::{Mutex, MutexGuard};
 use rt::monitor::{Metric, Monitor, Series};
 use std::collections::BTreeMap;
@@ -68,13 +68,13 @@ impl Contacts {
         self.leader_until.fetch_max(arrived.after(PEER_SILENCE).0, Relaxed);
     }
 
-    pub(super) fn hears_leader(&self) -> bool {
+    pub(crate) fn hears_leader(&self) -> bool {
         rt::now().0 < self.leader_until.load(Relaxed)
     }
 
     /// Whether the member counts as reachable. The time since its first failure decides that,
     /// because a leader without a majority may send nothing more.
-    pub(super) fn answers(&self, id: u64) -> bool {
+    pub(crate) fn answers(&self, id: u64) -> bool {
         self.lock().get(&id).is_none_or(|failing| rt::now().since(failing.since) < PEER_SILENCE)
     }
 

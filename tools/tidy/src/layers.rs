@@ -16,6 +16,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("lib/https", "model rt"),
     ("lib/grpc", "rt https"),
     ("lib/client", "model rt https"),
+    ("lib/loopback", "model api rt https pki"),
     ("lib/cel", ""),
     ("api", "model cel"),
     ("store", "model"),
@@ -42,10 +43,11 @@ const MAY_IMPORT: &[(&str, &str)] = &[
         "model api rt store link consensus apiserver control node node-ingress scheduler \
          controllers debugger pki reconciler cloud client messages recorder",
     ),
+    ("lib/testbed", "model api rt https client loopback store debugger recorder node control"),
     (
         "cli",
         "model api rt https client store link debugger console control node node-ingress \
-         node-linux simulation pki cloud recorder",
+         node-linux simulation pki cloud recorder loopback testbed",
     ),
     (
         "tools/bench",
@@ -57,8 +59,8 @@ const MAY_IMPORT: &[(&str, &str)] = &[
 ];
 
 /// Libraries without I/O that every pure crate may use.
-const PURE_LIBRARIES: [&str; 5] =
-    ["base64", "ipnet", "parking_lot", "percent-encoding", "thiserror"];
+const PURE_LIBRARIES: [&str; 6] =
+    ["base64", "data-encoding", "ipnet", "parking_lot", "percent-encoding", "thiserror"];
 
 /// The libraries that each pure crate may use. None of them reads a clock, a random number, a file
 /// or a socket.
