@@ -1,5 +1,9 @@
 //! Cluster DNS on this node: the interface through which pods resolve Services and other pods. It
 //! must keep working while no member is reachable and while the agent restarts.
+//!
+//! After a failure, the Node's condition `DNSUnavailable` gives the reason. Another server can
+//! reuse two pure functions: `Zone::new` builds the records, and `answer` in
+//! `node/linux/src/dns/answer.rs` turns a query into a response.
 pub mod config;
 pub mod resolv_conf;
 pub mod zone;

@@ -1,6 +1,10 @@
 //! The interface to the one file in which an agent saves its objects, so that it can start while no
 //! member answers. The kubelet has no equivalent. The agent encodes and verifies the content
 //! itself.
+//!
+//! To seal the file, for example with a key from a TPM, wrap `DiskStateFile`: encrypt in `replace`
+//! and decrypt in `read`. Check your type with `tools/contracts/src/state_file.rs`, and set it as
+//! `state_file` and `cluster_file` in `Agent::open`.
 use futures::future::BoxFuture;
 use std::io;
 use std::path::PathBuf;

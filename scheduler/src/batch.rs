@@ -3,6 +3,27 @@
 //!
 //! Each of them catches up with the cluster's journal when it is used. Keeping or dropping one
 //! changes only the cost of a decision.
+//!
+//! The first pod of a class costs O(nodes), and each further pod O(groups + log nodes). These cases
+//! cost more:
+//!
+//! - A pod with PersistentVolumeClaims looks at every node, unless none fitted before and its
+//!   claims and volumes are unchanged. Each decision reads its claims.
+//! - A class that spreading or pod affinity keeps pending needs its index. If it has claims, or the
+//!   indexes exceed `INDEX_BYTES_MAX`, it looks at every node in each decision.
+//! - Each distinct affinity term of other pods that matches a class needs a counter. Their total
+//!   number is not limited.
+//! - A search for victims looks at up to all nodes. It is repeated in each decision while spreading
+//!   or anti-affinity keeps a pod off nodes that run pods of lower priority.
+//! - `ScheduleAnyway` needs a group for each domain, unless its key is `kubernetes.io/hostname`.
+//! - Each decision tries the first pod of every lane, and every gang that does not fit. The pending
+//!   pods of a DaemonSet each have their own lane.
+//! - A new leader reads all nodes and pods before its first decision, which looks at every node
+//!   twice for each unschedulable class.
+//!
+//! Property tests check that this way and `schedule_one.rs` give the same decisions byte for byte,
+//! that the cache equals its rebuild, and that decisions stop writing when nothing else changes.
+//! `make test` runs 256 random cases, and `make scheduler-equality` runs 100,000.
 mod index;
 mod refusals;
 

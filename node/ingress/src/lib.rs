@@ -1,6 +1,15 @@
 //! The ingress proxy interface, and the program `rutter ingress` that feeds it from the API. The
 //! program runs in an ordinary pod, not in the agent: a process that the internet can reach must
 //! not be root on the node.
+//!
+//! The program watches the routing table and the EndpointSlices, reads the Secrets, and configures
+//! a proxy, which sends requests straight to pods.
+//!
+//! To add a proxy that has a configuration file and a reload signal, copy `external/haproxy.rs`.
+//! For any other, implement [`IngressProxy`]. Add its name to `program.rs`,
+//! `controllers/src/ingress/proxy.rs` and `api/src/parts.rs`, and a test to
+//! `node/ingress/tests/proxies.rs`. That runs the contract, and the checks of headers, bodies,
+//! WebSocket, gRPC and stopping.
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod api_client;
 pub mod certificate;

@@ -1,4 +1,8 @@
 //! The interface for routing traffic to the pods of other nodes. Members send the list of nodes.
+//!
+//! An implementation keeps its state on the machine, so that a restarted agent finds it. The Node's
+//! condition `NetworkUnavailable` is true after an error. After a warning it is false, with the
+//! reason `Impaired`.
 use super::NetworkError;
 use super::NetworkFuture;
 use super::nft::NftError;

@@ -1,5 +1,14 @@
 //! The interface of a Service proxy. An implementation changes only its own rules, never exposes a
 //! half-written state, and does not take a load balancer's port from a process of the machine.
+//!
+//! The table already accounts for readiness, terminating endpoints and claimed ports. If a call
+//! fails, the agent records the Event `ServicesImpaired`, and retries with growing pauses.
+//!
+//! To add a proxy, implement [`ServiceProxy`] as `userspace.rs` does. Call `remove_taken_ports`
+//! unless you bind the ports, and reuse `HealthChecks`. For rules in the kernel, implement only
+//! `PacketFilter`, as `nftables.rs` does. Add the proxy to
+//! `node/linux/src/service_proxy/choice.rs`, and call `check_contract` for it in
+//! `node/linux/tests/services.rs`.
 use super::port::{Endpoint, Protocol, UnservedPort};
 use super::table::{PortTable, ServicePort};
 use crate::network::nft::NftError;

@@ -1,5 +1,8 @@
 //! Enforces NetworkPolicies with nftables. It remembers the last ruleset and applies only the
 //! difference, in one transaction for both IP families.
+//!
+//! To filter between the pods of one bridge, the agent loads `br_netfilter` and sets
+//! `net.bridge.bridge-nf-call-iptables`. A node on which no policy selects a pod has no rules.
 mod render;
 
 use crate::context::Context as _;
