@@ -57,3 +57,10 @@ fn a_toleration_begins_anew_after_each_kind_of_outage_of_the_members() {
         run("returning_members.py", &[]);
     }
 }
+
+#[test]
+fn a_command_that_has_left_something_out_exits_with_6() {
+    if require(&[Need::Networks, Need::Program("python3")]) {
+        run("incomplete_results.py", &[]);
+    }
+}

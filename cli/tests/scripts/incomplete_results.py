@@ -1,0 +1,56 @@
+#!/usr/bin/env python3
+"""Commands that have left out a part of their work exit with 6, and with 0 once they can do all.
+
+usage, as root, with `rutter` and kubectl on PATH:
+    unshare --net --pid --mount-proc --fork incomplete_results.py EMPTY-DIRECTORY
+"""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[3] / "tools/testing"))
+import clusters
+
+INCOMPLETE = 6
+
+
+def expect(code, result):
+    assert result.returncode == code, result
+
+
+def check_an_unknown_kind(cluster):
+    widget = {"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"}}
+    Path("widget.json").write_text(json.dumps(widget))
+    expect(INCOMPLETE, cluster.run("check", "widget.json"))
+    expect(0, cluster.run("check", "widget.json", "--ignore-unknown-kinds"))
+
+
+def rotate_without_a_member(cluster):
+    before = {"metadata": {"name": "before"}}
+    assert cluster.request("/api/v1/namespaces/default/configmaps", "POST", before).status == 201
+    assert cluster.request("/api/v1/namespaces/default/configmaps", "POST", before).status == 409
+
+    # The kubeconfig names m1, so another member is stopped.
+    leader = cluster.leader()["name"]
+    stopped = next(one for one in cluster.members() if one["name"] not in ("m1", leader))
+    os.kill(stopped["pid"], signal.SIGSTOP)
+    try:
+        result = cluster.run("authority", "rotate", "--wait-seconds", 2)
+    finally:
+        os.kill(stopped["pid"], signal.SIGCONT)
+    expect(INCOMPLETE, result)
+    assert stopped["name"] in result.stderr, result
+
+    expect(0, cluster.run("authority", "rotate", "--wait-seconds", 120))
+    assert cluster.get("configmap", "before")["metadata"]["name"] == "before"
+
+
+os.chdir(sys.argv[1])
+subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+with clusters.up(["rutter"], nodes=0, below=".") as running:
+    check_an_unknown_kind(running)
+    rotate_without_a_member(running)
