@@ -71,7 +71,7 @@ check:         ## check formatting, lints, the rules of the codebase, documentat
 docs: $(if $(RUTTER),,build) ## build the documents as a searchable site, with all commands
 	@tools/scripts/install docs
 	@PATH="$(TARGET)/tools/bin:$$PATH" \
-	  tools/scripts/docs.py $(or $(RUTTER),$(TARGET)/debug/rutter) $(TARGET)/book
+	  python3 -B tools/scripts/docs.py $(or $(RUTTER),$(TARGET)/debug/rutter) $(TARGET)/book
 
 bench:         ## run the benchmarks and write their page; select with SECTIONS="dns parts"
 	@tools/scripts/install build

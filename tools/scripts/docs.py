@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """docs.py RUTTER DIRECTORY: builds the documents with mdBook, into DIRECTORY/html. The chapters
-come from docs/README.md, and the reference of commands from the help of RUTTER. Fails if a link of
-the site is broken."""
+come from README's table, and the generated lists from RUTTER and its source. Fails if a link of the
+site is broken."""
 
 import os
 import re
@@ -11,9 +11,10 @@ import sys
 from pathlib import Path
 from urllib.parse import unquote
 
+from generated_lists import generate
+
 ROOT = Path(__file__).resolve().parents[2]
-INDEX = Path("docs/README.md")
-COMMANDS = Path("docs/reference/commands.md")
+GENERATED = re.compile(r"^<!-- generated: (.+) -->$", re.MULTILINE)
 # Group 1 is the file of a relative link. Code is matched first, so that links in it are skipped.
 LINK = re.compile(r"```.*?```|`[^`]*`|\]\(([^):#]+)(?=[#)])", re.DOTALL)
 SETTINGS = """
@@ -41,38 +42,14 @@ def resolve(page, link):
 
 
 def summary():
-    """Returns SUMMARY.md: the index's headings are parts and groups, and its rows are chapters."""
-    lines = ["[Rutter](README.md)", f"[All pages]({INDEX})"]
-    indent = ""
-    for line in (ROOT / INDEX).read_text().splitlines():
-        if line.startswith("## "):
-            lines.append(f"\n# {line.removeprefix('## ')}\n")
-            indent = ""
-        elif line.startswith("### "):
-            lines.append(f"- [{line.removeprefix('### ')}]()")
-            indent = "  "
-        elif row := re.match(r"\| \[(.+?)\]\((.+?)\)", line):
-            lines.append(f"{indent}- [{row[1]}]({resolve(INDEX, row[2])})")
+    """Returns SUMMARY.md: each row of README's table is a part, and its links are chapters."""
+    lines = ["[Rutter](README.md)"]
+    index = (ROOT / "README.md").read_text().partition("\n## The manual\n")[2].partition("\n## ")[0]
+    for topic, pages in re.findall(r"^\| (.+?) \| (\[.+) \|$", index, re.MULTILINE):
+        lines.append(f"\n# {topic}\n")
+        lines.extend(f"- {link}" for link in re.findall(r"\[.+?\]\(.+?\)", pages))
+    assert len(lines) > 1, "README has a table of the pages"
     return "\n".join(lines) + "\n"
-
-
-def command_sections(rutter, *words):
-    """Yields a section for a command, and for each command below it."""
-    # The help shows the values of the variables that set flags.
-    environment = {name: value for name, value in os.environ.items() if "RUTTER" not in name}
-    text = subprocess.check_output([rutter, *words, "--help"], text=True, env=environment)
-    level = "###" if len(words) > 1 else "##"
-    yield f"\n{level} {' '.join(['rutter', *words])}\n\n```text\n{text}```\n"
-
-    listed = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
-    if not words:
-        # The first help has a heading for each group of commands.
-        listed = text.partition("\nOptions:\n")[0]
-    names = re.findall(r"^  (\S+)", listed, re.MULTILINE)
-    assert names or words, "the help of rutter lists its commands"
-    for name in names:
-        if name != "help":
-            yield from command_sections(rutter, *words, name)
 
 
 def write(path, content):
@@ -89,7 +66,7 @@ def read_target(path):
     return "\n".join(texts).encode()
 
 
-def copy_page(page, pages, source):
+def copy_page(page, pages, source, rutter):
     """Copies a page with the files that it links to. A source file gets the suffix .txt, so that a
     browser shows it."""
 
@@ -100,7 +77,8 @@ def copy_page(page, pages, source):
         write(source / f"{target}{suffix}", read_target(ROOT / target))
         return link[0] + suffix
 
-    write(source / page, LINK.sub(copy_target, (ROOT / page).read_text()).encode())
+    text = LINK.sub(copy_target, (ROOT / page).read_text())
+    write(source / page, GENERATED.sub(lambda line: generate(line[1], rutter), text).encode())
 
 
 def broken_links(site):
@@ -121,10 +99,7 @@ def main(rutter, book):
 
     pages = [Path(link) for link in LINK.findall(chapters) if link]
     for page in pages:
-        copy_page(page, pages, source)
-    with (source / COMMANDS).open("a") as commands:
-        commands.write("\n<style>pre > code { white-space: pre-wrap }</style>\n")
-        commands.writelines(command_sections(rutter))
+        copy_page(page, pages, source, rutter)
 
     subprocess.run(["mdbook", "build", book], check=True)
     if broken := list(broken_links(book / "html")):

@@ -1,4 +1,4 @@
-//! The documents: their links and the index; and the top level of the repository.
+//! The documents: their size, their links and the index; and the top level of the repository.
 use crate::repository::{assert_none, documents, files, relative};
 use crate::{read, root};
 use std::collections::BTreeSet;
@@ -7,6 +7,28 @@ use std::path::{Path, PathBuf};
 /// What `ls` shows at the root of a clean clone.
 const TOP_LEVEL: &str = "Cargo.lock Cargo.toml LICENSE Makefile README.md api apiserver cli cloud \
     consensus console control controllers debugger docs lib node scheduler simulation store tools";
+/// The manual stays short enough that a newcomer sees what matters. Generated lists do not count.
+const PAGES_MAX: usize = 62;
+const WORDS_MAX: usize = 90_000;
+
+#[test]
+fn the_manual_is_short() {
+    let pages = documents();
+    let words: usize = pages.iter().map(|page| read(page).split_whitespace().count()).sum();
+    assert!(pages.len() <= PAGES_MAX, "{} pages: give each topic only one", pages.len());
+    assert!(words <= WORDS_MAX, "{words} words: remove repetition, or leave details to the code");
+}
+
+#[test]
+fn no_page_says_that_something_was_done_by_hand() {
+    let mut found = documents();
+    found.retain(|page| {
+        let text = read(page).split_whitespace().collect::<Vec<_>>().join(" ");
+        text.contains("by hand") || text.contains("hand-labelled")
+    });
+    let found: Vec<String> = found.iter().map(|page| relative(page)).collect();
+    assert_none(&found, "write `run once` or `model-labelled`");
+}
 
 #[test]
 fn every_relative_link_resolves() {
@@ -23,17 +45,17 @@ fn every_relative_link_resolves() {
 
 #[test]
 fn the_index_lists_every_page() {
-    let index = root().join("docs/README.md");
+    let index = root().join("README.md");
     let links = relative_links(&read(&index));
     let listed: BTreeSet<_> = links.iter().filter_map(|link| resolve(&index, link)).collect();
 
     let missing: Vec<String> = documents()
         .iter()
-        .filter(|page| page.starts_with(root().join("docs")) && **page != index)
+        .filter(|page| **page != index)
         .filter(|page| !page.canonicalize().is_ok_and(|page| listed.contains(&page)))
         .map(|page| relative(page))
         .collect();
-    assert_none(&missing, "list these pages in docs/README.md");
+    assert_none(&missing, "list these pages in README's table");
 }
 
 #[test]

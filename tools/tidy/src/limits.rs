@@ -9,13 +9,6 @@ use std::collections::BTreeSet;
 const EXEMPT: [&str; 7] =
     ["cli/", "console/", "debugger/", "lib/recorder/", "simulation/", "tools/", "api/src/kinds/"];
 
-/// The texts in which a mark must find its subject.
-struct Evidence {
-    /// The code that defines the flags, and the keys of the ConfigMap `kube-system/parts`.
-    settings: String,
-    differences: String,
-}
-
 #[test]
 fn each_limit_is_that_of_kubernetes_a_setting_a_difference_or_internal() {
     let mut limits = BTreeSet::new();
@@ -28,19 +21,14 @@ fn each_limit_is_that_of_kubernetes_a_setting_a_difference_or_internal() {
 
     let mut sources = production_sources("cli");
     sources.push(root().join("api/src/parts.rs"));
-    let differences = read(&root().join("docs/reference/differences.md"));
-    let evidence = Evidence {
-        settings: sources.iter().map(|path| code_of(&read(path))).collect(),
-        differences: differences.split_whitespace().collect::<Vec<_>>().join(" "),
-    };
+    let settings: String = sources.iter().map(|path| code_of(&read(path))).collect();
     let marks = read(&root().join("tools/tidy/limits.txt"));
-    assert_none(&problems(limits, &marks, &evidence), "correct tools/tidy/limits.txt");
+    assert_none(&problems(limits, &marks, &settings), "correct tools/tidy/limits.txt");
 }
 
 #[test]
 fn a_missing_stale_or_unfounded_mark_is_found() {
     let limits = limits_of("a.rs", "pub(crate) const PODS_MAX: u8 = 1;\nconst PORT: u8 = 2;");
-    let evidence = Evidence { settings: " max_pods: u8".into(), differences: "few pods".into() };
     for (marks, expected) in [
         ("setting max-pods: PODS_MAX", 0),
         ("difference few pods: PODS_MAX", 0),
@@ -48,10 +36,9 @@ fn a_missing_stale_or_unfounded_mark_is_found() {
         ("internal: PODS_MAX OLD_MAX", 1),
         ("internal: PODS_MAX\nkubernetes: PODS_MAX", 1),
         ("setting pods: PODS_MAX", 1),
-        ("difference many pods: PODS_MAX", 1),
         ("difference: PODS_MAX", 1),
     ] {
-        let found = problems(limits.clone(), &format!("[a.rs]\n{marks}"), &evidence);
+        let found = problems(limits.clone(), &format!("[a.rs]\n{marks}"), " max_pods: u8");
         assert_eq!(found.len(), expected, "{marks}: {found:?}");
     }
 }
@@ -71,7 +58,7 @@ fn limits_of(file: &str, code: &str) -> BTreeSet<String> {
     limits
 }
 
-fn problems(mut unmarked: BTreeSet<String>, marks: &str, evidence: &Evidence) -> Vec<String> {
+fn problems(mut unmarked: BTreeSet<String>, marks: &str, settings: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut file = "";
     for line in marks.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
@@ -79,7 +66,7 @@ fn problems(mut unmarked: BTreeSet<String>, marks: &str, evidence: &Evidence) ->
             file = line.trim_matches(['[', ']']);
             continue;
         };
-        if !evidence.supports(mark) {
+        if !is_founded(mark, settings) {
             found.push(format!("{file}: there is no {mark}"));
         }
         for name in names.split_whitespace() {
@@ -92,15 +79,15 @@ fn problems(mut unmarked: BTreeSet<String>, marks: &str, evidence: &Evidence) ->
     found
 }
 
-impl Evidence {
-    fn supports(&self, mark: &str) -> bool {
-        match mark.split_once(' ') {
-            Some(("setting", name)) => {
-                let field = format!(" {}: ", name.replace('-', "_"));
-                self.settings.contains(&field) || self.settings.contains(&format!("= \"{name}\";"))
-            }
-            Some(("difference", words)) => self.differences.contains(words),
-            _ => matches!(mark, "kubernetes" | "internal"),
+/// `settings` is the code that defines the flags, and the keys of `kube-system/parts`. A difference
+/// needs only a subject, because the manual's list of limits is generated from the marks.
+fn is_founded(mark: &str, settings: &str) -> bool {
+    match mark.split_once(' ') {
+        Some(("setting", name)) => {
+            let field = format!(" {}: ", name.replace('-', "_"));
+            settings.contains(&field) || settings.contains(&format!("= \"{name}\";"))
         }
+        Some(("difference", _)) => true,
+        _ => matches!(mark, "kubernetes" | "internal"),
     }
 }
