@@ -131,8 +131,8 @@ fn the_score_has_a_table_and_a_plot_and_measures_again_only_for_another_corpus()
         let progress = score(folder.path(), flags);
         assert!(progress.contains(left), "{progress}");
     }
-    let page = std::fs::read_to_string(folder.path().join("score.md")).expect("it is written");
-    assert!(page.contains("Guided search: 1 of 1 measured bugs were found."), "{page}");
+    let table = std::fs::read_to_string(folder.path().join("score.tsv")).expect("it is written");
+    assert!(table.contains("Guided search: 1 of 1 measured bugs were found."), "{table}");
     assert!(folder.path().join("score.svg").exists());
 
     // The corpus gets other scenarios, and has still had no CPU time.
@@ -166,13 +166,14 @@ esac
     assert!(progress.contains("panicked at disk.rs:1: no such file"), "{progress}");
     assert!(progress.contains("vote-not-saved: this fails without a bug too"), "{progress}");
     assert!(progress.contains("no result for drain-skipped, vote-not-saved;"), "{progress}");
-    let page = std::fs::read_to_string(folder.path().join("score.md")).expect("it is written");
-    assert!(page.contains("Independent seeds: 1 of 1 measured bugs were found."), "{page}");
-    assert!(page.contains("| drain-skipped | not measured |"), "{page}");
+    let table = std::fs::read_to_string(folder.path().join("score.tsv")).expect("it is written");
+    assert!(table.contains("Independent seeds: 1 of 1 measured bugs were found."), "{table}");
+    assert!(table.contains("\ncordon-ignored\tseeds\t"), "{table}");
+    assert!(!table.contains("drain-skipped"), "{table}");
 }
 
 #[test]
-fn the_score_refuses_damaged_results_a_missing_program_and_a_trial_on_the_recorded_page() {
+fn the_score_refuses_damaged_results_a_missing_program_and_a_trial_on_the_recorded_table() {
     let folder = tempfile::tempdir().expect("a directory");
     let folder = folder.path();
     let assert_refused = |output: Output, reason: &str| {
@@ -180,13 +181,21 @@ fn the_score_refuses_damaged_results_a_missing_program_and_a_trial_on_the_record
     };
     let flags = "--searches seeds --limit 1 --bugs drain-skipped";
     assert_refused(run_score(Path::new("missing"), folder, flags), "there is no program missing");
-    for results in ["{", "[]", r#"{"seeds": 1}"#, r#"{"seeds": {"drain-skipped": {"runs": 1}}}"#] {
-        std::fs::write(folder.join("score.json"), results).expect("it is written");
-        assert_refused(run_score(&rutter(), folder, flags), "score.json is damaged");
+    let header = "bug\tsearch\tseconds\truns\tinvariant\ttechnique\tmissed\tsetup\n";
+    let damaged_rows = [
+        "drain-skipped\tseeds\t1.0",
+        "drain-skipped\tseeds\t1.0\t1\t\t\t\tprogram 1",
+        "drain-skipped\tseeds\tsoon\t1\tconvergence\t\t\tprogram 1",
+        "drain-skipped\tother\t1.0\t1\tconvergence\t\t\tprogram 1",
+    ];
+    let tables = damaged_rows.map(|row| format!("{header}{row}\n"));
+    for table in tables.iter().map(String::as_str).chain(["", "bug\tsearch\n"]) {
+        std::fs::write(folder.join("score.tsv"), table).expect("it is written");
+        assert_refused(run_score(&rutter(), folder, flags), "score.tsv is damaged");
     }
     for rule in ["--limit=5", "--techniques=small", "--corpus-seconds=0"] {
         let output = score_command(Path::new("missing"), folder).arg(rule).output();
-        assert_refused(output.expect("Python runs"), "add --page");
+        assert_refused(output.expect("Python runs"), "add --table");
     }
 }
 
@@ -200,7 +209,7 @@ fn score(folder: &Path, flags: &str) -> String {
 /// Runs the score's script with a corpus that it does not fill.
 fn run_score(program: &Path, folder: &Path, flags: &str) -> Output {
     let mut command = score_command(program, folder);
-    command.args(["--corpus-seconds", "0", "--page", "score.md"]);
+    command.args(["--corpus-seconds", "0", "--table", "score.tsv"]);
     command.args(flags.split(' ')).output().expect("Python runs")
 }
 

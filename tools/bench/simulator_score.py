@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures how much CPU time the simulator needs to find each injected bug, without a scenario or
 a hint. Writes a table and a plot. After an interruption, the same command measures only the rest.
-docs/internals/search.md explains the score."""
+docs/internals/simulation.md explains the score."""
 
 import argparse
 import concurrent.futures
@@ -21,7 +21,15 @@ from pathlib import Path
 import chart
 
 ROOT = Path(__file__).resolve().parents[2]
-RECORDED_PAGE = ROOT / "docs/internals/score.md"
+RECORDED_TABLE = ROOT / "simulation/score.tsv"
+COLUMNS = ["bug", "search", "seconds", "runs", "invariant", "technique", "missed", "setup"]
+METHOD = (
+    "`make simulate-score` writes this file. Each row has the CPU seconds until one injected bug "
+    "violated an invariant, or else the reason why it was missed. The search `seeds` runs "
+    "independent seeds without rare branches, and `guided` starts from a corpus that was made "
+    "without a bug. Neither gets a scenario or a hint. A violation counts only if the same "
+    "scenario passes without the bug. A bug without a row has not been measured."
+)
 SEARCHES = {"seeds": "independent seeds", "guided": "guided search"}
 COLOURS = {"seeds": "#cc6d1a", "guided": "#2f81f7"}
 # The kernel ends a search when this script dies, also by kill -9.
@@ -44,7 +52,7 @@ def parse_arguments():
     add("--techniques", help="only these techniques of the guided search")
     add("--seed", type=int, default=1, help="the first seed of each search (1)")
     add("--jobs", type=int, default=len(os.sched_getaffinity(0)), help="bugs at the same time")
-    add("--page", type=Path, default=RECORDED_PAGE, help="the page to write")
+    add("--table", "--page", type=Path, default=RECORDED_TABLE, help="the file of the results")
     add("--output", choices=["text", "json"], default="text")
     options = parser.parse_args()
     if min(options.limit, options.jobs) < 1:
@@ -52,8 +60,8 @@ def parse_arguments():
     # With other rules, a result says nothing about the search that the documents describe.
     rules = ("corpus_seconds", "limit", "techniques")
     is_trial = any(getattr(options, rule) != parser.get_default(rule) for rule in rules)
-    if is_trial and options.page is RECORDED_PAGE:
-        parser.error("a trial with other rules would replace the recorded score; add --page FILE")
+    if is_trial and options.table is RECORDED_TABLE:
+        parser.error("a trial with other rules would replace the recorded score; add --table FILE")
     return options
 
 
@@ -178,10 +186,8 @@ def found_times(results):
 
 
 def describe(result):
-    if not result:
-        return "not measured"
     if "missed" in result:
-        return f"**missed** in {result['seconds']:.0f} s: {result['missed']}"
+        return f"missed in {result['seconds']:.0f} s: {result['missed']}"
     technique = f", by {result['technique']}" if "technique" in result else ""
     return f"{result['seconds']:.1f} s, {result['invariant']}{technique}"
 
@@ -241,62 +247,59 @@ def draw(score, limit):
 
 
 def save(options, score):
-    """Writes the results, and from them the page and its plot."""
-    plot = options.page.with_suffix(".svg")
-    lines = [
-        "# The simulator's score",
-        "",
-        "`make simulate-score` writes this page. It has the CPU time until each injected bug",
-        "violated an invariant. [The search](search.md#the-score) explains how to read it.",
-        "",
-        *(textwrap.fill(f"- {line}", 100, subsequent_indent="  ") for line in summarize(score)),
-        "",
-        f"![The share of the bugs that was found within a time]({plot.name})",
-        "",
-        f"| bug | {' | '.join(SEARCHES.values())} |",
-        "|---|---|---|",
-    ]
+    """Writes the table with its totals as comments, and the plot beside it."""
+    lines = ["\t".join(COLUMNS)]
+    for comment in [METHOD, *summarize(score)]:
+        lines += textwrap.wrap(comment, 100, initial_indent="# ", subsequent_indent="# ")
     for bug in all_bugs():
-        lines.append(f"| {bug} | {' | '.join(describe(score[one].get(bug)) for one in SEARCHES)} |")
-    lines += ["", "| search | bugs | measured with |", "|---|---|---|"]
-    for search, title in SEARCHES.items():
-        setups = [result["setup"] for result in score[search].values()]
-        lines += [f"| {title} | {setups.count(one)} | {one} |" for one in sorted(set(setups))]
+        for search in SEARCHES:
+            if bug in score[search]:
+                row = score[search][bug] | {"bug": bug, "search": search}
+                lines.append("\t".join(str(row.get(column, "")) for column in COLUMNS))
 
-    unfinished = options.page.with_suffix(".new")
-    unfinished.write_text(json.dumps(score, indent=1, sort_keys=True) + "\n")
-    unfinished.replace(options.page.with_suffix(".json"))
-    options.page.write_text("\n".join(lines) + "\n")
-    plot.write_text(draw(score, options.limit))
+    unfinished = options.table.with_suffix(".new")
+    unfinished.write_text("\n".join(lines) + "\n")
+    unfinished.replace(options.table)
+    options.table.with_suffix(".svg").write_text(draw(score, options.limit))
 
 
-def check_results(saved):
-    """Raises ValueError unless `saved` has the shape that `save` writes."""
-    if not isinstance(saved, dict) or not all(isinstance(one, dict) for one in saved.values()):
-        raise ValueError("it is not a map of searches")
-    for results in saved.values():
-        for bug, result in results.items():
-            match result:
-                case {"setup": str(), "seconds": int() | float(), "invariant": str()}:
-                    pass
-                case {"setup": str(), "seconds": int() | float(), "missed": str()}:
-                    pass
-                case _:
-                    raise ValueError(f"the result for {bug} is incomplete")
+def parse_table(text):
+    """Returns {search: {bug: result}}. Raises ValueError unless `save` could have written it."""
+    header, _, rows = text.partition("\n")
+    if header.split("\t") != COLUMNS:
+        raise ValueError("its first line does not name the columns")
+
+    score = {search: {} for search in SEARCHES}
+    for number, line in enumerate(rows.splitlines(), 2):
+        if line.startswith("#"):
+            continue
+        cells = line.split("\t")
+        if len(cells) != len(COLUMNS):
+            raise ValueError(f"line {number} does not have {len(COLUMNS)} columns")
+        row = {column: cell for column, cell in zip(COLUMNS, cells, strict=True) if cell}
+        has_one_outcome = ("invariant" in row) != ("missed" in row)
+        if not has_one_outcome or not row.keys() >= {"bug", "search", "seconds", "runs", "setup"}:
+            raise ValueError(f"the result in line {number} is incomplete")
+
+        bug, search = row.pop("bug"), row.pop("search")
+        if search not in SEARCHES:
+            raise ValueError(f"line {number} names the unknown search {search}")
+        score[search][bug] = row | {"seconds": float(row["seconds"]), "runs": int(row["runs"])}
+    return score
 
 
 def load(options):
     """Returns the earlier results as {search: {bug: result}}, without bugs that were removed."""
-    path = options.page.with_suffix(".json")
+    if not options.table.exists():
+        return {search: {} for search in SEARCHES}
     try:
-        saved = json.loads(path.read_text()) if path.exists() else {}
-        check_results(saved)
+        saved = parse_table(options.table.read_text())
     except ValueError as error:
-        raise ScoreError(f"{path} is damaged: {error}; restore or remove it") from error
+        raise ScoreError(f"{options.table} is damaged: {error}; restore or remove it") from error
     bugs = all_bugs()
     return {
-        search: {bug: result for bug, result in saved.get(search, {}).items() if bug in bugs}
-        for search in SEARCHES
+        search: {bug: result for bug, result in results.items() if bug in bugs}
+        for search, results in saved.items()
     }
 
 
@@ -338,7 +341,7 @@ def measure_search(options, search, score):
 def main():
     options = parse_arguments()
     if unknown := sorted(set(options.bugs) - set(all_bugs())):
-        raise ScoreError(f"there is no bug {unknown[0]}; docs/internals/simulation.md lists them")
+        raise ScoreError(f"there is no bug {unknown[0]}; see rutter simulate --list injected-bugs")
     if not options.rutter.is_file():
         raise ScoreError(f"there is no program {options.rutter}; let `make` build it")
     trial = simulate(options, "--inject", all_bugs()[-1], "--print")
@@ -350,7 +353,7 @@ def main():
     failed = set()
     for search in options.searches or SEARCHES:
         failed.update(measure_search(options, search, score))
-    summary = "\n".join([*summarize(score), f"The table is in {options.page}."])
+    summary = "\n".join([*summarize(score), f"The table is in {options.table}."])
     print(json.dumps(score) if options.output == "json" else summary)
     if failed:
         raise ScoreError(
