@@ -28,7 +28,7 @@ build:
 
 release:
 	@tools/scripts/install build
-	@echo "building rutter with full optimisation (docs/internals/building.md has the time)"
+	@echo "building rutter with full optimisation (docs/CONTRIBUTING.md has the time)"
 	@cargo build --locked --release -p rutter-cli -p rutter-node-linux --bin rutter --bin rutter-shim
 	@tools/scripts/embed-shim $(TARGET)/release
 

@@ -1,4 +1,4 @@
-//! Finds the system's RocksDB for the linker (`docs/internals/building.md`).
+//! Finds the system's RocksDB for the linker (`docs/CONTRIBUTING.md`).
 //!
 //! The bindings are those of a newer RocksDB. `tools/scripts/rocksdb-signatures` checks that each
 //! function that Rutter calls has the same signature in both versions.

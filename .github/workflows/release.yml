@@ -1,4 +1,4 @@
-# docs/internals/releasing.md describes this workflow.
+# docs/CONTRIBUTING.md describes this workflow.
 name: Release
 
 on:

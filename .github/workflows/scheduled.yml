@@ -1,4 +1,4 @@
-# All that a run of ci.yml leaves out. docs/internals/ci.md describes it.
+# All that a run of ci.yml leaves out. docs/CONTRIBUTING.md describes it.
 name: Scheduled
 
 on:

@@ -2,6 +2,10 @@
 //! `--cluster-domain`). The founding member writes them to the log, and they never change.
 //!
 //! The ranges also choose the IP families: one range gives a single stack, and two give dual stack.
+//!
+//! Every /11 of 10.0.0.0/8 contains some product's default network. The default pod range
+//! 10.224.0.0/11 is used from 10.244.0.0 on, so it reaches the default network of AKS,
+//! 10.224.0.0/16, last.
 use crate::pod_range::{Cidr, Cidrs};
 use crate::typed::core_v1::Namespace;
 use crate::validation::names;

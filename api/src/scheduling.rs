@@ -1,5 +1,8 @@
 //! Scheduling constraints that several crates check: `nodeSelector`, required node affinity, taints
 //! and host ports. Resource fit and scoring are in the scheduler.
+//!
+//! The pods of a DaemonSet go through the scheduler, so its controller and the scheduler both
+//! decide here which nodes may run a pod.
 use crate::unstructured::{items, text};
 use model::object::facet::label;
 use serde_json::Value;

@@ -6,6 +6,11 @@
 //! It takes the object in its final form and returns it encoded, so nothing can change the object
 //! between the check and the log. `tools/tidy` lists the few places that may encode an object in
 //! another way.
+//!
+//! An update is checked only in the parts that it changes, and is refused only for an error that
+//! the stored object does not have. So an invalid object of an earlier version can be removed. The
+//! replicas of a ReplicaSet differ only in a generated suffix, so one is validated for all. Each
+//! endpoint of a Service is validated as it is listed, so that the list is never decoded.
 use crate::kinds;
 use crate::status::Status;
 use crate::typed::AnyObject;

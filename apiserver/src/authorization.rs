@@ -1,5 +1,8 @@
 //! Authorization. The authorizers run in this order: the group `system:masters`, Node, RBAC. Access
 //! reviews use the same functions as requests.
+//!
+//! A node may read the objects that its pods refer to. A changed role applies to the member's next
+//! request. The default roles are in `api/data/access.txt`.
 pub(crate) mod caller;
 pub(crate) mod escalation;
 pub(crate) mod history;

@@ -3,7 +3,7 @@
 //!
 //! A stream delivers all its bytes, or ends with an error. Towards the client, each protocol has
 //! its own form for that error. Towards the node, only `shutdown` ends the input in order, and a
-//! stream that is dropped without it is reset. `docs/internals/design/streams.md` has the design.
+//! stream that is dropped without it is reset. `docs/internals/design.md` has the design.
 mod client_connection;
 mod connect;
 mod exec;

@@ -1,5 +1,5 @@
 //! What the command line does differently on Linux and on other operating systems
-//! (`docs/internals/platforms.md`).
+//! (`docs/CONTRIBUTING.md`).
 //!
 //! The modules `linux` and `other` have the same items. Outside Linux, a placeholder stands in for
 //! each command that needs Linux, so that the command says so and is not merely unknown.

@@ -4,6 +4,9 @@
 //! A task receives a `Leader`, whose commands enter the log only in that term. A plain
 //! `Member::submit` would forward them to the next leader, although they rest on what the old one
 //! knew, such as which nodes were silent.
+//!
+//! A command that has timed out can still be applied. The leader appends commands in order, so it
+//! then waits for an empty command, after which the view shows what has become of the earlier one.
 use crate::limits::RESTART_PAUSE;
 use crate::submit::Actor;
 use consensus::{Leader, Member, SubmitError};

@@ -1,6 +1,6 @@
 //! The member's side of node sessions: sends each node the objects that it needs and receives its
 //! reports. The session is the node's heartbeat, so liveness causes no writes until it changes.
-//! `docs/internals/design/node-sessions.md` has the design.
+//! `docs/internals/design.md` has the design.
 //!
 //! A node has one session, with any member. After its hello, four parts run until one of them ends:
 //! `delivery` queues the node's objects, `outbox` sends the queue, `receive` reads the node's

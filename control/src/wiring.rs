@@ -6,6 +6,9 @@
 //! caller then opens the API's port, and calls `WiredMember::begin`, which starts the controllers
 //! and the other background tasks. They come second because the Service `kubernetes` needs the
 //! address to which the API is bound.
+//!
+//! Large entry points, such as `wire`, return boxed futures. The compiler generates an `async fn`
+//! in every crate that awaits it, so the API server would otherwise be compiled three times.
 use crate::authentication;
 use crate::authority::csr_signer::CsrSigner;
 use crate::authority::keeper::Keeper;

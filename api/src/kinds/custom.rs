@@ -1,5 +1,10 @@
 //! Custom kinds: the strategy that they all share, and the `Kind` of each version that a
 //! CustomResourceDefinition serves.
+//!
+//! Stored objects are not rewritten for a new schema. They are pruned and defaulted when they are
+//! read. The facet of a definition has it without its schemas, which is enough for discovery,
+//! names, owners and scaling. A schema is parsed at the first use of its kind, and a rule of CEL is
+//! compiled when an object first reaches it, once for each version of the definition.
 use crate::admission::request::AdmissionRequest;
 use crate::kind::{
     ConversionWebhook, DeleteReturns, Kind, PrinterColumn, ScalePaths, Schema, Subresource,

@@ -1,5 +1,8 @@
 //! Everything that discovery and OpenAPI describe: the served kinds, and the group versions of
 //! aggregated API servers. It caches the merged documents.
+//!
+//! A change of one definition keeps the kinds of all others, and the OpenAPI v3 documents of other
+//! group versions. The v2 document has all kinds, so the next request for it builds it again.
 use crate::discovery::documents::Documents;
 use crate::discovery::routes::{RemoteApi, Routes};
 use crate::discovery::served_kinds::ServedKinds;

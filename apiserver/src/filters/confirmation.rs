@@ -8,6 +8,11 @@
 //!
 //! The default is a linearizable read in `begin`. `Need` lists the exceptions, so a new route is
 //! safe without a change here.
+//!
+//! A write to the leader skips that read, and may enter the log only in that leader's term. If the
+//! term ends first, the member cancels the command, and serves the request again from the start. If
+//! the write is refused or changes nothing, the leader confirms afterwards that it has led all the
+//! time.
 use crate::authorization::history;
 use crate::filters::timeout;
 use crate::http::bearer;

@@ -10,6 +10,8 @@
 //!   watch ends with 410, and the client lists again.
 //! - A bookmark is sent only when all events before it were sent, because the client resumes there.
 //! - Silence means that nothing has changed. A member that is cut off therefore ends its watches.
+//!
+//! An event is encoded once for all watchers of the same format.
 mod chunk;
 mod definition;
 mod encoder;

@@ -1,4 +1,8 @@
 //! The object `authority` of the reserved resource: what the log says about the cluster's CA.
+//!
+//! Each member's key for receiving a new CA is independent of the CA, and is in no backup. The
+//! other members remember it on their disks, because a holder of the CA's key could change it in
+//! the log.
 use crate::limits::{JOIN_RESERVATION, ROTATION_RESERVATION};
 use crate::submit::{Actor, command};
 use api::status::Status;

@@ -1,5 +1,8 @@
 //! Holds the keys that the loss of nodes has affected. A lost zone changes thousands of pods and
 //! Services at once, and other changes must not wait behind them, here or in the log.
+//!
+//! These keys come before a new leader's first pass over all objects. A Service leaves this queue
+//! as soon as another of its pods changes.
 use super::ready_keys::ControllerKey;
 use crate::limits::LOST_NODE_WRITES_MAX;
 use model::revision::Revision;

@@ -2,6 +2,8 @@
 //!
 //! The first change after a rest is decided at once, and in a quiet cluster no cheap decision is
 //! followed by a rest.
+//!
+//! The scheduler never rests.
 use crate::limits::{
     BATCH_WRITES_MIN, BUSY_DECISIONS_MIN, BUSY_REST_MAX, COUNTED_WORK_MIN, REST_MAX, REST_PER_WORK,
 };

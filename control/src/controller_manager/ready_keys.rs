@@ -3,6 +3,8 @@
 //!
 //! Busy namespaces share one queue in order of arrival. Taking turns among them would decide their
 //! keys earlier and more often, before the rest of the burst has arrived.
+//!
+//! The keys of namespaces with few waiting keys get every second decision.
 use crate::limits::QUIET_KEYS_MAX;
 use model::object::key::Key;
 use std::collections::{BTreeMap, VecDeque};

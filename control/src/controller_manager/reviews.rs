@@ -5,6 +5,9 @@
 //! than a webhook answers, the key is decided on the view that it asked about; the conditions of
 //! its writes still protect it. A refusal holds for a growing pause, so that the key's own Events
 //! and status do not make it ask again.
+//!
+//! Of similar writes, the first is asked about alone, and then several at a time. A new leader asks
+//! again.
 use super::ready_keys::ControllerKey;
 use super::work_queue::SubmitResult;
 use crate::limits::{

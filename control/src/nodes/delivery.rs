@@ -2,7 +2,9 @@
 //!
 //! A node's own objects are its pods, what they refer to, and its Node. The shared feed has what
 //! all nodes need (`shared`). A delivery begins with `Welcome` and the objects that the node lacks,
-//! and then follows their changes. `docs/internals/design/node-feed.md` has the design.
+//! and then follows their changes. In a new session, the node gets only the names of its unchanged
+//! pods. A new pod does not wait for the round: the Services of its namespace are sent first,
+//! because its environment names them.
 //!
 //! The message `Through` names the revision from which the node may resume in its next session. It
 //! must never be ahead of what was sent, so it is the lower of the positions of the two sources.

@@ -5,6 +5,10 @@
 //! reports "ready". A must not replace that version. So a session replaces a version only if it has
 //! written that version itself, or if the node was still in the session after the version was
 //! committed. This needs no clock.
+//!
+//! Usually the node has proved that already: with its reports, it repeats the newest revision that
+//! the member has named. Otherwise the member opens a stream to the node first. A node closes a
+//! session before it uses the next one, so an answer is the proof.
 use crate::limits::{OWN_WRITES_KEPT, REQUEST_TIMEOUT};
 use link::session::Session;
 use messages::NodeStream;

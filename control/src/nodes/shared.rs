@@ -5,6 +5,9 @@
 //! A *step* holds the changes since the previous one, as differences. So a node must get all steps
 //! in their order. Only the last steps are kept, and a node that is further behind, or comes from
 //! another member, gets the changed objects whole. A stalled node therefore holds bounded memory.
+//!
+//! A changed object is a splice of its previous text, with a checksum. If that does not fit the
+//! node's copy, the node asks for all objects.
 #[cfg(test)]
 mod tests;
 

@@ -5,6 +5,9 @@
 //!
 //! Opening a stream is retried, but an exec must never run twice. So `OpenError` tells whether the
 //! node may have received a request, and an exec that may have arrived is not sent again.
+//!
+//! A node is reached through the member with its newest session, or through the leader if that
+//! member cannot be reached. An exec first tests the way with an empty stream.
 use crate::limits::{
     MOVE_WAIT, POD_STREAM_START_MAX, REQUEST_TIMEOUT, SESSION_GAP_MAX, SESSION_WAIT_MAX,
     SESSION_WAIT_POLL, STREAM_BACKLOG_AFTER, STREAM_CONNECTION_CHECK_MAX,

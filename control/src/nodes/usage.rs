@@ -1,4 +1,6 @@
 //! Keeps the newest usage report of each node in memory.
+//!
+//! The metrics API asks all members that it hears, and takes the newest sample.
 use api::typed::core_v1::{Node, Pod};
 use model::object::Uid;
 use model::revision::Millis;

@@ -2,6 +2,9 @@
 //!
 //! `Controller::decision` adds the charge to the command that creates the object, so no controller
 //! can forget it.
+//!
+//! Controllers that charge the quotas of one namespace take turns, because all but one of their
+//! concurrent commands would be refused.
 use crate::framework::admission::questions::reviews_pods;
 use crate::framework::events;
 use crate::framework::objects::{refusal, without_generated_name};

@@ -15,6 +15,9 @@
 //! assert_eq!(program.evaluate_bool(&bindings, &mut budget), Ok(true));
 //! # Ok::<(), cel::CompileError>(())
 //! ```
+//!
+//! The evaluator of the crate `cel` is not used for whole expressions, because it has no meter,
+//! copies lists and maps, and visits the keys of a map in a random order.
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 mod bindings;
 mod check;

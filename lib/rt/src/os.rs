@@ -1,7 +1,7 @@
 //! What this crate does differently on Linux and on other operating systems.
 //!
 //! Members and nodes need Linux. The other commands also build for macOS, where portable code
-//! replaces the calls that only Linux has (`docs/internals/platforms.md`).
+//! replaces the calls that only Linux has (`docs/CONTRIBUTING.md`).
 
 /// With this variable, a program on Linux behaves as it does elsewhere. So tests can run the
 /// portable code.

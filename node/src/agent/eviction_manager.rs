@@ -15,6 +15,10 @@
 //! Each resource has at most one search at a time. The next search waits, for a limited time, until
 //! the last victim's data is removed. Otherwise a second pod would be evicted for a shortage that
 //! the first eviction is about to end.
+//!
+//! An evicted pod's data is removed before its status is stored, because the members may share the
+//! full disk. The agent keeps the last state of the containers in memory. If it restarts before a
+//! leader has stored the eviction, the pod starts again without its emptyDirs.
 use super::consumption::{self, Consumption, EvictionEvent, MeasuredPod, Measurement};
 use super::context::NodeContext;
 use super::events::Event;

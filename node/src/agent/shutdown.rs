@@ -1,5 +1,9 @@
 //! Stops the pods when the machine shuts down: first the ordinary ones, then the critical ones
 //! (kubelet: `pkg/kubelet/nodeshutdown`).
+//!
+//! A shutdown is noticed at SIGTERM, and not through an inhibitor of logind. systemd stops a
+//! service before the network and before the services that it is ordered after, however the
+//! shutdown was requested. That needs no D-Bus, and no change of logind's limit of 5 s.
 use super::context::NodeContext;
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;

@@ -1,5 +1,13 @@
 //! Why and when the node ends a pod, and which pod it evicts when a resource is low (kubelet:
 //! `pkg/kubelet/eviction`). Pure.
+//!
+//! A kubelet evicts every pod of lower priority before the one that uses most, and all pods if
+//! another program has filled the disk. That frees nothing, so small pods are spared here.
+//!
+//! Claims are measured on the disk, and not through their pods. So their data protects other pods
+//! also after the writer's eviction or the agent's restart, without any saved state. The size of a
+//! local claim counts only under pressure. Enforcing it always would stop databases that have
+//! outgrown it, and would walk large trees all the time.
 use crate::limits::{EVICTION_GROWTH_SHARE_MIN, EVICTION_SHARE_MIN, EVICTION_WAIT_STEP};
 use api::typed::core_v1::PodStatus;
 use model::revision::Millis;

@@ -4,6 +4,9 @@
 //! A round is one run of the pod from its first init container. The runtime stores the round of
 //! each container, so an agent that starts in the middle of a restart continues it, and the exits
 //! that a restart causes do not cause another.
+//!
+//! A round keeps the pod's sandbox. Unlike with a kubelet, the pod stays `Running`, and repeated
+//! rounds wait for the usual back-off.
 use super::backoff;
 use super::observed::{ContainerRun, Exit, Observed};
 use super::spec::{Container, Pod, RestartAction};

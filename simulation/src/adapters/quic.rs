@@ -1,5 +1,9 @@
 //! The production QUIC endpoint over the simulated network. Only the UDP sockets, the random
 //! numbers and the key exchange are replaced.
+//!
+//! Datagrams are lost, duplicated, corrupted, reordered, and dropped above the Ethernet MTU.
+//! Ciphers, signatures and certificates are real. Agents renew their certificates in every run, but
+//! only these sessions verify them.
 mod crypto;
 mod identities;
 mod sockets;

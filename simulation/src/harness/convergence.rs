@@ -4,6 +4,10 @@
 //! The run repeats `check` after the last fault until it passes. So an error means only "not yet",
 //! and becomes a violation if it is still there at the time limit. The checks read the simulated
 //! machines as well as the objects, because a status can claim what is not true.
+//!
+//! The membership, the endpoints of the Service `kubernetes`, the InternalIPs and the routes must
+//! have the machines' real addresses. After a long power-off or a rotation, all machines need valid
+//! certificates of the newest authority.
 mod addresses;
 mod cloud;
 mod dns;

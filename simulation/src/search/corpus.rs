@@ -3,6 +3,9 @@
 //! The search counts how often it has tried each feature since the program started. It chooses the
 //! scenario that promises the most seldom tried features for its cost. So with a new build it first
 //! goes through all features as cheaply as it can, and later dwells on the rare ones.
+//!
+//! Variations of one scenario are a *family*, and the families take turns. The search never sees
+//! whether a run has reached the code of an injected bug.
 use super::coverage::{Coverage, Reached};
 use crate::scenario::Scenario;
 use std::collections::{BTreeMap, BTreeSet};

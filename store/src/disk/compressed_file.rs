@@ -13,6 +13,9 @@
 //! - The dictionary, as a zstd frame. A small file has none.
 //! - The blocks.
 //! - The table: the offset of each block as a u64, and then the offset of the table itself.
+//!
+//! The dictionary makes a log about twice as small as the blocks alone would. Blocks of 1 MiB would
+//! save more, but each would take a millisecond to read.
 use crate::disk::{Disk, DiskError};
 use crate::encoding::is_confirmed_version;
 use crate::limits::{

@@ -1,5 +1,8 @@
 //! Finds and records damage in sealed segments. It costs only the entries from the damage to the
 //! end of that segment: the next segment's header has all that is needed to go on.
+//!
+//! Entries before the damage count only if they were marked as committed, because the unreadable
+//! bytes may have truncated the others.
 use crate::disk::{Disk as _, DiskError};
 use crate::log::error::{LogError, damaged};
 use crate::log::frame::{Kind, Position};

@@ -1,5 +1,8 @@
 //! The reserve: disk space that is allocated after the end of the active segment. No other program
 //! can take it, so the log can still record deletions when the disk is full.
+//!
+//! A separate file would not do: it would have to be deleted before its space is used, and the
+//! program that fills the disk would take that space first.
 use crate::disk::{Disk as _, DiskError, DiskSpace};
 use crate::limits::{BATCH_OVERHEAD_BYTES_MAX, RESERVE_STEPS};
 use crate::log::error::LogError;

@@ -1,4 +1,8 @@
 //! The program's allocator, and its settings for a member and for an agent.
+//!
+//! It is mimalloc, because glibc's allocator would take a third of a member's time. Huge pages are
+//! off, because they would double the memory of an empty member. mimalloc keeps freed memory for a
+//! second, which suits a busy member.
 use libmimalloc_sys::{mi_collect, mi_malloc, mi_option_purge_delay, mi_option_set_default};
 use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout};

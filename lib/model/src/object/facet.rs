@@ -1,6 +1,10 @@
 //! The facet: labels, owners and selectable fields of an object in typed form (Kubernetes:
 //! `GetAttrs`). Indexes, selectors and the scheduler read it without parsing JSON. It is computed
 //! once, before the write enters the log, and is stored in the record.
+//!
+//! A new version of an object takes its labels, owners and amounts from the previous version if
+//! they are equal, and a new object takes them from another object of its controller. The
+//! selectable fields differ for each pod, so they are packed into one allocation.
 
 use crate::object::fields::Fields;
 use crate::object::uid::Uid;

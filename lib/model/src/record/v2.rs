@@ -23,6 +23,10 @@
 //! `n` is an unsigned LEB128 number, and the other numbers are little endian. A facet's flags 1 to
 //! 16 say which of its optional parts follow, and 32 is `finalizers`. A missing list is empty in a
 //! put and unchanged in a splice. Each part can be decoded alone, so an index can point to it.
+//!
+//! A splice is often smaller than the fixed fields of an rkyv archive, so records have an encoding
+//! of their own, with numbers of variable length. The fold never reads a command's note, so notes
+//! can grow without a new format.
 use super::error::RecordError;
 use crate::cluster::Format;
 use crate::command::{Change, Command, CommandId, Condition, Entry, Write};

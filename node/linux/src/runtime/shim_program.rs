@@ -4,6 +4,9 @@
 //! addresses are random, and no two processes can share those pages. So a release carries the small
 //! program `rutter-shim` in a section of its file (`tools/scripts/embed-shim`). The agent copies it
 //! into its directory, and starts that. Both run the same code.
+//!
+//! Fixed addresses, or shims that are forked from one parent, could share those pages, but would
+//! give up the randomization. One shim for all pods would end all of them when it fails.
 use crate::elf;
 use rt::durable::{self, Readers};
 use std::fs::{File, Permissions};

@@ -1,6 +1,8 @@
 //! Runs containers through an OCI runtime program: `create`, `start`, `exec`, `update`, `kill` and
 //! `delete`. The shim is a subreaper, so it becomes the parent of each process that the runtime
 //! leaves behind.
+//!
+//! The shim never waits for such a call, because a container can make it hang.
 use super::call::{self, Call, Scratch};
 use super::child::{ChildProcess, Exit, reap_one};
 use super::console::ConsoleSocket;

@@ -1,5 +1,9 @@
 //! Decides when a node leaves its member: if that is silent, or has named another. The session
 //! lasts until the next connection stands.
+//!
+//! To notice silence, an idle node sends a ping, and counts packets instead of messages. So a long
+//! message or a full queue is no silence. The nodes of a large cluster send no pings, which would
+//! cost the members too much, and rely on QUIC's keep-alive.
 use super::dial::{Dialled, dial};
 use crate::limits::{PING_INTERVAL_MAX, RECONNECT_WAIT_MAX, SILENT_CHECKS_MAX};
 use link::session::Session;
