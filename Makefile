@@ -23,7 +23,7 @@ help:          ## list the targets
 # tests, so `make test` compiles none again.
 build:
 	@tools/scripts/install build
-	@echo "building rutter (README.md says how long the first time takes)"
+	@echo "building rutter (docs/CONTRIBUTING.md says how long the first time takes)"
 	@cargo build --locked --workspace --bin rutter --test scripts
 
 release:
