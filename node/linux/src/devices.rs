@@ -1,5 +1,8 @@
 //! Registers device plug-ins at `device-plugins/kubelet.sock`, and assigns their devices to
 //! containers (kubelet: device manager).
+//!
+//! A starting agent reads the assignments from its disk, so no device goes to two pods. It removes
+//! the plug-ins' sockets, which makes them register again.
 mod assignments;
 mod messages;
 mod plugin;

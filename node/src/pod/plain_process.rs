@@ -3,6 +3,10 @@
 //! A container is refused if it has a restriction that only a real container can have. A node with
 //! the runtime `fallback` also refuses each command that no administrator has approved
 //! (`api::admission::approval`). Anybody may run the web server of the built-in image there.
+//!
+//! That web server must have no `command`, `args`, `workingDir`, exec probes or hooks. Without
+//! approval, a pod can have no `hostPath` and no inline volume of a driver, and a running command
+//! gets no new files in its volumes.
 use super::resources::container_limits;
 use super::spec::{Container, Handler, Pod, Volume};
 use crate::image::reference::Reference;

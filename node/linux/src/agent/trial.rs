@@ -1,5 +1,8 @@
 //! The trial pod, which shows whether this machine can start pods. It runs the built-in image with
 //! the real runtime, but has its own directory, and a bridge in a network namespace of its own.
+//!
+//! A starting agent runs it only if no pod runs. It does not cover CRI runtimes, CNI plug-ins or
+//! further runtime handlers.
 use crate::context::Context as _;
 use crate::image::store::ImageStore;
 use crate::limits::{

@@ -1,6 +1,10 @@
 //! Prepares pods for gVisor. Its kernel takes over the pod's network interface, so all containers
 //! of a pod run in one gVisor sandbox. A root container, which only waits, keeps that sandbox
 //! alive. The annotations are those of containerd's CRI plug-in.
+//!
+//! `runsc` is recognised by its `--version`. The limits of the sandbox are the pod-level limits, or
+//! else the sum over the containers, plus the overhead of the RuntimeClass. Its usage is reported
+//! as that of one container.
 use crate::shim::protocol::{self, STATE_FILE, SandboxRecord, StateRecord};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -1,4 +1,9 @@
 //! Runtime handlers (KEP-585): the OCI runtime programs among which a RuntimeClass chooses.
+//!
+//! Spaces separate the words of a handler's command. A handler may use no cgroups, as `runsc
+//! --ignore-cgroups` does. A pod with CPU or memory limits then does not start, and other pods have
+//! no process limit and no usage metrics. With a CRI runtime, a RuntimeClass selects a handler of
+//! that runtime instead.
 use crate::limits::RUNTIME_CALL_WAIT;
 use node::runtime::{RuntimeError, SandboxSpec};
 use serde::{Deserialize, Serialize};

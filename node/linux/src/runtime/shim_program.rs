@@ -7,6 +7,10 @@
 //!
 //! Fixed addresses, or shims that are forked from one parent, could share those pages, but would
 //! give up the randomization. One shim for all pods would end all of them when it fails.
+//!
+//! If that copy cannot be written or executed, as on a disk with `noexec`, the agent warns and uses
+//! `rutter` itself, which needs about 3 MiB more for each pod. A program without the section, as
+//! from `make up` or `cargo build`, does that without a warning.
 use crate::elf;
 use rt::durable::{self, Readers};
 use std::fs::{File, Permissions};

@@ -1,4 +1,7 @@
 //! `emptyDir` volumes on disk or in memory. An existing volume is never changed, not even its mode.
+//!
+//! A node that may not mount cannot enforce the `sizeLimit` of a volume in memory, so it refuses
+//! one that has such a limit.
 use super::mount;
 use crate::context::Context as _;
 use crate::{memory_dir, tree};

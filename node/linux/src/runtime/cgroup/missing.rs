@@ -1,5 +1,9 @@
 //! Finds the controllers that the machine lacks, as Raspberry Pi OS lacks that of memory. Pods run
 //! without them, but a container never runs without a limit that it asks for.
+//!
+//! Without `memory`, a container's usage is the sum of its processes' resident memory, so a shared
+//! page counts more than once. Without `cpu`, requests do not divide the CPU time. Without `pids`,
+//! containers have no default process limit, and all pods are refused if `--pod-max-pids` sets one.
 use super::layout::CGROUPS;
 use node::pod::resources::Limits;
 use node::runtime::{PidLimit, RuntimeError};

@@ -1,4 +1,8 @@
 //! Asks a runtime for its cgroup driver (KEP-4033). The cgroups of pods must use the same driver.
+//!
+//! The call is `RuntimeConfig`. containerd 1 lacks it, so there the node reads `SystemdCgroup` of
+//! the default handler. Debian's containerd is such a version, so only a mock answers the call in
+//! tests.
 use super::client::CriClient;
 use super::messages as cri;
 use crate::runtime::cgroup::{Driver, slice};
