@@ -1,6 +1,8 @@
 //! Keeps the newest usage report of each node in memory.
 //!
 //! The metrics API asks all members that it hears, and takes the newest sample.
+//!
+//! Samples of pods that are bound to another node are ignored.
 use api::typed::core_v1::{Node, Pod};
 use model::object::Uid;
 use model::revision::Millis;

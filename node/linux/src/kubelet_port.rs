@@ -1,5 +1,10 @@
 //! The HTTPS port of a kubelet, with its metrics and `/healthz` only (kubelet:
 //! `pkg/kubelet/server`). The member signs its certificate and reviews its clients.
+//!
+//! A client gets 401 without valid credentials, 403 without the permission, and 429 while too many
+//! others are being checked. A refusal closes the connection, and so does a port that has never had
+//! a certificate. Clients that have been allowed before have their own share of connections and
+//! checks, because a hostile pod may have the same address.
 mod access;
 mod certificate;
 mod member;

@@ -3,6 +3,9 @@
 //! An agent cannot always mount a tmpfs, and a running shim may not see a new mount. So these
 //! directories are in a tmpfs that the machine has already, and a symlink in the agent's directory
 //! leads to each. A reboot leaves the symlink dangling.
+//!
+//! That tmpfs is `/run/rutter`, or `/dev/shm` if `/run` is not a writable tmpfs. Without either, no
+//! container starts. A node that may not mount also keeps Secret and projected volumes there.
 use crate::context::Context as _;
 use crate::tree;
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};

@@ -1,5 +1,13 @@
 //! The pages of metrics that a kubelet has. They are measured on request, so a node that nobody
 //! scrapes pays nothing.
+//!
+//! The key `metrics` of `kube-system/parts` does not affect them. As in cAdvisor, the machine has
+//! the label `id="/"`, and the series of a whole pod have no `container` and no `image`. If the
+//! runtime fails, the pages that need it answer 503. `/metrics/probes` exists only so that charts
+//! which scrape it report no failure.
+//!
+//! Pods in the machine's network have no network series. With cgroup v1, some kernels count no disk
+//! traffic, and its series are then missing.
 mod kernel;
 mod prometheus;
 mod snapshot;

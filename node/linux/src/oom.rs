@@ -1,4 +1,9 @@
 //! Sets `oom_score_adj`, by which the kernel chooses the process to kill when memory runs out.
+//!
+//! `rutter up`, members, agents, shims and the DNS server get -999, and containers get the
+//! kubelet's scores from -997 to 1000. Without `CAP_SYS_RESOURCE`, no container gets a lower score
+//! than the one with which Rutter was started. The member's systemd unit sets the score for that
+//! reason.
 
 /// The kubelet's own score. Only containers of critical and Guaranteed pods come close (-997).
 const PROTECTED: i32 = -999;

@@ -1,4 +1,18 @@
 //! Measures how much each pod uses of a resource that is low.
+//!
+//! These files count as a pod's disk usage:
+//!
+//! - Its emptyDirs, writable layers, logs and termination messages, and `hosts`, `hostname` and
+//!   `resolv.conf` in `/etc`, count toward its limits and under pressure. A tree of more than 256
+//!   levels exceeds every limit, and every other pod.
+//! - Deleted files that are still open count only under pressure. One that is only mapped into
+//!   memory is not found.
+//! - A claim of the class `local-path` counts only under pressure on the disk of the node's
+//!   directory, with what exceeds its size or was added during the shortage.
+//! - Host paths, other claims, and the `VOLUME`s of an image under CRI never count.
+//!
+//! Plain processes have no count of PIDs or of deleted files. An agent that starts without a leader
+//! and without a state file knows no pods, and evicts none.
 use super::actions::{self, PodInterfaces};
 use super::health::with_timeout;
 use super::image_collection::CollectedImages;

@@ -1,5 +1,10 @@
 //! Removes images that no pod uses, the least recently used first (kubelet: `ImageGCManager`).
 //! Images that cannot be pulled again stay.
+//!
+//! An image's last use is the start of its last container. One from which no container has started
+//! since the agent's start counts as the oldest. Under CRI, an image stays if it is pinned or has
+//! no digest of a registry. The embedded runtime cannot free an image during a pull or a load, so
+//! evictions for the disk then wait for at most 30 s.
 use super::health::with_timeout;
 use super::pressure::ResourceMeter;
 use super::resource_settings::Threshold;

@@ -1,5 +1,10 @@
 //! What the agent counts while it works, under the kubelet's names (`pkg/kubelet/metrics`), so that
 //! the usual alerts and dashboards have their input.
+//!
+//! The work is divided differently from a kubelet's. `kubelet_pleg_relist_duration_seconds` times
+//! the listing of one pod, and `kubelet_pod_worker_duration_seconds` one step of its start. The
+//! operation `pull_image` also counts an image that is present, and `volume_mount` is the setup of
+//! all volumes of a pod.
 use super::signal::{Pressure, Signal};
 use crate::pod::plan::Action;
 use model::revision::Millis;

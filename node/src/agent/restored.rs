@@ -7,6 +7,11 @@
 //!
 //! A pod that has run on through a restart of the agent keeps the files of its volumes, and its
 //! containers restart as they would have under the earlier agent.
+//!
+//! Only its containers with a variable from a Secret must wait for a leader if they exit, so their
+//! liveness probes pause. A pod that mounts the default token with a `subPath` waits too. A pod
+//! keeps the right to a private image that it has used before, without its pull Secret. An expired
+//! certificate of the node keeps no pod from starting.
 use super::claims;
 use super::object_cache::{ObjectCache, ObjectKey};
 use super::second_writer::{self, SecondWriter};

@@ -1,5 +1,9 @@
 //! The content of the state file: a line with the format and a CRC-32C of the rest, then one line
 //! of JSON with the facts that no object holds, then one line for each object. Pure.
+//!
+//! The objects are the node's pods with their addresses, ConfigMaps, claims and volumes; all
+//! Services and EndpointSlices; the NetworkPolicies and their peers; the Node; and the routes to
+//! other nodes. A pod that has finished or is terminating does not come back from the file.
 use super::tokens::SavedTokens;
 use api::typed::core_v1::Secret;
 use serde::{Deserialize, Serialize};

@@ -3,6 +3,10 @@
 //! Kubernetes' procedure for a dead node is to turn it off, and to delete its pods by force. Their
 //! replacements then start elsewhere. A kubelet that boots again starts none of the old pods before
 //! it has asked the API, and users rely on that for a pod whose name or storage must be unique.
+//!
+//! A claim is no reason to wait if its volume is of the class `local-path`, or is a `local` or
+//! `hostPath` volume whose `nodeAffinity` names one node. A pod of which a container still runs
+//! when the agent restarts goes on as usual.
 use super::claims;
 use super::object_cache::{ObjectCache, ObjectKey};
 use crate::pod::spec::{Pod, Volume};

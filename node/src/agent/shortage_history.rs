@@ -1,5 +1,14 @@
 //! Compares the measurements of one shortage with its first, to find the pods and claims that
 //! grow. Pure.
+//!
+//! An eviction leaves the data of a claim, and other pods should not be evicted for it. So the
+//! delayed eviction spares a pod that uses no more than the claims of others hold: beside an
+//! abandoned claim of 50 GiB, a pod with 20 GiB stays. A claim counts with only a tenth of its
+//! content if a pod uses it, it fits its size, and it has not grown during the shortage.
+//!
+//! A pod or claim that fills the disk in one step, as with `fallocate`, shows no growth. Such a pod
+//! stays if the claims of others protect it. Such a claim within its size protects only pods of up
+//! to a tenth of its content.
 use super::consumption::{Consumption, Measurement};
 use super::pressure::Shortage;
 use crate::limits::EVICTION_SHARE_MIN;

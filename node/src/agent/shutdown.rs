@@ -4,6 +4,11 @@
 //! A shutdown is noticed at SIGTERM, and not through an inhibitor of logind. systemd stops a
 //! service before the network and before the services that it is ordered after, however the
 //! shutdown was requested. That needs no D-Bus, and no change of logind's limit of 5 s.
+//!
+//! If the agent has no leader meanwhile, pods with the `restartPolicy` `Always` run again after the
+//! boot. The state file names the other pods, and a starting agent always reads that list. They
+//! become `Failed` with the reason `Terminated` when a leader answers. Without the file, they
+//! follow their `restartPolicy`, and an exit code of 0 counts as `Succeeded`.
 use super::context::NodeContext;
 use super::pod_manager::PodManager;
 use super::pod_state::PodState;

@@ -1,4 +1,6 @@
 //! Removes images from the directory of a node whose agent may be running.
+//!
+//! Nothing is removed if a pod has a container of one of the images, or if no node has one of them.
 use super::store::ImageStore;
 use crate::agent::RuntimeChoice;
 use crate::runtime::cri::Cri;

@@ -1,5 +1,10 @@
 //! Reads CPU and memory counters from the kernel: of a cgroup, of the processes of a session, and
 //! of the machine. The formats are those of proc(5) and of the kernel's cgroup documentation.
+//!
+//! A container's memory is `memory.current`, or `memory.usage_in_bytes` in version 1, without the
+//! inactive file cache. The machine's is `MemTotal` without `MemAvailable`. For plain processes it
+//! is the sum of the resident sets in the container's session. So a shared page counts once for
+//! each process, and a process that starts its own session is not counted.
 use node::runtime::Counters;
 use std::collections::BTreeMap;
 use std::path::Path;
