@@ -1,5 +1,7 @@
 //! Computes what a node needs to enforce NetworkPolicies: the policies of its pods' namespaces, and
 //! the namespaces and the pods of other nodes that their rules select.
+//!
+//! Of those pods and namespaces, a node gets only the names, labels, addresses and named ports.
 use super::updates::{Feed, NodeUpdate};
 use api::kinds::core::pod::summary::pod_ips;
 use api::network_policy::{self, Namespaces, PEER_NAMESPACES, PEER_PODS, PeerSelector};

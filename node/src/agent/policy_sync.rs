@@ -7,6 +7,9 @@
 //!
 //! One table has the rules for both addresses of a dual-stack pod, and takes effect as a whole. So
 //! the primary address tells whether the pod may start.
+//!
+//! A starting agent removes the rules of pods that were deleted meanwhile, and then stops these
+//! pods.
 use super::object_cache::{ObjectCache, ObjectKey};
 use super::pod_state::PodState;
 use crate::limits::POLICIES_NAMED_MAX;

@@ -2,6 +2,18 @@
 //! neighbour could use the node as a router. Pure.
 //!
 //! They extend the table of `kernel`, and leave the machine's other networks alone.
+//!
+//! A node with routes to other nodes drops these packets:
+//!
+//! - From another host to a pod or a cluster IP, unless `routed-networks` lists the host.
+//! - From the link with the node's address to another link, unless a rule has translated the packet
+//!   or `routed-networks` lists the host.
+//! - With a pod's address, from a link that does not lead to that pod.
+//! - From a pod or through a Service, to the tunnel's port of a node.
+//! - To an IPv6 address of the node's range that no pod has. The sender gets an error.
+//!
+//! With `--pod-routes none`, Rutter's bridge drops only the packets for cluster IPs that arrive on
+//! the link with the node's address.
 use super::routing_table::TUNNEL;
 use super::vxlan::PORT;
 use crate::nft;

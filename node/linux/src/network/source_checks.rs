@@ -4,6 +4,10 @@
 //! The host's end of a pod's veth pair has a link group that follows from the pod's primary
 //! address, and so do its other addresses. So the rules for a whole block of addresses are written
 //! once, and the start of a pod needs no transaction, unless the kernel lacks the family `bridge`.
+//!
+//! The checks cover IP and MAC addresses, also in ARP and in neighbour advertisements. They drop
+//! packets from or to a link-local IPv6 address, except for neighbour discovery, and IPv6 fragments
+//! with the hop limit 255. The bridge and the pods ignore router advertisements.
 use super::frame_hook::FrameHook;
 use api::pod_range::{Cidr, Cidrs};
 use model::ip_family::{IpFamily, address_bits};

@@ -2,6 +2,14 @@
 //!
 //! A record of each attachment is on disk before the first plug-in starts, and until the last one
 //! has confirmed `DEL`. So a later agent can release every address, also after a reboot.
+//!
+//! The directory of configurations is read for each pod, and the pods' namespaces are in
+//! `/var/run/netns`. If a plug-in refuses a pod's last address, the pod gets another. A limit on
+//! bandwidth has a burst of one second.
+//!
+//! A pod gets no further address until `DEL` has succeeded. If it fails with the recorded
+//! configuration, the current one of the same network is tried too, so correcting a mistake helps.
+//! A purge tries `DEL` once, and leaves a plug-in's own bridge alone.
 use super::CniPaths;
 use super::configuration::{Capabilities, Configuration, pod_address};
 use super::filters::{self, PodLink};
