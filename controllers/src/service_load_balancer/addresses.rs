@@ -1,4 +1,6 @@
 //! Chooses the nodes whose addresses a load balancer has.
+//!
+//! A node that cannot open a port stays in the status. Only its Event reports the failure.
 use crate::limits::LOAD_BALANCER_NODES;
 use api::kinds::core::node::EXTERNAL_IPS;
 use api::kinds::core::service::families::served_families;

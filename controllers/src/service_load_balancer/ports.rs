@@ -1,4 +1,8 @@
 //! Claims the ports of load balancers. A claim has the same form as the record of a node port.
+//!
+//! A claim is released when its port or its Service is removed. A refusal names the Service that
+//! has the port only if both are in one namespace. In a namespace that enforces no Pod Security
+//! level, the first Service gets 80/TCP or 443/TCP, because many charts ask for them.
 use crate::framework::objects::ObjectError;
 use crate::framework::service_endpoints::protocol_or_tcp;
 use crate::framework::writes::{create, remove};

@@ -1,4 +1,8 @@
 //! Reads the members' addresses from the EndpointSlices of the Service `kubernetes`. Pure.
+//!
+//! Members that listen on 127.0.0.1 are listed with the address 10.96.255.255 by default. Nodes
+//! lead it to the members, and their certificates name it, so pods can dial these endpoints. While
+//! all pods run as plain processes, the slices list 127.0.0.1.
 use super::slice::ProxiedSlice;
 use crate::service_objects::decode_text;
 use api::kinds::core::service::cluster_ips::{LINK_ADDRESSES, MEMBER_LOOPBACK};

@@ -1,6 +1,9 @@
 //! The addresses that no Service may take, whatever the API server has admitted. A rule for one of
 //! them would intercept the traffic of pods, or cut a node off from the members, which alone can
 //! withdraw the rule. Pure.
+//!
+//! If a member's machine is also a node, only the ports of the API, the link and the tunnel are
+//! protected on its address.
 use super::members::Members;
 use super::port::Protocol;
 use crate::network::VXLAN_PORT;

@@ -1,4 +1,6 @@
 //! Decides which UDP flows a change of the Service rules has made wrong. Pure.
+//!
+//! A starting agent checks all flows, also those of Services that were deleted meanwhile.
 use crate::conntrack::Flow;
 use api::pod_range::Cidr;
 use node::service_proxy::table::{Endpoint, PortTable, Protocol, ServicePort};

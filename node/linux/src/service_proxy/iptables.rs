@@ -1,5 +1,10 @@
 //! The iptables Service proxy. It writes its own chains with `iptables-restore --noflush`, and one
 //! rule that leads to them in each of six built-in chains.
+//!
+//! It uses the machine's `iptables`, with the back end nft or legacy, and rewrites only the chains
+//! that have changed. One chain has rules for all Services, so the cost of a new connection and of
+//! each change grows with their number. Session affinity remembers 100 clients for each endpoint,
+//! the default of the kernel's `xt_recent`.
 mod render;
 
 use super::flows::Frontend;
