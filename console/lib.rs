@@ -2,6 +2,9 @@
 //! page. The files are public: the page gets all its data from the Kubernetes API.
 //!
 //! Only `cli` imports this crate, so a change of the files rebuilds little.
+//!
+//! The content security policy allows only the console's own scripts, and no request to another
+//! host. The page shows names, annotations, logs and Events as text.
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 use bytes::Bytes;
 use flate2::Compression;

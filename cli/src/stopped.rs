@@ -1,5 +1,8 @@
 //! Lets a command read a directory in which no cluster runs: that of a stopped member, a backup or
 //! a simulated run. A read-only API server in this process answers its requests.
+//!
+//! That server listens on a loopback port, and calls no other server. It first applies the entries
+//! since the newest base snapshot.
 use crate::escape::escape;
 use crate::failure::Failure;
 use crate::flags::passphrase;

@@ -4,6 +4,8 @@
 //! same objects as production. So each command of kubectl and Helm names the recorded context, and
 //! each command of Rutter names the recording. The rules that choose commands need not know this:
 //! their results pass `for_recording` at the end.
+//!
+//! A command also names the recorded kubeconfig, if that was one file other than `~/.kube/config`.
 use api::format::shell::Command;
 use model::recording::Recording;
 use std::path::Path;

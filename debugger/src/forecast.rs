@@ -1,4 +1,9 @@
 //! Says what would happen after a change, by making it on a copy of the cluster.
+//!
+//! A deletion needs the right to read the object, and the right to delete it is not checked. The
+//! answer counts the nodes that the caller may not read, as in "on 2 nodes". It reveals how many
+//! pods fit, as a real scaling would. A ConfigMap or a Secret that the caller may not read counts
+//! as complete.
 mod answer;
 mod drain;
 pub mod external;

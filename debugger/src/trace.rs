@@ -6,6 +6,11 @@
 //!
 //! `step` has the rules that give a command its parent. `tracer` applies them forwards. To answer
 //! for one revision, this module first applies them backwards, until it finds the trace's root.
+//!
+//! All times are those at which the leader put a command into the log. So `commit` is a moment, and
+//! the time of replication counts towards the next span. `admission` is all that the API server did
+//! before, from authentication to the last webhook. A pull lasts from the node's Event `Pulling` to
+//! `Pulled`.
 pub mod context;
 pub mod span;
 mod step;

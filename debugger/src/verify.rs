@@ -2,6 +2,12 @@
 //! writes. In another version of the program, this shows what an upgrade would decide differently.
 //!
 //! The answers of webhooks and policies come from the command's note and writes.
+//!
+//! It checks only the decisions that the log has, so it does not find one that only the new version
+//! would have made. It cannot repeat the leader's work that depends on more than the log: the
+//! liveness of nodes and members, the signing of certificates, the rotation of keys, the creation
+//! of the initial objects, the measurements for autoscalers, and the calls and scaling decisions
+//! for a cloud provider.
 use crate::describe::{self, VisibleField};
 use crate::limits::{
     VERIFY_DIFFERENCES_MAX, VERIFY_FIELDS_MAX, VERIFY_KNOWN_MAX, VERIFY_VIEWS_MAX,

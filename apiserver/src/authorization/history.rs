@@ -3,6 +3,10 @@
 //! Requests under `/asof/` need `get moments.history.rutter.dev`. Exact lists and watches need it
 //! only for revisions older than five minutes. The values of old Secrets are hidden, and so are
 //! objects of an earlier namespace of the same name.
+//!
+//! The five minutes are rounded to whole minutes, so they can be up to one minute longer. A watch
+//! may start at an older retained revision if no object of its kind and namespace has changed
+//! between that revision and the limit, so the client of a quiet resource need not list again.
 use crate::authorization;
 use crate::authorization::caller::{MOMENTS, end_of_predecessors};
 use crate::encryption;

@@ -1,4 +1,7 @@
 //! `rutter diff`: prints how the objects differ between two moments.
+//!
+//! Of a long value, it prints the lines that differ, after `old |` and `new |`. A moment before the
+//! cluster began counts as its first revision.
 use crate::escape::escape;
 use crate::failure::{EXIT_USAGE, Failure, Output};
 use crate::flags::scope::{ScopeFlags, SelectionFlags};

@@ -3,6 +3,10 @@
 //! The leader computes the spans from the log (`debugger::trace`), a moment after the changes. No
 //! request and no controller takes part, so none can wait for the collector. The log is also the
 //! queue: while the collector is down, the exporter keeps only its position and one batch.
+//!
+//! Spans that the collector refuses, for example with 401, are not sent again. Neither are those
+//! that still waited for the collector when the leader changed, apart from the last five seconds,
+//! which may arrive twice. The exporter follows the proxy variables.
 pub mod collector;
 pub mod otlp;
 

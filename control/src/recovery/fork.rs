@@ -2,6 +2,9 @@
 //!
 //! The fork has its own name and authority, so neither cluster accepts the other's members, nodes
 //! or clients. Its first entry marks it as a fork, and its members then call no other server.
+//!
+//! A fork skips the admission webhooks that are added later too, and refuses `--cloud`. It encrypts
+//! Secrets with a key of its own, so it cannot read their earlier versions.
 use crate::directory::recovery::log_options;
 use crate::directory::{Credentials, Directory, MemberIdentity};
 use crate::encryption::key_store::KEY_FILE;

@@ -1,4 +1,9 @@
 //! Lists changes with their authors, newest first: the kinds Change and Version.
+//!
+//! The creation of a namespace also writes `serviceaccount/default` and
+//! `configmap/kube-root-ca.crt`, with the same author. They are listed only with `--all` or `--by`,
+//! or by name. The continue token of a list may be the revision of a change that the caller may not
+//! read.
 use crate::changes::selection::{ListRequest, Page, Selection, Subjects};
 use crate::changes::summary::{Action, ObjectDifference, Versions};
 use crate::describe::{self, Author};

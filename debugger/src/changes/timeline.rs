@@ -1,4 +1,7 @@
 //! Counts the changes of each minute, newest first: the kind Timeline.
+//!
+//! It counts only the changes that the caller may read. Unless that is the whole cluster, a page
+//! covers about 32,000 changes, and the next page may continue its last minute.
 use crate::changes::selection::{ListRequest, Page, Selection};
 use crate::past::Past;
 use crate::scan::{Scan, describe_damage};

@@ -1,4 +1,11 @@
 //! Reduces a command to what a trace needs, and says which earlier command it follows from.
+//!
+//! Each write of a client begins a trace, also that of an operator. So `kubectl apply` of three
+//! objects has three traces, and `rutter apply` has one. Events and Leases begin none. A decision
+//! that only a timer causes can join the trace of the last change that woke its controller.
+//!
+//! The work of the scheduler and the node follows the pod's creation until the pod is ready, and
+//! the request to delete it until it is removed. A later crash begins a new trace.
 use crate::describe::{NOISE, short_name};
 use crate::limits::{TRACE_CAUSE_AGE_MAX, TRACE_EVENT_DELAY_MAX, TRACE_POD_AGE_MAX};
 use crate::past::Past;

@@ -1,5 +1,8 @@
 //! Finds the changes of one run of Helm. Pauses do not delimit it: `--wait` pauses for minutes, and
 //! a script starts the next run at once. But the release's Secret is marked while Helm runs.
+//!
+//! The undo of a run gives the fields their earlier managers, so the next upgrade has no conflict.
+//! That works after `install`, `upgrade`, `rollback` and `uninstall`.
 use super::plan::collect;
 use crate::describe::program;
 use crate::limits::LATER_CHANGES_MAX;

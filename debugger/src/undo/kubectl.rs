@@ -1,4 +1,10 @@
 //! Turns a plan into kubectl commands, because nothing is written to the source of a recording.
+//!
+//! The script must be safe to paste even if an untrusted user has chosen the names and values in
+//! it. Descriptions begin with `:` and not with `#`, because an interactive zsh would run a
+//! comment. A name that cannot be an argument, such as that of a node that begins with `-`, is
+//! printed with a `%`, so that its command fails. If an object comes back together with its owner,
+//! the script leaves out the owner reference.
 use super::messages::{Topic, TransactionStatus};
 use super::plan::Step;
 use super::reversal::LAST_APPLIED;

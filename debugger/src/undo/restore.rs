@@ -1,4 +1,7 @@
 //! Plans the return of an object, or of a namespace with its content, to an earlier moment.
+//!
+//! With a moment, the restore of a namespace is refused if it would change an object that the
+//! caller may not write, such as a quota.
 use super::messages::RestoreSpec;
 use super::plan::{Plan, too_large};
 use super::revival::{Existing, Revival};

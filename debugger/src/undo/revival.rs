@@ -1,4 +1,8 @@
 //! Brings back deleted objects, with the objects that were deleted because of them.
+//!
+//! Each object gets a new uid, and a second command gives these uids to the owner references. The
+//! ControllerRevisions of a StatefulSet or a DaemonSet are made anew, so `kubectl rollout history`
+//! starts again.
 use super::messages::Topic;
 use super::plan::{Link, Plan, Step, too_large};
 use super::version::Version;

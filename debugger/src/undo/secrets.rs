@@ -3,6 +3,9 @@
 //! A user can read each Secret that they bring back. So a value returns only for the user who has
 //! replaced or deleted it, or for one with the right `SECRET_RESTORES`. The check looks at the
 //! values that a plan writes, so it holds however the plan has put them together.
+//!
+//! The rule covers data and annotations. The deletion of a Secret's owner or namespace counts as
+//! that of its values, if the Secret comes back with it.
 use super::plan::{Plan, Step};
 use super::selection::is_deletion;
 use crate::describe::short_name;

@@ -1,4 +1,4 @@
-//! The `spec` and the `status` of an Explanation. docs/reference/explanation.md has their JSON.
+//! The `spec` and the `status` of an Explanation. docs/guides/debugger/why.md has their JSON.
 use model::revision::{Millis, Revision};
 pub use scheduler::explanation::{Explanation as Placement, NodeExplanation};
 use serde::{Deserialize, Serialize};
@@ -334,7 +334,7 @@ mod tests {
             serde_json::from_value(described.clone()).expect("the types agree");
         assert_eq!(json!(answer), described);
 
-        let reference = include_str!("../../../docs/reference/explanation.md");
+        let reference = include_str!("../../../docs/guides/debugger/why.md");
         let objects = [&described, &described["suspects"][0]].map(Value::as_object);
         for (name, _) in objects.into_iter().flatten().flatten() {
             assert!(reference.contains(&format!("`{name}`")), "the reference lacks {name}");

@@ -3,6 +3,9 @@
 //! `Command::cause` is only the newest change that queued a key. So the controller decides again on
 //! the view that it had read, and then on copies from which earlier changes are taken out. The
 //! change without which it does not make its write is the reason.
+//!
+//! The chain starts at a pod's creation, or at a deletion. For a claim, and for a pod that its node
+//! has evicted, it leads to the author of the object or of its owner.
 use crate::limits::{WHY_CAUSES_MAX, WHY_DECISION_BYTES, WHY_RECENT_REVISIONS, WHY_VERSIONS_MAX};
 use crate::moment;
 use crate::why::answer::Certainty;

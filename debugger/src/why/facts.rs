@@ -1,5 +1,7 @@
 //! Reads the facts that nodes and the ingress proxy record when a measurement crosses a threshold
 //! (`api::facts`). A view of the past has the facts of that moment.
+//!
+//! A recording has the facts of Ingresses only if it knows their authors from an audit log.
 use crate::limits::WHY_LOOKUP_BYTES;
 use crate::why::inquiry::Inquiry;
 use api::facts::{CONDITION_PREFIX, EVENT_COMPONENT, FactKind, FactRecord, IngressFact};

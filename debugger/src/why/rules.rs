@@ -2,6 +2,10 @@
 //!
 //! A rule reads only the view, so it also judges a copy of the cluster. It states its findings, and
 //! returns the objects on which its object depends.
+//!
+//! The descent leads from an Ingress to its Service, the workload, a failing pod, and that pod's
+//! claim or node. A workload also has a problem if a webhook refuses its pods, or if nodes keep
+//! evicting them.
 mod api_service;
 mod claim;
 mod conditions;

@@ -1,5 +1,8 @@
 //! Tests a suspect: takes it back on a copy of the cluster, lets the controllers and the scheduler
 //! react, and examines the object again.
+//!
+//! A trial can decide a pending or refused pod, a Service or an Ingress that leads nowhere, a
+//! refused connection and a stopped workload.
 use crate::limits::{WHY_TRIAL_OBJECT_BYTES, WHY_TRIAL_PAIRS_MAX, WHY_TRIAL_STEPS_MAX};
 use crate::why::commands::ROLLING;
 use crate::why::diagnosis::{Diagnosis, Relation};

@@ -1,6 +1,10 @@
 //! Finds the unit in which a change was made: a run of Helm, one `kubectl apply`, or one request.
 //! A repair takes back the whole unit, because the tool would otherwise find a state that it has
 //! never written.
+//!
+//! A repair never deletes a claim, a namespace or a definition that an upgrade or an apply has
+//! created on the side, because those hold data. The log does not say where one run of kubectl
+//! ends, so an apply is what one user has applied in one namespace without a pause of five seconds.
 use crate::describe::program;
 use crate::limits::{OPERATION_PAUSE, WHY_QUERY_BYTES};
 use crate::scan::bytes_of;

@@ -7,6 +7,9 @@
 //! The watch goes on during a check, so that no change is lost or recorded late. An object that it
 //! delivers meanwhile is right. Any other object must equal the list, or the watch must soon
 //! deliver it.
+//!
+//! After an outage, the gap ends only when this check has passed. If the check finds missed
+//! changes, or its lists keep failing, a gap begins with the last check that has passed.
 use crate::backlog::Observation;
 use crate::delivered::hashed;
 use crate::limits::{

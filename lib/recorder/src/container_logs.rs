@@ -2,6 +2,9 @@
 //!
 //! The collector reads the recorded pods, and not the source's. So it finds the same runs as a
 //! reader of the recording, and a restart of the recorder continues with those that it lacks.
+//!
+//! A kubelet keeps only one earlier run, so the lines of a run are lost if the kubelet reports its
+//! end too late. `why` then says that it could not read them.
 use crate::backlog::Observation;
 use crate::limits::{
     LOG_BYTES_MAX, LOG_LINE_BYTES_MAX, LOG_RESPONSE_BYTES_MAX, LOG_SEARCH_EVERY, REQUESTS_MAX,

@@ -1,6 +1,10 @@
 //! Copies the changes of any Kubernetes cluster into a member's log, so that the debugger can read
 //! them. Each start lists all objects, and records the time since the last one as a gap. Later, the
 //! recorder compares its objects with the source's from time to time (`check.rs`).
+//!
+//! The recorded roles and tokens have no effect on who may read the recording. A client gets
+//! warnings about gaps and missing kinds, and about what is left out of Secrets and Leases. `why`
+//! never suspects the creation of an object that existed before the recording.
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
 pub mod audit;
 mod author;

@@ -1,4 +1,7 @@
 //! Turns an object of the source into what the log stores. No admission or validation runs.
+//!
+//! If the key of the hashes is lost, old and new hashes cannot be compared. A change of a Secret
+//! during that gap then shows only if it has also changed the Secret's keys or field managers.
 use crate::rules::{self, ConcealedField, Hasher};
 use api::typed::AnyObject;
 use api::typed::coordination_v1::Lease;

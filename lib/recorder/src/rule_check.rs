@@ -1,5 +1,9 @@
 //! Refuses a misspelled rule before anything is recorded, because the values that it was meant to
 //! keep out would stay in the history.
+//!
+//! A field must be in the kind's schema or in one of its objects. So a key that does not exist yet
+//! is written after its map, as in `configmaps:data.password`. Where a schema allows any field, the
+//! recorder can only warn about a rule that has not matched.
 use crate::error::RecordError;
 use crate::limits::RULE_PAGE_ITEMS;
 use crate::rules::{self, ConcealRule, ConcealedField, Hasher, Rules};

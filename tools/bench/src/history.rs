@@ -1,5 +1,11 @@
 //! `rutter-bench history`: reads of the past in a long log, and the cost of its index. It uses a
 //! member's files and index in this process, without Raft and HTTP.
+//!
+//! It writes a log of pods, Events, Leases and ConfigMaps into the current directory, with up to 1
+//! KB a revision. Then it opens the index anew, reads the past at 30 moments, and compares the
+//! views with the originals. `why` explains an incident at the start of that log, and the forecast
+//! drains one of 1,000 nodes. Run it on an idle machine whose memory holds the log, because a list
+//! needs several random reads for each object.
 mod answers;
 mod recording;
 mod timing;

@@ -1,4 +1,7 @@
 //! Runs a function of the debugger for a request.
+//!
+//! A member computes two answers at a time, and one for each user. The service accounts of a
+//! namespace count as one user.
 use crate::authorization::caller::CallerAccess;
 use crate::authorization::history;
 use crate::limits::holder::Holder;

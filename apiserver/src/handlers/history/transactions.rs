@@ -1,4 +1,6 @@
 //! Serves Transactions and Restores: all their objects are written as one command, or none is.
+//!
+//! A Role among the objects gives the caller no rights for the others.
 mod staging;
 
 use super::reading::with_past;

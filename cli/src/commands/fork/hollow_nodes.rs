@@ -1,4 +1,8 @@
 //! Runs the hollow nodes of a fork, in the process of its first member.
+//!
+//! `rutter up` adds no real node to a fork. A hollow node keeps the labels, size and devices of its
+//! original, and reports no usage. Pods that were running stay so. Logs, exec and port-forward are
+//! refused.
 use api::typed::core_v1::{Node, Pod};
 use control::member::RunningMember;
 use link::error::LinkError;

@@ -6,6 +6,19 @@
 //!
 //! These connections have no pings, for the same reason. Instead, a connection gets no further
 //! requests once one of them has not reached its end, whether it has failed or was given up.
+//!
+//! Like kubectl, the recorder goes on when its source is slow or busy:
+//!
+//! - After 429, a 5xx with `Retry-After`, or a connection that is closed early, it repeats a
+//!   request up to ten times. It pauses as the source asks, or else for at most a second.
+//! - It follows up to ten redirects with the same credentials, but never from HTTPS to HTTP.
+//! - If a page of a list breaks off, it asks for a smaller page.
+//! - When a credential expires, it runs the plug-in once for all requests, and waits for it without
+//!   a limit. If the plug-in fails, the pause before its next run doubles from two seconds up to a
+//!   minute. At the start, the recorder gives up after five runs.
+//!
+//! It asks for gzip, unless the kubeconfig's cluster has `disable-compression: true`, and chooses a
+//! proxy as kubectl does.
 use client::patience::{Patience, unless_busy, unless_silent};
 use client::reflector::{self, ApiReply, ClusterApi};
 use client::{ApiConnector, ApiError, Connection, FOREIGN_SILENCE_MAX};

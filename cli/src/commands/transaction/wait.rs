@@ -1,5 +1,8 @@
 //! `--wait`: finds out whether an undo or a restore has healed the namespaces that it wrote to,
 //! and those whose problems lead there.
+//!
+//! It asks `why` each second. After a write to an object without a namespace, it asks about the
+//! whole cluster. A written object that somebody deletes or creates again counts as written again.
 use crate::escape::escape;
 use crate::failure::{Failure, Output};
 use crate::flags::scope::{ScopeFlags, ScopedConnection, SelectionFlags};

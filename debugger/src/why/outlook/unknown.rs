@@ -1,5 +1,9 @@
 //! Names the consequences of a change that only a running program could show. Each text completes
 //! the words "Not known:". Each function gets the real cluster and its changed copy.
+//!
+//! Such changes include a new value in a ConfigMap, rights that a ServiceAccount loses, and another
+//! `targetPort` of a Service whose pods declare no ports. A forecast also lists a webhook or a
+//! policy that its manifest adds or changes as not known.
 use super::affected;
 use crate::why::inquiry::Inquiry;
 use crate::why::runs::Reading;

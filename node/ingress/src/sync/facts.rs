@@ -4,6 +4,14 @@
 //! The Events are the only durable state. The proxy lists them before its first write, so a new pod
 //! continues or ends the facts of an earlier one. It lists them again periodically, because another
 //! pod may have written meanwhile, and because Events can be deleted.
+//!
+//! Each beginning and each end is an Event, whose `firstTimestamp` is that time, and whose
+//! `related` is the Secret or the Service. If several Ingresses share that object, one of them gets
+//! the Event. Events expire after an hour, so a fact disappears by then if no proxy is left to
+//! renew or end it.
+//!
+//! Each replica counts its own requests, and reads the others' Events every five minutes. If only
+//! one replica sees failures, the fact can end and begin again at that interval.
 mod gauge;
 mod namespace;
 

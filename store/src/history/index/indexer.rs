@@ -1,5 +1,14 @@
 //! Keeps the history index current: it adds applied entries, follows retention, and rebuilds an
 //! index that is missing, damaged or of another log.
+//!
+//! A running member goes on with the open files of a deleted index, and notices the loss when it
+//! writes the next file, or at a restart. An index of another version is rebuilt too, and a
+//! recovery to an earlier moment makes the log another one. While the disk is full, indexing
+//! pauses. Otherwise the index is normally less than a second behind.
+//!
+//! Rows expire in batches, so the names of objects can outlast their history by an eighth. An index
+//! that is built while old entries are damaged begins after them, and is built again a minute after
+//! other members have sent the missing history.
 use crate::base_snapshot::{self, BasePosition};
 use crate::history::History;
 use crate::history::index::queue::{AppliedEntry, Queue};

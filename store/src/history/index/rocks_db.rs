@@ -1,5 +1,7 @@
 //! The `IndexStore` in RocksDB, without compression. New rows wait in a `RowBuffer`, and RocksDB
 //! ingests them as a whole file. Its own write buffer would double the CPU time of a row.
+//!
+//! While RocksDB merges its files, the index may need twice its space.
 use crate::checkpoint::database_options;
 use crate::disk::real::{check_free_space, on_threads, remove_if_present, restrict};
 use crate::history::index::row_buffer::RowBuffer;
