@@ -135,10 +135,12 @@ pub const EXTENSION_IDLE_CONNECTIONS_MAX: usize = 64;
 pub const EXTENSION_IDLE_TIMEOUT: Duration = Duration::from_secs(25);
 /// Endpoints of a Service that one call tries to connect to.
 pub const EXTENSION_ENDPOINTS_TRIED_MAX: usize = 3;
-/// Concurrent calls to one webhook, and to all admission webhooks. The first
-/// `WEBHOOK_CALLS_RESERVED` calls to a webhook do not count towards the second limit.
+/// Concurrent calls to one admission webhook.
 pub const WEBHOOK_CALLS_MAX: usize = 64;
+/// Concurrent calls to all admission webhooks. The first `WEBHOOK_CALLS_RESERVED` calls to each do
+/// not count.
 pub const ALL_WEBHOOK_CALLS_MAX: usize = 256;
+/// The calls that each admission webhook may have, whatever the others have.
 pub const WEBHOOK_CALLS_RESERVED: usize = 8;
 /// Requests that call one admission webhook or wait for that, shared fairly between clients.
 pub const WEBHOOK_REQUESTS_MAX: usize = 512;
@@ -177,6 +179,7 @@ pub const SEATS: usize = 600;
 pub const UNCLASSIFIED_SEATS: usize = 50;
 /// A list takes one seat for this many objects, up to `REQUEST_SEATS_MAX`.
 pub const LIST_OBJECTS_PER_SEAT: usize = 100;
+/// The most seats that one request takes.
 pub const REQUEST_SEATS_MAX: usize = 10;
 /// Requests that wait without a seat for their body or for another server, shared fairly between
 /// clients.
@@ -235,10 +238,11 @@ pub const AGGREGATED_WATCHES_MAX: usize = 2_048;
 /// The watches on one HTTP/2 connection (RFC 9113, section 6.5.2), and the unread bytes of each.
 pub const WATCHES_A_CONNECTION: u32 = 100;
 pub const WATCH_WINDOW_BYTES: u32 = 64 << 10;
-/// The pause between two searches for garbage among aggregated objects, the objects on one page,
-/// and the objects of one resource.
+/// The pause between two searches for garbage among aggregated objects, and the objects on one
+/// page.
 pub const AGGREGATED_GARBAGE_PAUSE: Duration = Duration::from_secs(10);
 pub const AGGREGATED_PAGE_ITEMS: usize = 100;
+/// The objects of one aggregated resource that the garbage collector reads.
 pub const AGGREGATED_OBJECTS_MAX: usize = 100_000;
 /// The last changes of a deleted owner that are searched for the finalizer `orphan`.
 pub const OWNER_CHANGES_MAX: usize = 64;
@@ -247,7 +251,8 @@ pub const OWNER_CHANGES_MAX: usize = 64;
 pub const AGGREGATED_STREAMS_MAX: usize = 48;
 /// The same for the calls of autoscalers and of terminating namespaces. Further ones wait.
 pub const AGGREGATED_OWN_CALLS_MAX: usize = 16;
-/// Timeout of a member's own call to such a server, as in Kubernetes' check of discovery.
+/// Timeout of a member's own call to such a server, as in Kubernetes' check of discovery. It also
+/// applies to an autoscaler's custom and external metrics.
 pub const AGGREGATED_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Size of the response to such a call.
 pub const AGGREGATED_DOCUMENT_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -282,7 +287,7 @@ pub const TRANSACTION_ATTEMPTS: usize = 16;
 pub const TRANSACTION_BYTES_MAX: usize = 48 << 20;
 
 /// Bytes of the request bodies that a member holds, and of the responses that clients have not read
-/// yet, shared fairly between clients.
+/// yet, shared fairly between clients. Beyond that, the client with the most loses connections.
 pub const BUFFERED_BYTES_MAX: usize = 512 << 20;
 /// How much of an upgraded connection's input counts as buffered: the largest frame of SPDY that
 /// is read whole. So 512 streams may have uploaded that much.
@@ -294,7 +299,7 @@ pub const CHARGED_BYTES_MIN: usize = 1024;
 pub const TINY_PIECE_BYTES: usize = 64;
 pub const QUEUED_PIECE_BYTES: usize = 512;
 /// Bytes of the answers of all webhooks and aggregated API servers that are being read, shared
-/// fairly between these servers.
+/// fairly between these servers. Beyond that, calls to the server with the most fail.
 pub const EXTENSION_ANSWERS_BYTES_MAX: usize = 256 << 20;
 /// The same for the answers of one token webhook or OIDC issuer.
 pub const OUTBOUND_ANSWERS_BYTES_MAX: usize = 32 << 20;

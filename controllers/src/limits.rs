@@ -113,7 +113,7 @@ pub const MISSING_NAMESPACE_MILLIS: u64 = 60_000;
 /// The backoff of a Job after its first pod failure. Each further failure doubles it (from
 /// Kubernetes' documentation of Jobs).
 pub const JOB_WAIT_FIRST: Duration = Duration::from_secs(10);
-/// The longest backoff of a Job.
+/// The longest backoff of a Job. Kubernetes' code has ten minutes.
 pub const JOB_WAIT_MAX: Duration = Duration::from_secs(6 * 60);
 /// How long a granted eviction reduces the budget while its pod is not deleted (Kubernetes'
 /// `DeletionTimeout`).

@@ -37,6 +37,7 @@ pub const VOLUME_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The bounds of the bytes in all generated volumes of a pod. Between them, the pod's memory limit
 /// applies. Each volume gets at most an equal share.
 pub const POD_VOLUMES_BYTES_MIN: usize = 16 * 1024 * 1024;
+/// The upper bound of the bytes in all generated volumes of a pod.
 pub const POD_VOLUMES_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Bytes of a container's variables, and of its expanded command. Linux usually accepts 2 MiB.
 pub const EXPANDED_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -101,6 +102,7 @@ pub const RELIST_WITHOUT_EVENTS: Duration = Duration::from_secs(1);
 pub const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between checks of the runtime, and how long a check waits for it.
 pub const HEALTH_CHECK_EVERY: Duration = Duration::from_secs(10);
+/// How long one check of the runtime may take.
 pub const HEALTH_CHECK_WAIT: Duration = Duration::from_secs(5);
 /// Consecutive failed runtime checks that make the node NotReady. They take 45 s at most.
 pub const HEALTH_FAILURES_MAX: u32 = 3;
@@ -207,6 +209,7 @@ pub const SERVICE_AFFINITY_SECONDS: u64 = 10_800;
 /// A Service needs rules for each pair of a port and an endpoint or address. This many ports always
 /// get all pairs. The Services of a namespace that have more ports share the further pairs.
 pub const SERVICE_PORTS_COMPLETE: usize = 8;
+/// The further pairs of a port and an endpoint that a namespace's Services share.
 pub const SERVICE_PAIRS_SHARED: usize = 8_192;
 /// A pair with session affinity has a set of its own, and counts as this many of the shared pairs.
 pub const SERVICE_AFFINITY_PAIRS: usize = 32;
@@ -234,7 +237,8 @@ pub const STREAM_CONNECTION_CHECK_EVERY: Duration = Duration::from_secs(1);
 pub const STREAM_RESET_DELAY: Duration = Duration::from_millis(500);
 /// The default and the minimum of `--container-log-max-size`. One older file is kept.
 pub const LOG_FILE_MAX: u64 = 10 * 1024 * 1024;
-/// The files that a followed log keeps open for a slow client. They stay on the disk meanwhile.
+/// The files that a followed log keeps open for a slow client. They stay on the disk meanwhile. A
+/// client that falls further behind gets an error.
 pub const LOG_OPEN_FILES_MAX: usize = 3;
 /// The intervals at which a followed log is polled for new lines, and its container for its state.
 pub const LOG_FOLLOW_EVERY: Duration = Duration::from_millis(100);

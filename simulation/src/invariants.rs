@@ -2,7 +2,7 @@
 //! that violates it.
 //!
 //! A check is a function of the [`Evidence`], and runs after the run has ended. So it sees the
-//! whole history, cannot disturb the run, and can be tested with evidence that is written by hand.
+//! whole history, cannot disturb the run, and can be tested with evidence that a test writes out.
 //! It must accept all that a correct cluster may do under faults: for example, a request without a
 //! response may or may not have taken effect.
 //!

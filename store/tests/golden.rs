@@ -115,7 +115,7 @@ fn entries() -> Vec<Entry> {
     commands.into_iter().enumerate().map(command).enumerate().map(entry).collect()
 }
 
-/// What version 2 adds. The splice is made by hand, because the search for one may change.
+/// What version 2 adds. The splice is written out, because the search for one may change.
 fn entries_v2() -> Vec<Entry> {
     let whole = put(Condition::Revision(Revision(3)), "pods", &pod("a", "Unknown"));
     let new = whole.change.body().expect("a put");

@@ -59,7 +59,8 @@ pub struct FieldSet {
 }
 
 impl FieldSet {
-    /// Bounds the recursion on sets that clients send.
+    /// Bounds the recursion on sets that clients send. Server-side apply does not remove a deeper
+    /// field that a manifest drops.
     const DEPTH_MAX: usize = 64;
 
     #[must_use]

@@ -2,7 +2,7 @@
 //!
 //! An annotation is only text, so a mistake in it would otherwise lift the restriction in silence.
 //! Each kind lists its rules in `Strategy::annotations`. A rule refuses a value that Rutter cannot
-//! read, or the whole annotation if Rutter cannot apply it. `docs/reference/annotations.md` has the
+//! read, or the whole annotation if Rutter cannot apply it. `docs/reference/differences.md` has the
 //! list for users.
 use crate::validation::checks::entries;
 use crate::validation::errors::FieldErrors;

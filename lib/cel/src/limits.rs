@@ -10,6 +10,7 @@ pub const CONDITIONS_COST_MAX: u64 = 2_500_000;
 /// The cost that [`crate::Effort::inline`] allows: about a millisecond.
 pub const INLINE_COST_MAX: u64 = 10_000;
 /// The length of an expression. The parser needs 3 KB of memory for each byte in the worst case.
+/// Kubernetes allows 100,000 characters.
 pub const SOURCE_BYTES_MAX: usize = 16 << 10;
 /// The cost of compiling all expressions of one object, as [`crate::Program::compile_cost`] has it.
 pub const COMPILE_COST_MAX: u64 = 5_000_000;

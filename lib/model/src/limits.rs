@@ -34,7 +34,8 @@ pub const OUTCOMES_MAX: usize = 1_048_576;
 pub const JSON_DEPTH_MAX: usize = 512;
 /// The memory of one decoded document from a client or another server, by the estimate of
 /// `json::memory`. A CustomResourceDefinition of the largest size that has only short field names
-/// and no descriptions needs about three quarters of this.
+/// and no descriptions needs about three quarters of this. It is about 100,000 objects with fields,
+/// or a million other values.
 pub const DECODED_DOCUMENT_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Nesting of a YAML body.
 pub const YAML_DEPTH_MAX: usize = 128;
@@ -42,7 +43,8 @@ pub const YAML_DEPTH_MAX: usize = 128;
 pub const PROTOBUF_DEPTH_MAX: usize = 128;
 /// Operations in one JSON patch, as in Kubernetes' `maxJSONPatchOperations`.
 pub const PATCH_OPERATIONS_MAX: usize = 10_000;
-/// The total number of values that one JSON patch may add, copy or move.
+/// The total number of values that one JSON patch may add, copy or move. Its copies may also have
+/// at most the bytes of one object.
 pub const PATCH_VALUES_MAX: usize = 10_000_000;
 /// Unknown and duplicate fields reported for one body, as in Kubernetes' strict decoder.
 pub const STRICT_ERRORS_MAX: usize = 100;
@@ -67,7 +69,8 @@ pub const YAML_FILE_NODES_MAX: usize = 10_000_000;
 pub const YAML_FILE_ALIAS_EVENTS_MAX: usize = 1_000_000;
 /// With its aliases expanded, the scalars of a YAML body may have this many times its bytes.
 pub const YAML_EXPANSION_MAX: usize = 32;
-/// Comparisons of short strings in one escalation check.
+/// Comparisons of short strings in one escalation check. That check asks whether the author of a
+/// role or a binding has its permissions. The verbs `escalate` and `bind` skip it.
 pub const RULE_COMPARISONS_MAX: usize = 4_000_000;
 /// That check ends when the missing permissions have this many bytes.
 pub const MISSING_RULES_BYTES_MAX: usize = 256 * 1024;

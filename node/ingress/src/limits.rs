@@ -26,6 +26,7 @@ pub(super) const RETRY_MAX: Duration = Duration::from_secs(5);
 /// A Service with at most this many backends gets all its endpoints in each of them. The backends
 /// of a namespace's other Services share `ENDPOINTS_SHARED` endpoints.
 pub(super) const BACKENDS_COMPLETE: usize = 8;
+/// The endpoints that the backends of a namespace's Services with many backends share.
 pub(super) const ENDPOINTS_SHARED: usize = 32_768;
 /// How often an invalid Secret is reported again, because its Event expires. The Events with facts
 /// are listed as often.

@@ -46,9 +46,9 @@ pub const IMAGE_VOLUMES_MAX: usize = 256;
 pub const IMAGE_GIBIBYTES_MAX: u32 = 100;
 /// What each file adds to the size of an image. ext4 has one inode for this many bytes.
 pub const IMAGE_FILE_COST_BYTES: u64 = 16 * 1024;
-/// The symlinks that one path of an image may pass (Linux: 40), and its components, counted once
-/// for each layer that is searched.
+/// The symlinks that one path of an image may pass (Linux: 40).
 pub const IMAGE_SYMLINKS_MAX: usize = 40;
+/// The components of one path of an image, counted once for each layer that is searched.
 pub const IMAGE_LOOKUPS_MAX: usize = 20_000;
 /// Bytes of an image's `/etc/passwd` or `/etc/group`.
 pub const USER_FILE_BYTES_MAX: u64 = 10 * 1024 * 1024;
@@ -84,9 +84,11 @@ pub const SHIM_RUNTIME_WAIT: Duration = RUNTIME_CALL_WAIT.saturating_mul(3);
 /// Running calls of a pod's runtime beyond which an exec waits. The calls are outside the pod's
 /// limits.
 pub const RUNTIME_CALLS_MAX: usize = 8;
-/// The timeouts of a CRI call, a CRI pull and the command of a probe or hook over CRI.
+/// The timeout of a CRI call.
 pub const CRI_WAIT: Duration = Duration::from_secs(120);
+/// How long a pull by a CRI runtime may take.
 pub const CRI_PULL_WAIT: Duration = Duration::from_secs(1_800);
+/// How long the command of a probe or a hook may run with a CRI runtime.
 pub const CRI_EXEC_MAX: Duration = Duration::from_secs(600);
 /// The interval between checks of the size of a CRI runtime's logs (kubelet: 10 s), and the longest
 /// one after failures.
@@ -98,8 +100,9 @@ pub const CRI_NETWORK_TRIES: u32 = 20;
 pub const CRI_NETWORK_WAIT: Duration = Duration::from_millis(100);
 /// Bytes of one CRI response, which may hold the whole output of an exec (kubelet: 16 MiB).
 pub const CRI_MESSAGE_MAX: usize = 16 * 1024 * 1024;
-/// Bytes of the configuration of one sandbox, and of an annotation that the runtime receives.
+/// Bytes of the configuration of one sandbox of a CRI runtime.
 pub const CRI_SANDBOX_BYTES_MAX: usize = 64 * 1024;
+/// A CRI runtime does not get a larger annotation of a pod.
 pub const CRI_ANNOTATION_BYTES_MAX: usize = 8 * 1024;
 /// Bytes of one request to a shim.
 pub const SHIM_REQUEST_MAX: usize = 1024 * 1024;
@@ -130,10 +133,11 @@ pub const SERVICE_ACCEPT_WAIT: Duration = Duration::from_millis(50);
 pub const SERVICE_FORWARDS_MAX: usize = 4_096;
 /// Open connections to all `healthCheckNodePort`s of a node.
 pub const SERVICE_HEALTH_CHECKS_MAX: usize = 256;
-/// The timeout for one upstream DNS server; the longest time that its answer is cached; and how
-/// long a stale answer is used while no server responds.
+/// The timeout for one upstream DNS server.
 pub const DNS_UPSTREAM_WAIT: Duration = Duration::from_secs(2);
+/// The longest time that the answer of an upstream DNS server is cached.
 pub const DNS_FRESH_MAX: Duration = Duration::from_secs(30);
+/// How long an expired answer is served while no upstream DNS server responds.
 pub const DNS_STALE_MAX: Duration = Duration::from_secs(3_600);
 /// Upstream answers in the DNS cache.
 pub const DNS_KEPT_MAX: usize = 1_000;
@@ -160,6 +164,7 @@ pub const VOLUME_PLUGIN_ANSWER_MAX: usize = 1 << 20;
 /// The interval between searches for the sockets of CSI drivers, the time for each call of a
 /// registration, and the longest pause after a failed one.
 pub const CSI_SEARCH_EVERY: Duration = Duration::from_secs(1);
+/// How long each call that registers a CSI driver may take.
 pub const CSI_REGISTRATION_WAIT: Duration = Duration::from_secs(10);
 pub const CSI_REGISTRATION_PAUSE_MAX: Duration = Duration::from_secs(120);
 /// How long `modprobe` may take to load a kernel module.
@@ -171,6 +176,7 @@ pub const KUBELET_ACCEPT_PAUSE: Duration = Duration::from_millis(2);
 /// The time for a handshake, the time for the head of the next request, and the bytes of that head.
 pub const KUBELET_HANDSHAKE_WAIT: Duration = Duration::from_secs(10);
 pub const KUBELET_IDLE_MAX: Duration = Duration::from_secs(90);
+/// Bytes of the head of a request to the kubelet's port.
 pub const KUBELET_HEAD_BYTES_MAX: usize = 32 * 1024;
 /// The age at which the port's certificate is renewed, and the pause after a failed attempt.
 pub const KUBELET_CERTIFICATE_AGE: Duration = Duration::from_secs(24 * 3_600);
@@ -185,8 +191,9 @@ pub const REVIEW_DENIED_PAUSE: Duration = Duration::from_millis(100);
 pub const REVIEW_ALLOWED_FOR: Duration = Duration::from_secs(120);
 pub const REVIEW_DENIED_FOR: Duration = Duration::from_secs(10);
 pub const REVIEWS_CACHED_MAX: usize = 1_024;
-/// How long all pages of metrics share one measurement, and how long a measurement may take.
+/// How long all pages of metrics share one measurement.
 pub const METRICS_REUSE: Duration = Duration::from_secs(1);
+/// How long a measurement for the pages of metrics on the kubelet's port may take.
 pub const METRICS_WAIT: Duration = Duration::from_secs(10);
 /// An older measurement does not start the window of a CPU rate.
 pub const METRICS_WINDOW_MAX: Duration = Duration::from_secs(300);
@@ -216,7 +223,7 @@ pub const DEVICE_PLUGIN_WAIT: Duration = Duration::from_secs(30);
 pub const DEVICE_RESOURCES_MAX: usize = 256;
 /// A file from which a container takes variables.
 pub const ENV_FILE_BYTES_MAX: u64 = 256 << 10;
-/// How long the metrics wait for the file system of a volume.
+/// How long the metrics wait for the file system of a volume. A slower volume is left out.
 pub const VOLUME_METRICS_WAIT: Duration = Duration::from_secs(1);
 /// How long the inspection, the formatting or the mount of a local disk may take.
 pub const LOCAL_DISK_WAIT: Duration = Duration::from_secs(600);

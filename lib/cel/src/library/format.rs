@@ -6,6 +6,7 @@ use crate::standard;
 use crate::value::Value;
 
 const PRECISION_DEFAULT: usize = 6;
+/// The largest precision in a clause of `format`.
 const PRECISION_MAX: usize = 100;
 /// The cost of writing a double with a precision.
 const DOUBLE_COST: u64 = 50;

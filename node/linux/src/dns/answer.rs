@@ -1,6 +1,6 @@
 //! Turns a DNS query into a response, or decides to forward it. Pure, and takes bounded time for
-//! any input. Codes, flags and records are those of CoreDNS; docs/reference/differences.md lists
-//! the exceptions.
+//! any input. Codes, flags and records are those of CoreDNS; the exceptions are in
+//! tools/compat/coredns/differences.tsv.
 use node::dns::zone::{Lookup, RecordData, Zone};
 use simple_dns::rdata::{A, AAAA, CNAME, NS, PTR, RData, SOA, SRV, TXT};
 use simple_dns::{
@@ -15,6 +15,7 @@ const VERSION_TTL: u32 = 28_800;
 /// Size limits of a UDP response in bytes: without EDNS (RFC 1035, 4.2.1), and with it (RFC 6891,
 /// 6.2.5). The clients are on this machine, so fragments are not lost.
 const UDP_MIN: usize = 512;
+/// Bytes of a DNS response over UDP.
 const UDP_MAX: usize = 4_096;
 const TCP_MAX: usize = 65_535;
 const HEADER_BYTES: usize = 12;

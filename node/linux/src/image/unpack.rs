@@ -1,6 +1,23 @@
 //! Unpacks a layer into a lower directory for overlayfs (OCI image specification, "Layer Filesystem
 //! Changeset"). Where the specification is silent, it does what containerd does (`archive/tar.go`).
 //! Every path is resolved within the layer, so a hostile layer cannot write anywhere else.
+//!
+//! These cases differ from containerd 1.6:
+//! - A hard link to a file of a lower layer is accepted, as the specification allows. The layer
+//!   gets a copy of the file, which both names share.
+//! - So are a whiteout for a name that the same layer has written, a file that replaces a directory
+//!   of the same layer, and an unlisted directory deep below a file of a lower layer.
+//! - An unlisted directory always gets the time of unpacking. No specification defines that time.
+//! - An extended attribute that the agent may not set is skipped, and the name of a global PAX
+//!   header is ignored, because an agent without root must unpack the same images. Such an agent
+//!   keeps no owners and no devices, and makes each file readable.
+//!
+//! These are containerd's choices:
+//!
+//! - A directory that a layer does not list gets the mode, owner and extended attributes that it
+//!   has in the nearest lower layer. It hides a symlink of that name in a lower layer.
+//! - An entry for the root itself has no effect, nor has an opaque whiteout there.
+//! - Extended attributes whose names begin with `trusted.` are dropped.
 use super::attributes::{Attributes, Times};
 use super::budget::Budget;
 use super::hasher::Hasher;

@@ -1,5 +1,15 @@
 //! Resolves a container's user and groups from the pod's IDs, or from the image's user and
 //! `/etc/passwd`.
+//!
+//! These cases differ from containerd 1.6:
+//! - The container gets the groups that list the image's user in `/etc/group`. containerd 1.6.20
+//!   adds those of root instead, unless the pod has `runAsUser`.
+//! - A line whose ID is no number is ignored. containerd reads it as 0, so that a damaged line
+//!   makes a user root.
+//! - An `/etc/group` that names another group after one of the container's GIDs is refused, because
+//!   runc would add that group. So is a pipe in place of either file.
+//! - An ID above `ID_MAX` is refused. Cut to 32 bits, it could run as root despite `runAsNonRoot`
+//!   (CVE-2024-40635).
 use crate::image::Image;
 use crate::image::layers::{Follow, Layers};
 use crate::limits::USER_FILE_BYTES_MAX;

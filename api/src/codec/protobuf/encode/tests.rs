@@ -1,5 +1,5 @@
-//! Tests of the protobuf encoder: bytes computed by hand from Kubernetes' .proto files, and round
-//! trips of random objects.
+//! Tests of the protobuf encoder: literal bytes that follow from Kubernetes' .proto files, and
+//! round trips of random objects.
 use super::{Encoder, around_items, event};
 use crate::codec::protobuf::parse;
 use crate::schema::structure::{Message, MessageField, Shape, Type, message, messages};
