@@ -1,7 +1,14 @@
 #!/usr/bin/env python3
 """bench-age.py RUTTER [TENANTS]: shows whether a member grows with its age. Tenants come, roll out
 a Deployment and leave, each with new names, so whatever the member keeps for a past name or change
-adds up. Prints a Markdown section."""
+adds up. Prints a Markdown section.
+
+Memory rises for a long time, because the caches fill at very different speeds. At this rate of 700
+changes a second, the estimates are: two minutes for the events for watchers and the states of the
+past, 15 minutes for the outcomes of commands, an hour for the deletions that nodes may have missed,
+and some hours for the dictionaries and offsets of the log's segments. The outcomes are most of the
+growth. Resident memory follows the peaks, because freed blocks stay in pages that are partly used.
+The descriptors rise until the log has all its open files, and the history index merges its own."""
 
 import concurrent.futures
 import contextlib
@@ -33,8 +40,7 @@ NODE = {
 METHOD = f"""{TENANTS_A_SECOND} tenants come each second. Each has a new namespace with a Secret, a
 Service, a NetworkPolicy and a Deployment of two pods, and a new custom kind with one object. It
 abandons a watch, replaces its pods, and deletes everything. There are three members and one hollow
-node. Memory is anonymous memory, and descriptors and threads are the most of any member.
-[profile.md](../internals/profile.md#a-member-that-ages) explains the figures."""
+node. Memory is anonymous memory, and descriptors and threads are the most of any member."""
 
 
 @functools.cache

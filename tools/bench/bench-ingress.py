@@ -1,7 +1,11 @@
 #!/usr/bin/env python3
 """Runs wrk through a Service and through each ingress proxy of a real cluster, at rest and during
 changes. Prints one Markdown section. Needs root, wrk, openssl, haproxy and nginx, and about two
-minutes. Usage: bench-ingress.py RUTTER [CHANGES]"""
+minutes. Usage: bench-ingress.py RUTTER [CHANGES]
+
+The Service gets only changes of endpoints. A proxy combines changes that arrive during a reload,
+and its container always includes `rutter ingress`. NGINX closes idle connections at each reload,
+which fails some requests. The pods have a `preStop` hook that sleeps for two seconds."""
 
 import base64
 import json
@@ -256,15 +260,12 @@ def load(name, url, steps, changing, reconnect=False, pod=None):
 def compare(changes):
     print(f"""## Ingress and Services
 
-wrk keeps {CONNECTIONS} connections busy with GETs of 100 bytes from NGINX pods. It has one of the
-{len(CORES)} cores; the cluster, the proxy and the pods share the rest. Changes come every
-{CHANGE_SECONDS * 1000:.0f} ms: endpoints, rule and certificate in turn (only endpoints for the
-Service), and every {ROLLOUT_EVERY}th also starts a rolling update. A proxy combines changes that
-arrive during a reload; the number of configurations that it loaded is in brackets. Memory is the
-highest sampled PSS of the proxy's container, which always includes `rutter ingress`. NGINX closes
-idle connections at each reload. After each reload of HAProxy or NGINX, wrk repeats all TLS
-handshakes, which are slow here (last row). So their rates during changes do not show what these
-proxies can serve. The pods have a `preStop` hook that sleeps for two seconds.
+wrk keeps {CONNECTIONS} connections busy with GETs of 100 bytes from NGINX pods, and has one of the
+{len(CORES)} cores. Every {CHANGE_SECONDS * 1000:.0f} ms, the endpoints, the rule or the certificate
+change, and every {ROLLOUT_EVERY}th change also starts a rolling update. The number of
+configurations that a proxy has loaded is in brackets. Memory is the highest PSS of its container.
+After each reload of HAProxy or NGINX, wrk repeats all TLS handshakes, which are slow here (last
+row), so their rates during changes do not show what these proxies can serve.
 
 | through | client | changes | failed | requests/s | p99, ms | memory, MiB |
 |---|---|---|---|---|---|---|""")

@@ -1,6 +1,25 @@
 #!/usr/bin/env python3
 """bench-kubernetes.py RUTTER [trial]: puts the same loads on a control plane of Rutter and on one
-of Kubernetes, and prints a Markdown section. A trial is small, and only tests the benchmark."""
+of Kubernetes, and prints a Markdown section. A trial is small, and only tests the benchmark.
+
+The two sides run one after the other on the same disk, and share the cores only with the client,
+which has a service account's token. Light loads also bear the cost of background work. One failed
+request or one missing event fails the run. The creates of custom objects and of large pods are not
+medians of rounds.
+
+With one replica, Kubernetes' controller manager and scheduler run but are not counted, while
+Rutter's are. With three, the schedulers on standby keep no cache, and Rutter encrypts the traffic
+between members. With this etcd, kube-apiserver cannot serve consistent lists from its cache, and
+lacks `sendInitialEvents`. So the stream with which an informer starts is a watch from
+`resourceVersion=0` on both sides.
+
+In the rollout, the client reports each bound pod as ready. The status patches follow upstream's
+test of write throughput (https://github.com/kubernetes/perf-tests/pull/4253), but with far fewer
+than its 10,000 pods, and without a rate limit.
+
+The client is `rutter-bench api`, except for lists, custom objects, large pods and the rollout.
+Their client is written in Python, and its own CPU time lowers the rates, most of all on the faster
+side."""
 
 import json
 import os
@@ -32,42 +51,24 @@ REQUESTS = [RATE, P99, CPU]
 
 METHOD = f"""Rutter has three members. Kubernetes has three each of etcd, kube-apiserver,
 kube-controller-manager and kube-scheduler ({" and ".join(servers.PACKAGES)} from conda-forge).
-On both sides, a write is acknowledged when two of three replicas have synced it to the same disk.
-They run one after the other, and share the cores only with the client. CPU time and memory (PSS)
-are sums over all these processes, so light loads also bear the cost of their background work.
-Figures of loads are medians of {ROUNDS} rounds, except for the creates with {workloads.WRITERS}
-clients.
+On both sides, a write is acknowledged when two of three replicas have synced it. CPU time and
+memory (PSS) are sums over all these processes, and figures of loads are medians of {ROUNDS}
+rounds. The last column compares one member with only one kube-apiserver and one etcd.
 
-The last column is the ratio for one member against one kube-apiserver with one etcd. There the
-controller manager and the scheduler run but are not counted, while Rutter's are.
+Both get the same requests over HTTP/1.1 with TLS, beside the Raft leader, with RBAC and flow
+control but without auditing. Unless the row says otherwise, {CLIENTS} clients send ConfigMaps of
+1 KiB in JSON. Rutter stores JSON and Kubernetes stores protobuf, so see both rows of lists. Rutter
+keeps up to 64 MiB of encoded items, so only its first list as protobuf encodes them.
 
-An informer starts with a list as protobuf, or with a stream of all objects as watch events. Rutter
-keeps up to 64 MiB of such items, so only the first list encodes them. With this etcd,
-kube-apiserver lacks `sendInitialEvents`, so both streams are watches from `resourceVersion=0`.
+In Kubernetes' favour, its controllers and scheduler may send
+{control_planes.REQUESTS_PER_SECOND:,} requests a second without flow control, and etcd uses
+no TLS. Against Kubernetes, this etcd is older than the recommended 3.6. Lists and streams
+therefore have `resourceVersion=0`, so that kube-apiserver can serve them from its cache.
 
-Both get the same requests over HTTP/1.1 with TLS, at the API server beside the Raft leader, with a
-service account's token. RBAC and flow control are on, and auditing is off. Objects are ConfigMaps
-of 1 KiB in JSON, and {CLIENTS} clients send them, unless the row says otherwise. Rutter stores JSON
-and Kubernetes stores protobuf, which its own components also use: see both rows of lists. One
-failed request or one missing event fails the run.
-
-Kubernetes has its defaults, with these changes in its favour. The controller manager and the
-scheduler may send {control_planes.REQUESTS_PER_SECOND:,} requests a second, and are exempt from
-flow control. Schedulers on standby keep no cache. etcd uses no TLS, while Rutter encrypts the
-traffic between members. Against Kubernetes, this etcd is the newest of conda-forge but older than
-the recommended 3.6. With it, kube-apiserver cannot serve consistent lists from its cache, so the
-lists here have `resourceVersion=0`, which it can.
-
-The start lasts from empty directories until the pod of a first Deployment is bound. In the
-rollout, {NODES} nodes are only objects, and the client reports each bound pod as ready; an
-operation is a replaced pod. In the watch, an operation is a delivered event, at
-{CHANGES_PER_SECOND} changes a second. The status patches follow upstream's
-[test of write throughput](https://github.com/kubernetes/perf-tests/pull/4253), but with
-{LARGE_PODS} pods instead of 10,000, and {workloads.WRITERS} writers without a rate limit.
-
-The client is `rutter-bench api`, except for lists, custom objects, large pods and the rollout.
-Their client is written in Python, and its own CPU time lowers the rates,
-most of all on the faster side.
+The start lasts from empty directories until the pod of a first Deployment is bound. In the rollout,
+{NODES} nodes are only objects, and an operation is a replaced pod. In the watch, it is a delivered
+event, at {CHANGES_PER_SECOND} changes a second.
+`tools/bench/bench-kubernetes.py` has the details.
 """
 
 

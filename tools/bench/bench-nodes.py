@@ -42,7 +42,6 @@ METHOD = f"""Rutter is `rutter up` with one member and one node. Kubernetes is e
 the controller manager, the scheduler, a kubelet with containerd, and kube-proxy
 ({" and ".join(servers.PACKAGES)} from conda-forge). Both use the same runc. Only Rutter runs a DNS
 server. The last column has `--runtime-handler runc=crun`.
-[profile.md](../internals/profile.md#a-whole-cluster-on-one-machine) explains Rutter's figures.
 
 Each pod is BusyBox's HTTP server, with a probe every ten seconds. CPU time and memory (PSS) are
 sums over all processes, including the pods and programs that have ended. The kernel's own memory

@@ -1,6 +1,11 @@
 #!/usr/bin/env python3
 """Prints the scheduler's section of docs/reference/benchmarks.md.
-Usage: bench-scheduler.py RUTTER [FLAGS OF `rutter-bench schedule`]"""
+Usage: bench-scheduler.py RUTTER [FLAGS OF `rutter-bench schedule`]
+
+The pods name a profile that does not exist yet, and a write adds it. The Deployment is measured
+from its creation. The time of a decision is elapsed time, so it includes waiting for a core. With
+fewer than 100 decisions, p99 is the slowest one. That is usually the first decision for a class of
+pods, which looks at every node."""
 
 import json
 import subprocess
@@ -8,16 +13,12 @@ import sys
 
 INTRODUCTION = """## Scheduler
 
-`rutter-bench schedule --case all`, one run. Each case has a new cluster of three members. Its nodes
-are objects without agents, so no figure includes node sessions or status reports. The pods are
-created for a profile that does not exist yet. Binding is measured from the write that adds the
-profile until a watcher has seen the last bind; the Deployment, from its creation. CPU time is
-summed over the members. The time of a decision is elapsed time, so it includes waiting for a core;
-with fewer than 100 decisions, p99 is the slowest one.
+This is one run of `rutter-bench schedule --case all`. Each case has a new cluster of three members,
+whose nodes are objects without agents. The pods are created first, and binding is measured from
+the write that enables their scheduling until a watcher has seen the last bind.
 
 A threshold is the rate that Kubernetes 1.36's CI requires of kube-scheduler in the case of that
-name. It is a lower limit on other machines, and includes creation: compare it with the column
-before it.
+name. It is a lower limit on other machines, and includes creation.
 
 | case | nodes | pods before / measured | binds a second | CPU µs a bind | \
 µs a pod in decisions | decision p50 / p99, ms | CPU µs a create | created and bound a second | \

@@ -30,6 +30,8 @@ if len(sys.argv) < 3:
 RUTTER, PAGE, *CHOSEN = sys.argv[1:]
 PORT = 8443
 CHART = "benchmarks.svg"
+# No script writes the sections from this heading to the end of the page, so they stay as they are.
+KEPT_FROM = "\n## Scale\n"
 # The columns with counts, which are not rounded.
 EXACT = {"acknowledged", "lost", "failed", "nodes", "pods before / measured"}
 
@@ -277,8 +279,8 @@ def machine():
     )
     versions = [
         first_line(RUTTER, "--version"),
-        first_line("rustc", "--version"),
-        first_line("etcd", "--version"),
+        first_line("rustc", "--version").partition(" (")[0],
+        first_line("etcd", "--version").replace(" Version:", ""),
     ]
     return (
         f"{hardware}, {platform.system()} {platform.release()}; {', '.join(versions)}; load "
@@ -332,7 +334,8 @@ def log():
     text = (
         "## Through the log: three members, fsync on, 1 KiB, without HTTP\n\n"
         "Each write is a new key, sent to the leader. Rutter's load runs inside the leader's "
-        "process (so its own cost is counted as Rutter's); etcd's comes over gRPC.\n\n"
+        "process and counts as Rutter's cost, while etcd's comes over gRPC. Their rounds "
+        "alternate.\n\n"
     )
     return text + table(["clients", "system", *COLUMNS], log_rows())
 
@@ -374,9 +377,7 @@ def state():
 def history():
     text = (
         "## The past: 10 million revisions, one member\n\n"
-        "`rutter-bench history` reads through "
-        "[the history index](../internals/history-index.md), without "
-        "HTTP. Times are medians.\n\n"
+        "`rutter-bench history` reads through the history index, without HTTP.\n\n"
     )
     return text + table(["figure", "value"], history_rows())
 
@@ -441,17 +442,15 @@ SECTIONS |= {name: script for name, script in SCRIPTS.items() if name not in SEC
 TITLE = f"# Benchmarks\n\n![Rutter's speed, CPU time and memory as ratios to Kubernetes]({CHART})"
 INTRODUCTION = (
     "Servers, load generator and disk share these cores, so rates vary between runs. The stable "
-    "figure is CPU time per operation, summed over all server processes. Rounds of Rutter and "
-    "etcd alternate within one run, in changing order. Figures are medians over the rounds, with "
-    "minimum and maximum in brackets. A ratio above 1 favours Rutter. "
-    "[profile.md](../internals/profile.md) "
-    "shows where the time goes. Measurements have at most three significant digits.\n\n"
+    "figure is CPU time per operation, summed over all server processes. Even that can double on "
+    "another machine, so compare only figures of one run. Figures are medians over rounds, with "
+    "minimum and maximum in brackets. A ratio above 1 favours Rutter.\n\n"
 )
 
 
 def round_figures(page):
     """Rounds the figures in tables to three significant digits. The first column and the columns of
-    EXACT stay as they are."""
+    EXACT stay as they are. The rule below the head gets the form that the other pages have."""
 
     def figure(match):
         value = float(f"{float(match[0].replace(',', '')):.3g}")
@@ -463,6 +462,7 @@ def round_figures(page):
             for column in range(2, len(head)):
                 if head[column].strip() not in EXACT:
                     cells[column] = re.sub(r"\b\d+(,\d{3})*(\.\d+)?", figure, cells[column])
+        rule = [cell.strip() for cell in rule]
         return "".join("|".join(cells) + "\n" for cells in [head, rule, *rows])
 
     return re.sub(r"^(?:\|.*\n)+", rounded_table, page, flags=re.MULTILINE)
@@ -492,12 +492,14 @@ def merge(page, sections):
 def write(sections, when):
     if PAGE == "-":
         return print(merge("", [*sections.values()]), end="")
-    old = (
-        open(PAGE).read()
-        if CHOSEN
-        else f"{TITLE}\n\n`make bench` wrote this page on {when}.\n\n{INTRODUCTION}"
-    )
-    new = merge(old, [*sections.values()])
+    old = ""
+    if CHOSEN or os.path.exists(PAGE):
+        with open(PAGE) as page:
+            old = page.read()
+    measured, heading, kept = old.partition(KEPT_FROM)
+    if not CHOSEN:
+        measured = f"{TITLE}\n\n`make bench` wrote this page on {when}.\n\n{INTRODUCTION}"
+    new = merge(measured, [*sections.values()]) + heading + kept
     with open(PAGE, "w") as page:
         page.write(new)
     with open(os.path.join(os.path.dirname(PAGE), CHART), "w") as file:

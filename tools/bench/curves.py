@@ -1,7 +1,10 @@
 #!/usr/bin/env python3
 """curves.py RUTTER [CURVE...]: measures how the cost of one change grows with the cluster, and
-prints the Markdown tables of docs/internals/scale.md. RUTTER is the path of the program. It needs
-root, for the real node."""
+prints Markdown tables. RUTTER is the path of the program. It needs root, for the real node.
+
+The goal is a ratio of at most 2. The leader's costs are from the rollout, without its idle work.
+Few of those pods have a Service, so the costs leave out the sending of endpoints to all nodes. The
+node's costs are those of the real node, with its `nft` and its DNS server."""
 
 import json
 import shutil

@@ -1,5 +1,42 @@
 //! `rutter-bench scale`: three members with hollow nodes, their pods and Services, and one real
-//! node (Kubernetes: clusterloader2's load test on kubemark). docs/internals/scale.md describes it.
+//! node (Kubernetes: clusterloader2's load test on kubemark). docs/reference/benchmarks.md has
+//! the results. `cargo build --release -p rutter-cli -p rutter-bench` builds the two programs.
+//!
+//! Each hollow node has its own certificate and QUIC session, and runs in this process. A few run
+//! the real agent, which holds all Services. The others are protocol nodes: a pod starts there at
+//! once, with two statuses, a token and three Events. A taint keeps pods off the real node. It
+//! needs root and `ip`, and is left out without root. A namespace has a quota and 3,000 pods of
+//! about 6 KB, and its Deployments with 30 pods or more have a disruption budget.
+//!
+//! The phases run in this order:
+//! - `join`: the nodes start, until all are Ready.
+//! - `fill`: the workload is created.
+//! - `idle`: nothing changes.
+//! - `endpoints`: one pod's readiness changes again and again.
+//! - `reports`: protocol nodes report statuses of pods that no controller owns or selects.
+//!   `report_cpu_us` is the CPU time of all three members for one report.
+//! - `rollout`: Deployments replace pods at a fixed rate.
+//! - `resume`: a watch of all pods starts at the revision before the rollout.
+//! - `daemon-set`: a DaemonSet starts a pod on each hollow node.
+//! - `failover`: the leader gets SIGKILL and stays down. `reconnect_seconds` is the time until the
+//!   last of its protocol nodes has a session and all its objects.
+//! - `cut-off`: a tenth of the nodes stop sending packets. The phase ends long before their pods
+//!   are evicted, so it does not measure the replacement of those pods.
+//!
+//! After its work, a phase waits until the cluster has nearly stopped writing. `work_seconds` is
+//! the time without that wait, and all other figures include it. `real_node_cpu_seconds` includes
+//! the agent's children, `elections` is the growth of Raft's term, and `not_ready` leaves out the
+//! nodes that were cut off. A cost that ends in `above_idle` subtracts what the process would use
+//! in that time at its rate in `idle`.
+//!
+//! The probes `write` and `read` patch and get a Lease, and `list` reads one namespace's pods.
+//! `pod_start` lasts from a pod's creation until its status `Running` is committed, and `readiness`
+//! from a node's report until all agents and the real node's DNS server have it. A short phase has
+//! few samples, and with up to 99 the p99 is the maximum.
+//!
+//! A run that stops early reports how far it got, and exits with 1. After SIGKILL, stop the real
+//! node's DNS server with `rutter purge --dir DIR/rutter/nodes/real`, and remove DIR, which is the
+//! directory below the current one whose name begins with `.rutter-bench-`.
 mod caller;
 mod fleet;
 mod frames;

@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
 """Stages the incidents on a real Kubernetes, and asks `rutter why` about its recording. See
-README.md. This process stays outside the namespaces, so that it can remove the pods' cgroups."""
+../README.md. This process stays outside the namespaces, so that it can remove the pods' cgroups.
+
+Each offered command must name its cluster, so the repairs run while the current context leads
+nowhere."""
 
 import os
 import subprocess

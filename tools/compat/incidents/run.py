@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Stages incidents on a cluster of its own, and judges the answers of `rutter why`. See README.md.
-Standard library only, unless `recorded.py` runs it."""
+"""Stages incidents on a cluster of its own, and judges the answers of `rutter why`. See
+../README.md. Standard library only, unless `recorded.py` runs it."""
 
 import contextlib
 import os

@@ -1,4 +1,4 @@
-"""Compares an answer of `rutter why -o json` with what was staged. README.md lists the scores."""
+"""Compares an answer of `rutter why -o json` with what was staged. ../README.md has the scores."""
 
 import re
 from dataclasses import dataclass
