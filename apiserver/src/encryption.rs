@@ -3,6 +3,9 @@
 //! A stored Secret is *sealed*: its values and annotations are ciphertext, and the field
 //! `sealedWith` names the key. The rest stays readable, so the fold and the controllers need no
 //! key. `write::secrets` seals each write, and whatever shows a Secret opens it first.
+//!
+//! So the log still replays to the same hash after a key was forgotten. If a webhook refuses a
+//! controller's change of a Secret, its message is not recorded, because it may quote a value.
 pub mod config;
 pub mod key;
 pub mod state;

@@ -8,6 +8,10 @@
 //! Keys and log must fit together after a crash. So while the cluster's keys differ from the stored
 //! ones, new entries are not marked as committed. `keys.json` is replaced only when the log has
 //! caught up, and names the entry up to which a recovery then reads.
+//!
+//! `keys.json` follows every rotation, so forgetting a key also makes the backup's old Secrets
+//! unreadable. In a cluster with format 3, a segment is compressed when it is sealed at 64 MiB, so
+//! a smaller backup is not. With `--follow`, a repaired segment is compressed only by the next run.
 pub(crate) mod keys;
 pub(crate) mod record;
 pub(crate) mod source;

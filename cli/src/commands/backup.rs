@@ -1,4 +1,8 @@
 //! `rutter backup`: copies a cluster's log and keys into a directory, over HTTPS from any member.
+//!
+//! A run with `--follow` that is stopped fails if it has never caught up, or has damage that it
+//! could not repair. A run without that flag fails if a repair does. Only a backup that is already
+//! running can repair `keys.json` and `backup.json`.
 mod completion;
 mod credential;
 

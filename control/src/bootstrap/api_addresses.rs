@@ -1,4 +1,7 @@
 //! Turns the members' advertised API addresses into the IP addresses that endpoints need.
+//!
+//! A member's link address stands in if its name has never resolved, if the name resolves to a
+//! loopback address, or if its API listens on 0.0.0.0 and advertises nothing.
 use crate::limits::{RESOLVE_EVERY, RESOLVE_WAIT};
 use crate::peers::addresses::{host, is_unspecified};
 use consensus::MemberInfo;

@@ -4,6 +4,25 @@
 //! may boot long after a real recovery. Their logs do not tell these cases apart, because both
 //! sides may have writes that the other lacks. So a recovered cluster counts as a mere copy until
 //! it has visibly taken the place of the original.
+//!
+//! The member that gives way is this one:
+//!
+//! - Beside a former member with a majority, a copy stops. So does a cluster that has taken over
+//!   while that member ran, or before that member's last write. If it has taken over while that
+//!   member was down, the former member stops.
+//! - A former member without a majority goes on beside a copy, but serves no writes and no nodes.
+//!   It stops beside a cluster that has taken over.
+//! - After `--replace-running`, a former member always stops. Without that flag, members do not
+//!   give way to a recovery from the directory of a member that they have removed.
+//! - The original may itself be recovered later, and take over. An older copy stops when it finds
+//!   that cluster with a majority. So does an older cluster from `--replace-running` that was down
+//!   during the takeover.
+//! - When the calls have ended, a former member that reaches a new one stops in any case.
+//!
+//! A node stays with the original if one of its members welcomes the node, and otherwise follows a
+//! recovered member at a known address. It then saves the new generation, and never follows a
+//! member of an earlier one. It receives all objects again, as it does from a member whose
+//! revisions have gone back without a recovery.
 use model::revision::Millis;
 use serde::{Deserialize, Serialize};
 

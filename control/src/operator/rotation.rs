@@ -1,5 +1,14 @@
 //! The operator's steps of a rotation of the CA, and its progress. Each step is one command, so it
 //! happens completely or not at all, and can be repeated.
+//!
+//! If the cluster has an aggregated API server, the last step is refused without `--force` until
+//! the ConfigMap `extension-apiserver-authentication` has the new CA. Until that step, the API and
+//! the front proxy keep certificates of the old CA, both keys of tokens are published, the join
+//! tokens of nodes stay valid, and a removed member that was altered can pose as another one.
+//!
+//! After that step, an open connection to a kubelet port with an old certificate gets 401 at its
+//! next request, and is closed. Members' tokens, joins and new backups are possible again after
+//! three seconds. The cluster's id and the tunnel's VNI do not depend on the CA, so they stay.
 use crate::authentication;
 use crate::authority::record::Record;
 use crate::authority::{CurrentAuthority, NODE_AUTHORITY};

@@ -1,5 +1,9 @@
 //! Lets a member change its addresses (etcd: `member update`). The member finds the others, which
 //! then reach it at the address that it announces, and asks the leader to record the change.
+//!
+//! A node saves the list of members whenever it changes, and needs seven seconds to notice that its
+//! member has moved. In a cluster with IPv6, a new member whose API has no address of the primary
+//! family is refused, unless it joins over loopback as in a fork. An existing one logs a warning.
 
 use crate::error::Cause;
 use crate::error::ControlError;

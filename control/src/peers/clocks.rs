@@ -1,5 +1,10 @@
 //! Reads the other voters' clocks, from which `Member::now` takes the cluster's time. Reports wrong
 //! clocks, and makes the leader set the log's time back.
+//!
+//! The clocks are read every five seconds, and a member that has just started follows its own until
+//! then. If no clock is set, the time goes on from the newest entry. The leader sets the log's time
+//! back if it is more than 30 seconds ahead, with a warning and an entry of its own. A retried
+//! command is still applied only once after that.
 use crate::leader::tick;
 use crate::limits::{CLOCK_READ_INTERVAL, CLOCK_READ_TIMEOUT};
 use crate::member_protocol::{MemberRequest, MemberResponse};

@@ -3,6 +3,9 @@
 //!
 //! The file `recovering` exists from the first change to the last. No member starts beside it, and
 //! the same command can be run again.
+//!
+//! A recovery compresses the history while it writes it. An old moment takes longer to recover,
+//! because the snapshots of the past are further apart.
 use super::{Plan, Report};
 use crate::backup::{Access, BackupError, Stored};
 use crate::directory::recovery::{KeyFiles, authority_of, log_options};

@@ -1,4 +1,10 @@
 //! Decides when a certificate must be renewed. The caller provides the time.
+//!
+//! Every ten seconds, a member compares both ends of the API's certificate and of
+//! `admin.kubeconfig` with the cluster's time. So a boot in 1970 or a year ahead heals when the
+//! clock is set. The CA and a member's certificate for link are valid since 1970 and have no end,
+//! so link works with any clock. The latter is issued at each start. A node with an expired
+//! certificate starts its saved pods, and proves its key to a member to get a new one.
 use crate::limits::{NODE_DAYS, NODE_RENEWAL_DAYS};
 use crate::subject::is_new_node;
 use model::revision::Millis;

@@ -1,5 +1,9 @@
 //! Chooses the node's address, and follows the machine's addresses through netlink. The node keeps
 //! its address for as long as the machine has it.
+//!
+//! The address is that of the route to a member. The members of `--join` go before those that the
+//! node has learned. Without any such route the node guesses, and corrects the address when a route
+//! appears.
 use crate::limits::{ADDRESS_RETRY_MAX, ADDRESS_SETTLE};
 use futures::{FutureExt as _, StreamExt as _};
 use model::backoff::doubling;

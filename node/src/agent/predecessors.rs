@@ -9,6 +9,10 @@
 //! also holds if the agent restarts while no member answers. But an outdated state file can have
 //! the earlier pod when the later one has its sandbox, so containers wait too. Whichever of the two
 //! runs then keeps the other from starting.
+//!
+//! A pod that a recovered cluster lacks is stopped with its grace period. An agent that has
+//! restarted meanwhile no longer knows that pod's spec. It gives the pod two seconds, and all new
+//! pods with claims in its namespace wait for it.
 use super::claims;
 use super::object_cache::ObjectCache;
 use super::orphans::Orphans;

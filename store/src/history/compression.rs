@@ -1,5 +1,11 @@
 //! Compresses the files of the history that no longer change: sealed segments, fetched entries and
 //! base snapshots. The caller decides when.
+//!
+//! A file of less than 128 KiB shrinks only to about half. A damaged byte in a compressed segment
+//! costs the entries from there to its end, as in any other. If the file was cut off, or the damage
+//! is in its header, its dictionary or its last eight bytes, the whole segment is lost. So are the
+//! last entries of the segment before it, if they were not yet marked as committed. Errors give
+//! offsets in the uncompressed content.
 use crate::base_snapshot::BasePosition;
 use crate::history::History;
 use crate::log_replay::HistoryError;

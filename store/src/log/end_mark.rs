@@ -3,6 +3,9 @@
 //!
 //! It is overwritten after each sync, and never synced itself. So after a power loss it may be
 //! older than the log or unreadable, but never ahead of it.
+//!
+//! It may then lack the last half minute. A missing oldest segment is not noticed, because it
+//! counts as retention.
 use crate::disk::{Disk, DiskError};
 use crate::log::error::LogError;
 use crate::log::{frame, segment};

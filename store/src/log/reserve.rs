@@ -3,6 +3,9 @@
 //!
 //! A separate file would not do: it would have to be deleted before its space is used, and the
 //! program that fills the disk would take that space first.
+//!
+//! After a snapshot from the leader, the reserve moves to a new segment. The member exits if
+//! another program takes that space at this very moment.
 use crate::disk::{Disk as _, DiskError, DiskSpace};
 use crate::limits::{BATCH_OVERHEAD_BYTES_MAX, RESERVE_STEPS};
 use crate::log::error::LogError;

@@ -1,5 +1,8 @@
 //! A recovery in the directory of `rutter up`. The other members' directories are moved aside, so
 //! that `rutter up` starts none of them, and adds new members instead.
+//!
+//! `--dir` chooses the member with the newest log. A backup of `rutter up` is recognised by the
+//! names and ports of its members.
 use crate::directory::folders;
 use crate::failure::Failure;
 use crate::os::lock::is_locked;

@@ -1,4 +1,7 @@
 //! Bounds the disk space and the time that one image may take.
+//!
+//! Each file counts `IMAGE_FILE_COST_BYTES` more than its size, and layers that the node has
+//! already unpacked do not count.
 use crate::limits::PULL_TIME_MAX;
 use node::image::ImageError;
 use std::sync::atomic::{AtomicU64, Ordering};

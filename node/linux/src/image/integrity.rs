@@ -1,5 +1,8 @@
 //! Notices damaged layers and blobs. The directory `sizes` has the number of files and bytes with
 //! which each layer was unpacked. Reading all their content would delay the start of pods too much.
+//!
+//! So a changed byte in a file of the right size is found only by `rutter image load`, which
+//! compares the content.
 use super::hasher::Hasher;
 use crate::context::Context as _;
 use crate::limits::LAYER_CHECK_INTERVAL;

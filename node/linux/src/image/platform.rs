@@ -1,5 +1,8 @@
 //! Decides which platforms of an index a machine runs, and in which order it prefers them
 //! (containerd: `platforms.Default`). Pure.
+//!
+//! Without an entry for its architecture, a machine takes one for 32 bits (`386`, `arm`), and then
+//! one without a platform, which may be another index.
 use serde::Deserialize;
 
 /// The platform of an index's entry, or of an image's configuration.

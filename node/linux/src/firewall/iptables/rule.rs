@@ -4,6 +4,9 @@
 //! The translation of a Service changes only the destination. So a match that tests something else
 //! can be repeated as it is, and one that tests the destination must be understood. A rule with
 //! any other match is *uncertain*.
+//!
+//! The match `limit` is neither repeated nor uncertain: it always holds. So a Service's port
+//! ignores the rate of such a rule.
 use node::service_proxy::table::Protocol;
 use regex::Regex;
 use std::ops::RangeInclusive;

@@ -10,6 +10,10 @@
 //!   become Events, which tenants read.
 //! - A tenant chooses the registry, so a registry cannot send the node to the services that only
 //!   the node reaches.
+//!
+//! A request is repeated after 408, 429, 500, 502, 503, 504, a closed connection or silence. A
+//! mirror that has served nothing yet gets retries only after 408 and 429, so that it does not
+//! delay the next endpoint.
 use super::challenge::{self, Challenge};
 use super::url::{self, has_local_address, is_same_server, origin_of, without_query};
 use crate::image::endpoint::{RegistryEndpoint, has_tls};

@@ -1,5 +1,8 @@
 //! Downloads a blob into a file, and resumes it where a response has broken off (containerd:
 //! `httpreadseeker.go`). Each byte is hashed once, as it arrives.
+//!
+//! It asks for the rest with `Range`, as often as new bytes arrive. If the server ignores `Range`,
+//! the bytes that the file has are skipped.
 use super::client::{RegistryClient, RequestKind, Response};
 use crate::context::Context as _;
 use crate::image::Descriptor;
