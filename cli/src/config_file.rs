@@ -227,7 +227,7 @@ impl Reader<'_> {
         } else if let Some((ours, owner)) = renamed.find_map(|ours| Some((ours, owner(ours)?))) {
             format!("its counterpart is `{ours}`, of the command `{owner}`")
         } else if FOREIGN_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
-            "remove it, and see docs/reference/settings.md for what takes its place".to_owned()
+            "remove it, and see docs/guides/operations/configuration.md".to_owned()
         } else if let Some(similar) = self.similar(key) {
             format!("did you mean `{similar}`?")
         } else {

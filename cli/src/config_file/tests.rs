@@ -90,7 +90,7 @@ fn each_renamed_key_leads_to_a_flag() {
 #[test]
 fn the_suggestion_for_a_foreign_key_agrees_with_the_reference() {
     let program = Cli::command();
-    let reference = include_str!("../../../docs/reference/settings.md");
+    let reference = include_str!("../../../docs/guides/operations/configuration.md");
     for row in reference.lines().filter(|line| line.starts_with("| `")) {
         let theirs = row.split('|').nth(1).expect("a row has a first cell");
         for key in theirs.split('`').skip(1).step_by(2) {

@@ -1,5 +1,6 @@
 //! Runs the same images on the embedded runtime and on containerd, and compares what a container
-//! sees: each file of its root, and its user. `docs/guides/images.md` lists the known differences.
+//! sees: each file of its root, and its user. `docs/reference/differences.md` lists where they
+//! differ.
 mod archive;
 mod stacks;
 
