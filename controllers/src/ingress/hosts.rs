@@ -4,6 +4,13 @@
 //! this, because the age of an Ingress does not say since when it names a host. A wildcard is a
 //! host, and so is the empty host of rules without one, default backends and the default
 //! certificate.
+//!
+//! The claims stay while the part `ingress` is off. When an owner goes, a namespace that is served
+//! on the host becomes the owner.
+//!
+//! An owner can share the hosts of one Ingress. The wildcard, the rules without a host and the
+//! default certificate of the named namespaces then also apply to these hosts. Sharing a wildcard
+//! lets them claim names under it, which get its certificate. These rights end with the annotation.
 use super::rules::{IngressRules, Rule};
 use crate::framework::objects::or_warning;
 use crate::framework::writes::{batch, create, remove, replace};

@@ -1,5 +1,9 @@
 //! The proxy's Deployment and Service. Users may edit both: only another program or image replaces
 //! the containers.
+//!
+//! The pod meets the Pod Security Standard `restricted`. An init container adds `rutter` to another
+//! program's image. The private keys are in an `emptyDir` of their own, which is in memory unless
+//! nodes may save Secrets.
 use crate::cloud::drain::SAFE_TO_EVICT;
 use crate::framework::fields;
 use crate::framework::objects::{admit, or_warning};

@@ -1,4 +1,8 @@
 //! Translates one Ingress into rules, without regard to the others.
+//!
+//! A `defaultBackend` acts as a last prefix `/`, for the hosts of its Ingress and for requests that
+//! match nothing else. The first `tls` entry without hosts applies to the hosts of the rules. With
+//! a rule without a host or a `defaultBackend`, it also becomes the default certificate.
 use super::backends::BackendResolver;
 use crate::limits::{INGRESS_EVENTS_MAX, INGRESS_PATH_BYTES};
 use api::event_recorder::reference;

@@ -1,4 +1,4 @@
-# Traefik as a controller of Gateway API. See docs/guides/parts/gateway.md.
+# Traefik as a controller of Gateway API. See docs/guides/parts/ingress.md.
 apiVersion: v1
 kind: Namespace
 metadata: {name: traefik}

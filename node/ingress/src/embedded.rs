@@ -1,5 +1,10 @@
 //! The default ingress proxy, built on hyper and rustls. A new configuration replaces one pointer,
 //! so no connection notices a change.
+//!
+//! When all connections are in use, it closes one of the address that has most, an idle one first.
+//! Over HTTP/2, an address gets 429 beyond its share of the requests in flight. Each attempt of a
+//! request uses the newest endpoints. A `Host` that is not a name or an address with a numeric port
+//! gets 400.
 mod client;
 mod forward;
 mod headers;

@@ -1,5 +1,12 @@
 //! Runs another program as the ingress proxy: writes its configuration, lets the program check it,
 //! and reloads it.
+//!
+//! After a reload, old connections last for at most ten minutes or 50 further reloads. Both
+//! programs search the routes linearly.
+//!
+//! Retries do not save every request to a pod that exits at once. Each attempt at a removed pod can
+//! wait for the connect timeout, and the cluster IP can lead to a pod that is just exiting, so all
+//! four attempts can fail.
 mod haproxy;
 mod nginx;
 mod render;

@@ -1,5 +1,8 @@
 //! The request headers that endpoints trust because a proxy sets them. No proxy passes on a
 //! client's own.
+//!
+//! Spellings such as `X_Forwarded_For` are dropped too. `X-Forwarded-Port` is the port of the
+//! header `Host`, or else 80 or 443.
 
 /// The beginning of the names of most of them.
 pub(super) const PREFIX: &str = "x-forwarded-";

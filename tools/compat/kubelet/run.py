@@ -329,7 +329,9 @@ def follow_the_gateway_guide(cluster):
     program = Path(run("tools/scripts/conda-package", "traefik=3.7"), "traefik").read_bytes()
     loaders = {str(file)[1:]: file.read_bytes() for file in Path("/").glob("lib*/ld-linux*")}
     load(cluster, "traefik:v3.7", archive({"bin/traefik": program} | loaders))
-    blocks = re.findall(r"(?s)```sh(.*?)```", Path("docs/guides/parts/gateway.md").read_text())
+    page = Path("docs/guides/parts/ingress.md").read_text()
+    section = page.split("\n## Gateway API\n")[1].split("\n## ")[0]
+    blocks = re.findall(r"(?s)```sh(.*?)```", section)
     script = "".join(blocks).replace("kubectl", KUBECTL)
     equal(run("bash", "-ec", script).splitlines()[-1], "hello")
 

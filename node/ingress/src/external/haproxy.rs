@@ -1,5 +1,9 @@
 //! HAProxy 2.6 as the ingress proxy. Its master process passes the listening sockets to each new
 //! worker.
+//!
+//! After a reload, each open connection gets one more response with the old configuration, and is
+//! then closed. An address gets 429 beyond 4,096 requests in flight. When three quarters of the
+//! connections are in use, an address with more than 128 is refused.
 use super::render::{
     AMBIGUOUS_TARGET, ANY_FALLBACK, LENIENT_PATH, ProxyProgram, RenderInput, UNAVAILABLE,
     VALID_HOST, VERSION_HOST,

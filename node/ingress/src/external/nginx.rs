@@ -1,4 +1,8 @@
 //! NGINX 1.22 as the ingress proxy. A reload closes idle connections, but no new connection fails.
+//!
+//! A client that is just reusing an idle connection then sees an error. An address gets 429 beyond
+//! 2,048 requests in flight. NGINX applies the limit on connections to each worker, including those
+//! to endpoints, and has two buffers of the size of a request's head.
 use super::render::{
     AMBIGUOUS_TARGET, ANY_FALLBACK, LENIENT_PATH, ProxyProgram, RenderInput, UNAVAILABLE,
     VALID_HOST, VERSION_HOST, host_pattern,
