@@ -1,5 +1,10 @@
 //! Reconciles one claim: finds or provisions its volume, notices a lost volume, and expands the
 //! volume.
+//!
+//! A claim gets the smallest static volume that fits its class, access modes, size and selector.
+//! One that waits for its first pod is also bound if it has the annotation
+//! `volume.kubernetes.io/selected-node`, or if its pod already has a node. In Kubernetes, such a
+//! pod waits for ever.
 use super::report::{normal, report, warning};
 use crate::framework::objects::ObjectError;
 use crate::framework::writes::replace;

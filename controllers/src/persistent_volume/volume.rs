@@ -3,6 +3,9 @@
 //! Reclaiming takes three entries. This controller names a node in an annotation, the node reports
 //! that it has removed the data, and this controller deletes the volume or makes it available
 //! again.
+//!
+//! That annotation is `rutter.dev/reclaim-node`. A node starts to remove data only while it has a
+//! session with a member, and only if no pod has the volume.
 use super::report::{normal, report, warning};
 use crate::framework::objects::ObjectError;
 use crate::framework::writes::{begin_deletion_as, drop_finalizer, replace, without_finalizer};

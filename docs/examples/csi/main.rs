@@ -1,4 +1,4 @@
-//! An example CSI driver, whose volumes are directories. docs/guides/parts/volume-plugins.md shows
+//! An example CSI driver, whose volumes are directories. docs/guides/parts/storage.md shows
 //! how to run it.
 mod driver;
 mod messages;

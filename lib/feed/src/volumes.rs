@@ -1,5 +1,8 @@
 //! Turns a node's reports about CSI drivers and expanded volumes into writes (kubelet:
 //! `nodeinfomanager`, `MarkNodeExpansionFinishedWithRecovery`).
+//!
+//! A driver is left out if one of its topology labels is forbidden to nodes, or differs from the
+//! Node's.
 use crate::limits::{CSI_DRIVERS_MAX, CSI_TOPOLOGY_KEYS_MAX};
 use crate::rejection::Rejection;
 use crate::report::{put, put_if_changed};

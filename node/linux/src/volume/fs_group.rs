@@ -1,4 +1,6 @@
 //! Gives the files of a published volume to the pod's `fsGroup`.
+//!
+//! The policy `OnRootMismatch` always applies while another pod has the volume.
 use super::mount;
 use crate::tree;
 use node::pod::spec::Pod;

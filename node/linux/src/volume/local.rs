@@ -3,6 +3,9 @@
 //!
 //! It deletes only directories in its own root that are named after their volume, whatever path the
 //! object gives.
+//!
+//! It recycles neither the node's own directory nor system directories such as `/etc` and
+//! `/var/lib`.
 mod deleted;
 mod mount_options;
 mod pod_mounts;

@@ -1,5 +1,8 @@
 //! Creates the mount points of volumes that lie inside a read-only volume, where the runtime cannot
 //! create them (kubelet: `MakeNestedMountpoints`).
+//!
+//! Inside an image volume, a read-only claim or a read-only `hostPath`, the mount point must exist
+//! already, as in Kubernetes.
 use super::subpath::{self, PointKind};
 use super::{atomic_writer, mount};
 use crate::context::Context as _;
