@@ -1,6 +1,10 @@
 //! Finds the Nodes without Rutter's agent whose heartbeats have stopped (Kubernetes:
 //! `monitorNodeHealth`). A heartbeat is a change of the node's Lease or of its `Ready` condition.
 //! It counts from the moment when the leader sees it, so the node's clock does not matter.
+//!
+//! A node is silent after the duration of its Lease and ten seconds more, and a new leader starts
+//! that time again. Unlike in Kubernetes, a Node that has never had a heartbeat keeps the status
+//! that its author wrote.
 use crate::limits::{NODE_GRACE, NODE_LEASE_DEFAULT, NODE_LEASE_MAX};
 use api::kinds::conditions::find;
 use api::typed::ConditionStatus;

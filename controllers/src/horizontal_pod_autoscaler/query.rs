@@ -1,5 +1,8 @@
 //! Says which metrics an autoscaler needs, turns the readings into a measurement, and decides
 //! whether the log needs it.
+//!
+//! The log needs a measurement if the controller would act on it, or if a value has moved by a
+//! tenth of the target, or of the old value if that is larger.
 use super::measurement::Measurement;
 use super::metric::{Metric, describe};
 use super::metrics_api::{self, MetricsRequest};
