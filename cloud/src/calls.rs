@@ -1,5 +1,8 @@
 //! The calls that the leader makes for the cloud, and when they run: side by side, one at a time
 //! for each subject, and with growing pauses after failures.
+//!
+//! When the provider throttles, all calls pause. A reply with values that a Node or a Service
+//! cannot hold counts as a failure.
 use crate::limits::{CLOUD_CALLS_MAX, CLOUD_RETRY_PAUSES, CLOUD_SHORT_PAUSE_MAX};
 use crate::messages::{Cloud, Instance, LoadBalancer, LoadBalancerSpec, Target};
 use crate::provider::CloudError;

@@ -1,5 +1,15 @@
 //! `rutter cloud local`: the example of a cloud provider. Each call reads or changes the records of
 //! `state.rs`, where another provider would call its vendor's API.
+//!
+//! A machine is a `rutter node` process, with its data in `nodes/NAME` and its log in
+//! `nodes/NAME.log`. The records are in `cloud/state.json`. If the provider is killed, the agents
+//! and proxies stop and the pods keep running. They come back with the same IDs and addresses. The
+//! `--nodes` of `rutter up` alternate between the zones, and a removed one is added again when the
+//! cluster resumes.
+//!
+//! Every machine has the address of the host, and reports all its resources. The machines share
+//! their node ports and health check ports, which the first by name opens. If that one is added or
+//! stopped, these ports may be closed for up to 30 s.
 mod proxies;
 pub mod state;
 

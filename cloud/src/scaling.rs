@@ -2,6 +2,14 @@
 //!
 //! It asks the scheduler about views that have more or fewer nodes, so it follows every rule that
 //! the scheduler does. To add a node it creates the Node, and to remove one it starts a drain.
+//!
+//! The reasons for a node to stay are checked again just before each call that deletes a drained
+//! machine. That call cannot be taken back, so a pod that names the node in `nodeName` while it
+//! runs ends with the machine. A machine that stays for a local volume counts for its group's limit
+//! until the PersistentVolume is deleted. A Node without the label of a group does not count.
+//!
+//! A Node's Events are in the namespace `default`, so they name no pod or budget of another
+//! namespace. That object gets the Event too.
 use crate::description::{self, GroupRecord, IDLE_SECONDS_DEFAULT};
 use crate::limits::{NODE_PROVISION_MAX, SCALING_PAUSES, SCALING_STEP_MAX};
 use api::cloud::{

@@ -1,4 +1,9 @@
 //! The load balancers of the local cloud: a TCP proxy for each port, on an address in 127.0.0.0/8.
+//!
+//! A proxy applies source ranges, and asks the health check port for each connection. Pods see it
+//! as their client. A load balancer is refused if it has a UDP or SCTP port, a port that a process
+//! holds on all addresses, or without root a port below 1024. All of them together have at most
+//! 1,000 ports.
 use super::state::Balancer;
 use crate::provider::CloudError;
 use rt::IgnoreError as _;

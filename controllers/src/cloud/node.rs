@@ -1,5 +1,7 @@
 //! Gives a Node the provider ID, zone and addresses of its machine, taints it while the machine is
 //! off, and deletes it when the machine is gone (upstream: `cloud-node`, `cloud-node-lifecycle`).
+//!
+//! A Node that registered before the provider was set gets them too, but has no taint meanwhile.
 use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::objects::ObjectError;

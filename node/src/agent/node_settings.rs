@@ -1,5 +1,13 @@
 //! Adds the operator's labels, taints and provider id to the Node that the agent reports, and
 //! leaves a cloud-controller-manager its part of the Node (kubelet: `initialNode`). Pure.
+//!
+//! A Node that exists gets only the labels for host name, operating system and architecture, and at
+//! the agent's start those for zone, region and instance type. With an external cloud provider,
+//! `status.addresses` is written only while it is empty.
+//!
+//! With `--pod-routes none`, the condition `NetworkUnavailable` belongs to the cloud's route
+//! controller. Until another program has written it, the agent uses it for its own problems, such
+//! as a missing CNI configuration. After that, these problems are only Events on the Node.
 use crate::limits::NODE_LABEL_REPORTS_MAX;
 use crate::network::conditions::{
     IMPAIRED, NETWORK_UNAVAILABLE, NOT_WRITTEN, PATH_BROKEN, WRITTEN,
