@@ -7,6 +7,10 @@
 //! client does not read, delays nobody.
 //!
 //! In a simulation computing takes no time, so nothing waits.
+//!
+//! A client's first turn begins at once if it has no waiting request and did not have the previous
+//! turn. The API server never ends a turn within an object, and a TLS handshake waits for one turn
+//! of the client's address.
 use crate::IgnoreError as _;
 use crate::runtime::{Instant, now, simulated, spawn};
 use parking_lot::{Mutex, MutexGuard};
