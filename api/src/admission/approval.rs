@@ -14,9 +14,6 @@
 //! - An object that a controller creates has the approval of its owner, whatever the owner's
 //!   template says. No new object is approved if one of its owners is not, because
 //!   `kubectl create job --from` copies a tenant's template with its annotations.
-//!
-//! A change of the replicas or the status keeps the approval. A StatefulSet's pod of an older
-//! template is not approved, because the set's approval concerns its current template.
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use crate::authorization::AuthorizationAttributes;
 use crate::kinds;

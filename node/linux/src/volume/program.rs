@@ -1,6 +1,4 @@
 //! Runs a flex driver or `mount`, with limits on its time and its output.
-//!
-//! If the agent is killed during a call, so is the program. The next agent repeats the call.
 use crate::limits::VOLUME_PLUGIN_ANSWER_MAX;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;

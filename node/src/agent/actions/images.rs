@@ -1,7 +1,4 @@
 //! Makes the image of a container or a volume present (kubelet: `pkg/kubelet/images`).
-//!
-//! If a pull fails while the node has no session, a pod with `imagePullPolicy: Always` uses the
-//! node's copy of an image that it has used before.
 use super::credentials::{self, PullCredentials};
 use crate::agent::events::Event;
 use crate::agent::pull_records::{Pull, PullRecords};

@@ -1,10 +1,8 @@
 //! The forms of a request's path. A proxy and the server behind it must agree on which rule a path
 //! belongs to, although servers decode and split paths in different ways.
 //!
-//! Paths are compared after decoding, with repeated slashes as one, but the endpoint gets the path
-//! as the client sent it. A request gets 400 for a segment `.` or `..` in any form, such as `..;`
-//! or `..%5c`, and for an invalid escape. So does a path that gets another route if `;parameters`
-//! are dropped or a backslash counts as a slash.
+//! The endpoint gets the path as the client sent it. A request gets 400 if its path is ambiguous,
+//! or if its lenient form gets another route.
 use std::borrow::Cow;
 
 /// Returns the form in which rules and requests are compared: repeated slashes are one, and exactly
