@@ -3,7 +3,7 @@
 //! Containers must outlive the agent, and `list` must find them after its restart. A call that
 //! hangs delays only its own pod, but if listings stop answering, the node becomes NotReady.
 //!
-//! To add a runtime, implement [`Runtime`] as `simulation/src/adapters/runtime.rs` does. Add a
+//! To add a runtime, implement `Runtime` as `simulation/src/adapters/runtime.rs` does. Add a
 //! `RuntimeChoice`, and open it in `node/linux/src/agent.rs`. Then add it to `RuntimeFixture`, and
 //! call `check_runtime` for it in `node/linux/tests/runtimes.rs`. `tools/contracts/src/usage.rs`
 //! checks its `stats`, from which the agent computes the rates.

@@ -6,7 +6,7 @@
 //! a proxy, which sends requests straight to pods.
 //!
 //! To add a proxy that has a configuration file and a reload signal, copy `external/haproxy.rs`.
-//! For any other, implement [`IngressProxy`]. Add its name to `program.rs`,
+//! For any other, implement `IngressProxy`. Add its name to `program.rs`,
 //! `controllers/src/ingress/proxy.rs` and `api/src/parts.rs`, and a test to
 //! `node/ingress/tests/proxies.rs`. That runs the contract, and the checks of headers, bodies,
 //! WebSocket, gRPC and stopping.

@@ -4,7 +4,7 @@
 //! The table already accounts for readiness, terminating endpoints and claimed ports. If a call
 //! fails, the agent records the Event `ServicesImpaired`, and retries with growing pauses.
 //!
-//! To add a proxy, implement [`ServiceProxy`] as `userspace.rs` does. Call `remove_taken_ports`
+//! To add a proxy, implement `ServiceProxy` as `userspace.rs` does. Call `remove_taken_ports`
 //! unless you bind the ports, and reuse `HealthChecks`. For rules in the kernel, implement only
 //! `PacketFilter`, as `nftables.rs` does. Add the proxy to
 //! `node/linux/src/service_proxy/choice.rs`, and call `check_contract` for it in
