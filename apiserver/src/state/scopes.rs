@@ -1,4 +1,7 @@
 //! The objects that a request under `/asof/` reads. Only they are rebuilt for its view.
+//!
+//! A past view is the newest view in which the objects of its scopes are replaced. Its other
+//! objects may be those of the present, so the scopes must name all that the request reads.
 use crate::request::info::RequestInfo;
 use crate::state::ServerState;
 use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;

@@ -9,6 +9,11 @@
 //! Readers take a missing row to mean that nothing happened, so two rules must hold. The coverage
 //! grows only after its rows are written. And a counter, the *epoch*, grows before rows are
 //! deleted, so that a read which began earlier gives up and folds the log.
+//!
+//! An object at a revision costs the reads of its own writes, back to a whole body or to the oldest
+//! base snapshot, and each is checked against its checksum. Writes that are near each other are
+//! read in one call. The revision at a time and the counts of each minute need no read of the log.
+//! A view reads only the objects of its scope that have changed since.
 mod indexer;
 pub(super) mod postings;
 mod queue;
