@@ -100,7 +100,8 @@ pub fn init_logging(default: &str) {
         .fmt_fields(fields.delimited(" "))
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
-        // It would report a failed write with a macro that panics.
+        // It would report a failed write with a macro that panics. So a line that cannot be
+        // written, as on a full disk, is dropped.
         .log_internal_errors(false);
     match log_format::current() {
         LogFormat::Text => builder.with_ansi(colours).with_target(false).init(),

@@ -3,6 +3,9 @@
 //!
 //! These Events may exceed the limit a little. Each namespace has only a few names for them, and
 //! none is ever updated, so more objects or more retries do not take more space.
+//!
+//! They expire like other Events, after an hour by default. If a node's Event about a pod is
+//! refused, the pod gets one of these in its place.
 use api::event_recorder::{KubernetesEvent, limit_event_keys, reference};
 use api::typed::AnyObject;
 use api::typed::core_v1::Event;

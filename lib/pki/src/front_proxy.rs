@@ -14,7 +14,7 @@ use rcgen::{
 };
 
 /// Derives the client certificate with the common name `name`, its key and its CA. They do not
-/// expire.
+/// expire, because they have rcgen's default dates, from 1975 to 4096.
 ///
 /// # Errors
 /// If the name is not valid in a certificate.

@@ -1,4 +1,5 @@
-//! Renews the certificate in a backup's copy of `admin.kubeconfig`.
+//! Renews the certificate in a backup's copy of `admin.kubeconfig`: ten days before it expires,
+//! and when the CA is rotated.
 use crate::client::Connection;
 use crate::failure::Failure;
 use crate::kubeconfig;
