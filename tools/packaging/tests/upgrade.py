@@ -3,7 +3,10 @@ upgrades again for good. Run it as root below tools/scripts/isolated, with kubec
 
 Three members and two nodes each have a network namespace and a copy of the program. All the while,
 the clients of `clients.py` write, watch and call a Service. After each step, a new pod must start
-on each node, and every earlier container must still be the same process."""
+on each node, and every earlier container must still be the same process.
+
+A backup and a recording of the old program must replay to the same hashes. The new program
+continues both, and recovers a cluster from the backup."""
 
 import json
 import os

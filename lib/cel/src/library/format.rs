@@ -6,7 +6,8 @@ use crate::standard;
 use crate::value::Value;
 
 const PRECISION_DEFAULT: usize = 6;
-/// The largest precision in a clause of `format`.
+/// The most digits after the decimal point that a clause of `format` may ask for, as in `%.3f`.
+/// An expression that asks for more fails.
 const PRECISION_MAX: usize = 100;
 /// The cost of writing a double with a precision.
 const DOUBLE_COST: u64 = 50;
