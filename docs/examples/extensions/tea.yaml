@@ -1,0 +1,5 @@
+# An object of drinks.yaml in its old version.
+apiVersion: example.com/v1
+kind: Drink
+metadata: {name: tea}
+cost: 3
