@@ -65,6 +65,7 @@ SUITES = {
 # Timeouts in seconds.
 SUITE_TIMEOUT = 300 + int(os.environ.get("OUTAGE_SECONDS", "0"))
 # A browser or a whole Kubernetes needs much CPU time, and may share two cores with the Rust tests.
+# Each search for races waits for late writes.
 LONG_TIMEOUT = 1200
 LONG_SUITES = (
     "console",
@@ -77,6 +78,8 @@ LONG_SUITES = (
     "hosts",
     "incidents",
     "recorded-incidents",
+    "test-command",
+    "kubelet",
 )
 
 
