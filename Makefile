@@ -23,12 +23,12 @@ help:          ## list the targets
 # tests, so `make test` compiles none again.
 build:
 	@tools/scripts/install build
-	@echo "building rutter (README.md says how long the first time takes)"
+	@echo "building rutter (docs/CONTRIBUTING.md says how long the first time takes)"
 	@cargo build --locked --workspace --bin rutter --test scripts
 
 release:
 	@tools/scripts/install build
-	@echo "building rutter with full optimisation (docs/internals/building.md has the time)"
+	@echo "building rutter with full optimisation (docs/CONTRIBUTING.md has the time)"
 	@cargo build --locked --release -p rutter-cli -p rutter-node-linux --bin rutter --bin rutter-shim
 	@tools/scripts/embed-shim $(TARGET)/release
 
@@ -71,7 +71,7 @@ check:         ## check formatting, lints, the rules of the codebase, documentat
 docs: $(if $(RUTTER),,build) ## build the documents as a searchable site, with all commands
 	@tools/scripts/install docs
 	@PATH="$(TARGET)/tools/bin:$$PATH" \
-	  tools/scripts/docs.py $(or $(RUTTER),$(TARGET)/debug/rutter) $(TARGET)/book
+	  python3 -B tools/scripts/docs.py $(or $(RUTTER),$(TARGET)/debug/rutter) $(TARGET)/book
 
 bench:         ## run the benchmarks and write their page; select with SECTIONS="dns parts"
 	@tools/scripts/install build

@@ -12,6 +12,7 @@ pub(crate) const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// one.
 pub(crate) const BATCH_BYTES_LARGE: usize = 256 * 1024;
 /// Large entries (or forwarded batches) in flight at once. Small ones go one at a time.
+/// More commands then share an entry, which saves CPU time.
 pub(crate) const LARGE_BATCHES_IN_FLIGHT_MAX: usize = 2;
 /// The entries that a leader may propose in a burst, before it delays commands that no client waits
 /// for.
@@ -47,6 +48,7 @@ pub(crate) const APPEND_BYTES_A_SECOND_MIN: u64 = 64 * 1024;
 
 /// Interval of the leader's heartbeats, in milliseconds. It does not grow with the election
 /// timeout, so a follower with a short timeout can follow a leader with a long one.
+/// A heartbeat is sent also just after an append, because leaving it out delays a failover.
 pub(crate) const HEARTBEAT_MS: u64 = 60;
 /// How often an unanswered heartbeat is repeated. That covers a round trip of 400 ms.
 pub(crate) const HEARTBEAT_REPEATS_MAX: u32 = 6;

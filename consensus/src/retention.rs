@@ -5,6 +5,9 @@
 //! checkpoint that covers the old entries, the second asks Raft to purge them, and the third
 //! deletes their segments. The history that remains must have a base snapshot from which a replay
 //! can start.
+//!
+//! While uncompressed files wait for their compression, as after an upgrade, nothing is deleted for
+//! the limit on bytes, unless the disk is full or the compression fails.
 mod elapsed_time;
 
 use crate::config::RetentionPolicy;

@@ -3,6 +3,8 @@
 //! Each step reads one file, so that the caller can copy new entries in between. The caller also
 //! chooses the transport: while `wanted` names something, it asks a member for that, and then calls
 //! `receive` or `give_up`. A file that cannot be repaired stays as it is, and is tried again later.
+//!
+//! A backup that follows records its end every ten seconds, so only a shorter loss goes unnoticed.
 use super::files::{BackupFile, Files};
 use super::log::BackupLog;
 use super::recovery::RecoveryError;

@@ -1,6 +1,15 @@
 //! Keeps damage to old files from costing more than their history. It writes regular checkpoints
 //! and base snapshots, verifies old files, and fetches what is missing from other members. It also
 //! compresses the old files.
+//!
+//! A member with new entries writes a checkpoint about every ten minutes and seals its segment each
+//! hour, and does both when it stops cleanly. So it needs no sealed segment before its checkpoint
+//! to start. A base snapshot is also saved after damage was found, so that the lost history ends
+//! there.
+//!
+//! In a cluster with format 3, each round compresses sealed segments, fetched entries and base
+//! snapshots, the newest first, and a recording does the same. A member compresses nothing while
+//! its disk is full.
 use crate::config::Tuning;
 use crate::history::fetch::Fetcher;
 use crate::limits::{BASE_INTERVAL_FACTOR, VERIFY_ROUND_BYTES};

@@ -4,6 +4,10 @@
 //! space, it transfers its leadership. While it leads, or no majority has space, its requests tell
 //! all members to refuse writes, so that its reserve lasts for deletions. An alarm ends when it is
 //! no longer repeated.
+//!
+//! After a transfer of leadership, writes fail for about another second. A member that needs a
+//! snapshot refuses one that does not fit on its disk, and the leader sends it again. If the disk
+//! fills during the transfer, the member repeats the write. In both cases it logs a warning.
 use crate::limits::{ALARM_INTERVAL, FULL_TRANSFER_PAUSE};
 use crate::membership::change;
 use crate::raft::network::Peers;

@@ -1,4 +1,11 @@
 //! Starts the cluster of one run, with its hollow nodes and its first objects.
+//!
+//! `--from` takes the directory of `--save`, of a failed test or of a cluster, a backup, or a
+//! recording or its export. The new cluster gets the last objects of that log with their uids, but
+//! not its history. Each Node that was ready becomes a hollow node, and keeps its pods. Leases are
+//! left out, so that an operator need not wait for an old leader. A definition loses its conversion
+//! webhook, but a webhook that the test registers is called. The Secrets of a recording have hashes
+//! as their values, and a Secret whose key is missing is empty.
 use crate::error::TestError;
 use crate::nodes::{HollowNodes, NodeOptions};
 use api::kinds::registry::KindRegistry;

@@ -1,4 +1,6 @@
 //! Stands in for the programs `kube-apiserver` and `etcd` that controller-runtime's envtest starts.
+//!
+//! A feature gate or an API version that the server does not know is refused by name.
 use crate::failure::{Failure, Output};
 use crate::program;
 use api::cluster_network::NetworkChoice;

@@ -16,6 +16,8 @@ pub(super) struct UnitVariables {
 }
 
 impl UnitVariables {
+    /// Reads the text of a unit's file of variables.
+    ///
     /// # Errors
     /// If the file has `FLAGS`, and a line that systemd could read differently.
     pub(super) fn parse(text: &str) -> Result<Self, Failure> {

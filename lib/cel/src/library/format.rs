@@ -7,6 +7,8 @@ use crate::value::Value;
 use data_encoding::HEXLOWER;
 
 const PRECISION_DEFAULT: usize = 6;
+/// The most digits after the decimal point that a clause of `format` may ask for, as in `%.3f`.
+/// An expression that asks for more fails.
 const PRECISION_MAX: usize = 100;
 /// The cost of writing a double with a precision.
 const DOUBLE_COST: u64 = 50;

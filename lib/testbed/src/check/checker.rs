@@ -2,6 +2,11 @@
 //!
 //! An error means that a real API server refuses the object. Where this cluster cannot know that,
 //! the result is a warning, or a sentence about what was skipped.
+//!
+//! A new object is created with strict validation of its fields, and an existing one is updated by
+//! server-side apply. If only server-side apply would refuse the update, as with two variables of
+//! one name, that is a warning. An earlier object that is refused is left out. In a directory,
+//! files and subdirectories whose names begin with a dot are skipped.
 use super::concealed;
 use super::order::Stage;
 use super::report::{CheckReport, FieldMessage, Severity};

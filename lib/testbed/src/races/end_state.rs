@@ -1,5 +1,10 @@
 //! Compares the objects at the end of two runs, apart from the names, uids, times, nodes and
 //! addresses that the cluster has chosen. `ignore.rs` says what else is left out.
+//!
+//! Any value that looks like a uid or a time is left out too, unless it is equal in all runs
+//! without faults and lies outside `metadata` and `status`. A finding prints `*` for such a value
+//! or a generated name, and no value of a Secret. It calls an object `other` if the object has a
+//! generated name and no owner, or if the runs without faults did not have it.
 use super::ignore::{IgnoreRule, is_result, is_result_field, plural};
 use crate::cluster::RunningCluster;
 use api::format::base64;

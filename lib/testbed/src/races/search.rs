@@ -1,4 +1,8 @@
 //! `rutter test run --faults`: learns how a test ends without faults, and then tries each fault.
+//!
+//! A run ends when the expected objects have not changed for `--quiet`. One run without faults
+//! lasts for the whole `--settle`, and if a step follows there after a longer pause, all runs wait
+//! for it. The search says so if a value of `--ignore` matches nothing in the runs without faults.
 use super::end_state::{Expectation, Place};
 use super::fault::{self, Activity, Fault};
 use super::findings::{self, FaultFinding, Symptom};

@@ -1,5 +1,8 @@
 //! The forms of a request's path. A proxy and the server behind it must agree on which rule a path
 //! belongs to, although servers decode and split paths in different ways.
+//!
+//! The endpoint gets the path as the client sent it. A request gets 400 if its path is ambiguous,
+//! or if its lenient form gets another route.
 use data_encoding::HEXLOWER_PERMISSIVE;
 use percent_encoding::{percent_decode_str, percent_encode_byte};
 use std::borrow::Cow;
