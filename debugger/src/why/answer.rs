@@ -65,7 +65,8 @@ pub struct Explanation {
     pub unseen: Vec<String>,
     /// What the search has examined.
     pub checked: Vec<String>,
-    /// Undos that would not last, fights over a field, and inputs that are not read yet.
+    /// Undos that would not last, fights over a field, and inputs that are not read yet. For a
+    /// healthy namespace, also its stopped workloads and its crossed thresholds.
     pub warnings: Vec<String>,
     pub needs: Vec<Need>,
     /// Further problems, which this answer does not explain. Those with one cause are one item.
@@ -236,6 +237,7 @@ pub struct Suspect {
     pub change: ChangeSummary,
     /// Whether it has a proof.
     pub confirmed: bool,
+    /// Whether it is a part of the verdict `Tie`. Under `Likely`, the likely one comes first.
     pub tied: bool,
     /// How the change reaches the object, unless its evidence says that.
     pub reason: String,
