@@ -260,7 +260,7 @@ impl ClusterNetwork {
 
     /// The pod CIDRs of one of the pools, in the order of allocation. The default range starts at
     /// 10.244.0.0, which CNI plug-ins expect and few networks use. It reaches 10.224.0.0, which
-    /// clouds use, last.
+    /// clouds use, last, because it goes downwards only after 3,072 ranges of the size /24.
     pub fn node_cidrs(&self, pool: &RangeInclusive<IpAddr>) -> impl Iterator<Item = Cidr> + use<> {
         let family = IpFamily::of(*pool.start());
         let length = self.node_prefix(family);
