@@ -1,5 +1,6 @@
 //! The index of kinds. The behavior of a built-in kind is in `kinds/<group>/<kind>.rs`, behind one
-//! `Strategy`.
+//! `Strategy`. A large kind also has a folder of that name, and close relatives such as Role and
+//! ClusterRole share a file.
 //!
 //! A new built-in kind needs that file, its `mod` line and its entry in `STRATEGIES` here, a row in
 //! `data/kinds.tsv`, and its messages in `data/fields.txt`. The test

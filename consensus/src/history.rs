@@ -190,7 +190,8 @@ fn start_replay(
 /// Reads one batch of the events after `cursor`. Returns `None` if they are no longer available.
 ///
 /// It continues `replay` if there is one, and otherwise starts a replay. If a replay would hold a
-/// second copy of a large state, the events come from the history index instead.
+/// second copy of a large state, the events come from the history index instead. While that index
+/// is being built, such a watch ends with 410 Expired.
 async fn next_events(
     shared: Arc<MemberState>,
     filter: Arc<WatchFilter>,

@@ -2,7 +2,8 @@
 //!
 //! Requests under `/asof/` need `get moments.history.rutter.dev`. Exact lists and watches need it
 //! only for revisions older than five minutes. The values of old Secrets are hidden, and so are
-//! objects of an earlier namespace of the same name.
+//! objects of an earlier namespace of the same name. The permission is checked before any state is
+//! rebuilt.
 //!
 //! The five minutes are rounded to whole minutes, so they can be up to one minute longer. A watch
 //! may start at an older retained revision if no object of its kind and namespace has changed

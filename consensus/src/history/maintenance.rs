@@ -4,8 +4,8 @@
 //!
 //! A member with new entries writes a checkpoint about every ten minutes and seals its segment each
 //! hour, and does both when it stops cleanly. So it needs no sealed segment before its checkpoint
-//! to start. A base snapshot is also saved after damage was found, so that the lost history ends
-//! there.
+//! to start. Damage in such a segment costs the rest of that segment. A base snapshot is also saved
+//! after damage was found, so that the lost history ends there.
 //!
 //! In a cluster with format 3, each round compresses sealed segments, fetched entries and base
 //! snapshots, the newest first, and a recording does the same. A member compresses nothing while

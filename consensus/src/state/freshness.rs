@@ -3,6 +3,9 @@
 //! Raft does not tell a member that it is cut off: a follower keeps its view, and a leader even
 //! keeps its role. So each successful linearizable read records its time here, and the service
 //! check makes such a read regularly. A view that no read has confirmed for too long is stale.
+//!
+//! Unlike a consistent read, this bound depends on a timer. So it does not count the time for which
+//! the machine was suspended.
 use crate::limits::{UNCONFIRMED_ELECTIONS_MAX, UNCONFIRMED_MAX};
 use model::injected_bugs::{Bug, injected};
 use parking_lot::Mutex;

@@ -3,6 +3,9 @@
 //! A namespace whose decisions and events took long is slow for a while. Its work then waits in its
 //! own lane and runs on another thread. The lanes take turns. Simulated time stands still during a
 //! decision, so a simulation has no slow namespaces.
+//!
+//! Other namespaces wait only for the work that has shown the cost. The measured time chooses the
+//! thread of a decision, and never its result.
 use crate::limits::{
     COUNTED_WORK_MIN, DECISIONS_BURST, SLOW_BACKLOG_MAX, SLOW_FOR, SLOW_THREADS_MAX, SLOW_WINDOW,
     SLOW_WORK,

@@ -2,7 +2,8 @@
 //! stream passes no second member, so it outlasts the stop of the member with the node's session.
 //!
 //! These connections are not the nodes' sessions: they carry no objects and no reports, and they do
-//! not count as a heartbeat.
+//! not count as a heartbeat. The member closes one when it is idle or its Node is deleted, and the
+//! node closes it when the member is removed.
 use super::guard::{self, NodeGuard};
 use super::stream_slots::StreamSlots;
 use crate::limits::{NODE_POLL, STREAM_CONNECTION_IDLE, STREAM_CONNECTION_RETRY};

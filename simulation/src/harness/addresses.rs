@@ -1,4 +1,5 @@
-//! Numbers, addresses and names of the simulated processes and machines.
+//! Numbers, addresses and names of the simulated processes and machines. The sessions between them
+//! use IPv4 addresses, also in a cluster with IPv6.
 use crate::evidence::FAULT_PHASE;
 use crate::faults::{AGENTS, REPLACEMENT_OFFSET};
 use crate::world::trace::Node;

@@ -1,6 +1,6 @@
 //! A drill: the operator recovers a backup and starts the copy at another address, while the
 //! cluster goes on. The copy runs no controllers, because the evidence would mix their work with
-//! that of the cluster.
+//! that of the cluster. No node knows its address.
 use super::Harness;
 use super::addresses::{CLUSTER, name};
 use super::keys::DiskKeyFile;

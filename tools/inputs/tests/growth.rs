@@ -1,5 +1,6 @@
 //! Work is bounded by the input's size: four times the input may cost little more than four times
-//! the memory, and never more than a fixed peak.
+//! the memory, and never more than a fixed peak. An administrator must also be able to remove each
+//! object.
 //!
 //! `GROWTH_ITEMS=2000` sets the smaller size, and also prints the steps whose time grows too fast.
 //! `GROWTH_FIELD=spec.volumes` selects fields.
