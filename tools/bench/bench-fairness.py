@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """bench-fairness.py RUTTER [ROUNDS]: measures one user's latency alone, and while another user of
 the same priority level floods the leader with lists or stalled requests. Prints a Markdown
-section."""
+section. The user has one open HTTP/1.1 connection, so its times include no handshake."""
 
 import concurrent.futures
 import http.client

@@ -102,7 +102,7 @@ impl Obstacle {
 }
 
 /// The pods that must leave before the node is removed: all that have not finished, except those of
-/// DaemonSets.
+/// DaemonSets. Those are never evicted, whatever their annotation `enable-ds-eviction` says.
 pub fn occupants<'a>(view: &'a View, node: &'a str) -> impl Iterator<Item = &'a Arc<Object>> {
     view.list_by_field(Pod::RESOURCE, "spec.nodeName", node).filter(|pod| {
         let phase = PodPhase::parse(pod.facet.field("status.phase").unwrap_or_default());

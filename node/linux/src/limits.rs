@@ -62,7 +62,8 @@ pub const REGISTRY_CHALLENGES_MAX: usize = 2;
 /// How long a registry may be silent, before its response or within a layer.
 pub const REGISTRY_WAIT: Duration = Duration::from_secs(30);
 /// The retries of one request to a registry, which wait about 6 s in all (containerd: five attempts
-/// without a pause). A longer `Retry-After` is left to the back-off of the pod.
+/// without a pause, and only after 408 and 429). One fault should not cost a pod its back-off, but
+/// a longer `Retry-After` is left to that back-off.
 pub const REGISTRY_RETRIES: https::retry::Policy = https::retry::Policy {
     retries_max: 5,
     pause_first: Duration::from_millis(200),

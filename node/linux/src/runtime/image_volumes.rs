@@ -1,5 +1,8 @@
 //! The `VOLUME`s of an image. Each must exist and be writable, even if the container's root is
 //! read-only. They are unrelated to the `image` volumes of a pod.
+//!
+//! containerd mounts each of them. Rutter mounts only those that need it, and none within a volume
+//! of the pod, because a copy costs time and space, and a mount within a claim would hide its data.
 use crate::context::Context as _;
 use crate::image::Image;
 use crate::image::layers::{Follow, Layers};

@@ -1,5 +1,6 @@
 //! Finds the controllers that the machine lacks, as Raspberry Pi OS lacks that of memory. Pods run
-//! without them, but a container never runs without a limit that it asks for.
+//! without them, but a container never runs without a limit that it asks for. A kubelet does not
+//! start without `memory` or `cpu`, although most pods of a small board have no limits.
 //!
 //! Without `memory`, a container's usage is the sum of its processes' resident memory, so a shared
 //! page counts more than once. Without `cpu`, requests do not divide the CPU time. Without `pids`,
