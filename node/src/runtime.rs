@@ -1,7 +1,8 @@
 //! The container runtime interface and its types, modeled on the CRI.
 //!
 //! Containers must outlive the agent, and `list` must find them after its restart. A call that
-//! hangs delays only its own pod, but if listings stop answering, the node becomes NotReady.
+//! hangs delays only its own pod, but if listings stop answering, the node becomes NotReady. With
+//! every runtime, the agent itself restarts containers, runs their probes and prepares volumes.
 //!
 //! To add a runtime, implement `Runtime` as `simulation/src/adapters/runtime.rs` does. Add a
 //! `RuntimeChoice`, and open it in `node/linux/src/agent.rs`. Then add it to `RuntimeFixture`, and

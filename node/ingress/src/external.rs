@@ -6,7 +6,8 @@
 //!
 //! Retries do not save every request to a pod that exits at once. Each attempt at a removed pod can
 //! wait for the connect timeout, and the cluster IP can lead to a pod that is just exiting, so all
-//! four attempts can fail.
+//! four attempts can fail. With any proxy, a POST fails if its pod exits after it was sent, and
+//! every request fails if its pod exits in the middle of the response.
 mod haproxy;
 mod nginx;
 mod render;

@@ -2,7 +2,8 @@
 //! a pod's status. Pure.
 //!
 //! A timestamp is converted once, when the agent first sees it. So a back-off or a deadline that
-//! counts from it keeps its length when the wall clock is set.
+//! counts from it keeps its length when the wall clock is set. Only an agent that starts under a
+//! wrong clock misjudges how long its pods have run.
 use crate::limits::TIMESTAMP_AGE_SLACK;
 use model::revision::Millis;
 use std::collections::{BTreeMap, BTreeSet};
