@@ -8,21 +8,61 @@ use serde_json::{Map, Value};
 /// `is_replaced` holds. The section is added if it is missing.
 ///
 /// # Errors
-/// If `text` is invalid, or has a layout that this function cannot edit.
+/// If `text` is invalid.
 pub(super) fn update(
     text: &str,
     name: &str,
     keys: &Map<String, Value>,
     is_replaced: &dyn Fn(&str) -> bool,
 ) -> Result<String, Failure> {
-    let mut expected = as_map(parse(text)?, "the file")?;
-    let mut section = as_map(expected.remove(name).unwrap_or_default(), "the section")?;
+    let mut others = as_map(parse(text)?, "the file")?;
+    let mut section = as_map(others.remove(name).unwrap_or_default(), "the section")?;
     section.retain(|key, _| !is_replaced(key));
     section.extend(keys.clone());
 
+    let content = text.trim_start_matches('\u{feff}');
+    let lines = Vec::from_iter(content.lines());
+    let mut edited = edit_section(&lines, name, &section, keys, is_replaced);
+    if !has_values(&edited, name, &section, &others) {
+        // Braces around several lines, as in JSON, leave no line to edit.
+        edited = comments(&lines, 0) + &key_lines(&others, 0) + &whole_section(name, &section);
+    }
+    if !has_values(&edited, name, &section, &others) {
+        let next = "write the file with one `key: value` on each line";
+        return Err(Failure::new(format!("cannot edit the section `{name}`"), next));
+    }
+
+    let byte_order_mark = &text[..text.len() - content.len()];
+    let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
+    Ok(format!("{byte_order_mark}{}", edited.replace('\n', line_end)))
+}
+
+/// Whether `text` has exactly this section, and exactly these other keys.
+fn has_values(
+    text: &str,
+    name: &str,
+    section: &Map<String, Value>,
+    others: &Map<String, Value>,
+) -> bool {
+    let Ok(Value::Object(mut found)) = parse(text) else { return false };
+    let has_section = match found.remove(name) {
+        Some(Value::Object(found)) => found == *section,
+        Some(Value::Null) => section.is_empty(),
+        _ => false,
+    };
+    has_section && found == *others
+}
+
+/// Changes only the lines of the section, whose keys will be `section`. `keys` are the new ones.
+fn edit_section(
+    lines: &[&str],
+    name: &str,
+    section: &Map<String, Value>,
+    keys: &Map<String, Value>,
+    is_replaced: &dyn Fn(&str) -> bool,
+) -> String {
     // A section ends at the next line without indentation. The comments before that line are not
     // the section's.
-    let lines = Vec::from_iter(text.lines());
     let header = lines.iter().position(|line| indentation(line) == 0 && key_of(line) == Some(name));
     let (before, from_header) = lines.split_at(header.unwrap_or(lines.len()));
     let following = from_header.iter().enumerate().skip(1).filter(|(_, line)| has_content(line));
@@ -30,27 +70,40 @@ pub(super) fn update(
     let length = last.map_or(usize::from(header.is_some()), |(index, _)| index + 1);
     let (old, after) = from_header.split_at(length);
 
-    let mut edited = joined(before);
-    match old {
+    let new = match old {
         [header, body @ ..] if is_block(header) => {
-            edited.extend([header, "\n"]);
-            edited += &edit_block(body, keys, is_replaced);
+            format!("{header}\n{}", edit_block(body, keys, is_replaced))
         }
         // The section is missing, or is written like `node: {name: a}`.
-        _ => edited += &format!("{name}:\n{}", key_lines(&section, 2)),
-    }
-    edited += &joined(after);
-
-    let mut found = as_map(parse(&edited).unwrap_or_default(), "the file")?;
-    let found_section = as_map(found.remove(name).unwrap_or_default(), "the section")?;
-    if found != expected || found_section != section {
-        let next = "write the file with one `key: value` on each line";
-        return Err(Failure::new(format!("cannot edit the section `{name}`"), next));
-    }
-    Ok(edited)
+        _ => comments(old, 0) + &whole_section(name, section),
+    };
+    joined(before) + &new + &joined(after)
 }
 
-/// Removes the lines of the replaced keys, but no line of comment, and appends the new keys.
+fn whole_section(name: &str, section: &Map<String, Value>) -> String {
+    format!("{name}:\n{}", key_lines(section, 2))
+}
+
+/// Returns the comments of these lines, each on a line of its own.
+fn comments(lines: &[&str], depth: usize) -> String {
+    let found = lines.iter().filter_map(|line| comment_of(line));
+    found.map(|comment| format!("{}{comment}\n", " ".repeat(depth))).collect()
+}
+
+/// A `#` begins a comment if the line means the same without the rest, so not within quotes.
+fn comment_of(line: &str) -> Option<&str> {
+    let line = line.trim_start();
+    if line.starts_with('#') {
+        return Some(line);
+    }
+    let meaning = parse(line).ok();
+    let mut starts = line.match_indices('#').map(|(at, _)| line.split_at(at));
+    let (_, comment) = starts
+        .find(|(before, _)| before.ends_with([' ', '\t']) && parse(before).ok() == meaning)?;
+    Some(comment)
+}
+
+/// Removes the lines of the replaced keys, but none of their comments, and appends the new keys.
 fn edit_block(
     body: &[&str],
     keys: &Map<String, Value>,
@@ -64,7 +117,9 @@ fn edit_block(
         if has_content(line) && indentation(line) == depth && !line.trim_start().starts_with('-') {
             is_removed = key_of(line).is_some_and(is_replaced);
         }
-        if !is_removed || !has_content(line) {
+        if is_removed && has_content(line) {
+            text += &comments(&[line], depth);
+        } else {
             text.extend([line, "\n"]);
         }
     }

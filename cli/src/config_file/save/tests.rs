@@ -47,6 +47,20 @@ fn a_flag_replaces_only_the_key_of_its_setting() {
 }
 
 #[test]
+fn comments_and_line_ends_survive_in_every_layout() {
+    for (config, expected) in [
+        ("node:\n  max-pods: 1 # why\n", "node:\n  # why\n  max-pods: 2\n"),
+        ("node: {name: \"a #b\"} # c\n", "# c\nnode:\n  max-pods: 2\n  name: \"a #b\"\n"),
+        ("\u{feff}node:\r\n  name: a\r\n", "\u{feff}node:\r\n  name: a\r\n  max-pods: 2\r\n"),
+        ("node: { # c\n  name: a\n}\n", "# c\nnode:\n  max-pods: 2\n  name: \"a\"\n"),
+        ("{\"name\": \"a\", \"node\": {}}", "name: \"a\"\nnode:\n  max-pods: 2\n"),
+    ] {
+        let files = saved(config, "", "--max-pods 2");
+        assert_eq!(files, Ok([expected.to_owned(), String::new()]), "{config}");
+    }
+}
+
+#[test]
 fn old_flags_win_over_the_file_and_lose_against_new_ones() {
     let variables = "# ours\nFLAGS=--name a\n FLAGS = \"--max-pods 2 --name b\"\nRUTTER_LOG=info\n";
     let [config, rest] = saved("node:\n  max-pods: 1\n", variables, "--name c").expect("saves");
@@ -63,7 +77,6 @@ fn flags_that_could_get_another_meaning_stay_where_they_are() {
         ("", "FLAGS=--config /other.yaml\n", "cannot be saved"),
         ("", "FLAGS=--fond\n", "unexpected argument"),
         ("", "FLAGS=--runtime oci\nRUTTER_RUNTIME=process\n", "would win over"),
-        ("{node: {name: a}}\n", "FLAGS=--max-pods 3\n", "cannot edit the section"),
     ] {
         let error = saved(config, variables, "").expect_err(variables);
         assert!(error.contains(expected), "{error}");
