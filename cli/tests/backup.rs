@@ -103,7 +103,7 @@ fn a_simulation_continues_the_log_of_a_real_cluster() {
         "replay",
         "--dir",
         &left.join("m3").display().to_string(),
-        "--to",
+        "--at",
         &revision,
     ]);
     assert_eq!(

@@ -22,11 +22,25 @@ def expect(code, result):
     assert result.returncode == code, result
 
 
-def check_an_unknown_kind(cluster):
+def check_a_kind_of_another_server(cluster):
+    service = {
+        "apiVersion": "apiregistration.k8s.io/v1",
+        "kind": "APIService",
+        "metadata": {"name": "v1.example.com"},
+        "spec": {
+            "group": "example.com",
+            "version": "v1",
+            "groupPriorityMinimum": 100,
+            "versionPriority": 1,
+            "service": {"namespace": "default", "name": "widgets"},
+        },
+    }
     widget = {"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"}}
+    Path("service.json").write_text(json.dumps(service))
     Path("widget.json").write_text(json.dumps(widget))
-    expect(INCOMPLETE, cluster.run("check", "widget.json"))
-    expect(0, cluster.run("check", "widget.json", "--ignore-unknown-kinds"))
+    check = ["check", "widget.json", "--from", "service.json"]
+    expect(INCOMPLETE, cluster.run(*check))
+    expect(0, cluster.run(*check, "--ignore-unknown-kinds"))
 
 
 def rotate_without_a_member(cluster):
@@ -52,5 +66,5 @@ def rotate_without_a_member(cluster):
 os.chdir(sys.argv[1])
 subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
 with clusters.up(["rutter"], nodes=0, below=".") as running:
-    check_an_unknown_kind(running)
+    check_a_kind_of_another_server(running)
     rotate_without_a_member(running)

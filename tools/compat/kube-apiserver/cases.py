@@ -293,5 +293,7 @@ def manifests():
             if not whole or (whole.get("apiVersion"), whole.get("kind")) not in KINDS:
                 continue
             whole["metadata"].pop("namespace", None)
+            # The servers would generate different names.
+            whole["metadata"].setdefault("name", "generated")
             case = f"manifest:{file}:{whole['kind']}/{whole['metadata']['name']}"
             yield case, [request(verb, verb, whole) for verb in ("create", "apply")]
