@@ -61,6 +61,10 @@ pub(super) fn convert(sandbox: &Path) -> Result<(), SystemError> {
             tracing::warn!(%error, "a container's variables stay on disk until it is removed");
         }
         rt::durable::rename(&whole, &dir.join(CONTAINER_FILE)).cannot_on("rename", &whole)?;
+        // An agent of the previous version, to which the operator may go back, reads the old name.
+        if let Err(error) = std::os::unix::fs::symlink(CONTAINER_FILE, &whole) {
+            tracing::warn!(%error, "the previous version would restart a container");
+        }
     }
     Ok(())
 }
