@@ -149,6 +149,8 @@ fn check_changed_objects(cluster: &Cluster) {
     let answer = why(cluster, "deployment/approved-deployment");
     assert!(answer.contains("as ann changed rutter.dev/approved in deployment/"), "{answer}");
 
+    check_undone_changes(cluster);
+
     let exec = ["exec", "approved-pod", "--", "echo", CANARY];
     run_as(cluster, ADMINISTRATOR, &exec);
     for arguments in [&exec[..], &["attach", "approved-pod"]] {
@@ -180,6 +182,32 @@ fn check_changed_objects(cluster: &Cluster) {
     cluster.kubectl(&["annotate", "--overwrite", "configmap/script", "rutter.dev/approved=true"]);
     await_log(cluster, "reader", "second");
     assert!(!cluster.kubectl(&["logs", "reader"]).contains(CANARY));
+}
+
+/// An undo gives an approval back only together with all that was approved.
+fn check_undone_changes(cluster: &Cluster) {
+    let get = |field: &str| {
+        cluster.kubectl(&["get", "cronjob/rare", "-o", &format!("jsonpath={{.metadata.{field}}}")])
+    };
+    let approval = || get(r"annotations.rutter\.dev/approved");
+    let patch = |spec: Value| {
+        let patch = json!({"spec": spec}).to_string();
+        run_as(cluster, TENANT, &["patch", "cronjob/rare", "--type=merge", "-p", &patch]);
+        get("resourceVersion")
+    };
+    let image = "--image=rutter.dev/hello";
+    cluster.kubectl(&["create", "cronjob", "rare", "--schedule=0 0 1 1 *", image, "--", "true"]);
+    assert_eq!(approval(), "true");
+
+    let rescheduled = patch(json!({"schedule": "0 0 2 1 *"}));
+    assert_eq!(approval(), "false");
+    cluster.rutter(&["undo", &rescheduled, "--yes"]);
+    assert_eq!(approval(), "true");
+
+    let rescheduled = patch(json!({"schedule": "0 0 3 1 *"}));
+    patch(json!({"jobTemplate": {"spec": {"template": {"spec": {"hostname": CANARY}}}}}));
+    cluster.rutter(&["undo", &rescheduled, "--yes"]);
+    assert_eq!(approval(), "false");
 }
 
 /// A tenant may run the built-in web server, but gets no code into it.

@@ -10,7 +10,7 @@
 //!   annotation as it is, because that change may keep a tenant's command.
 //! - In every cluster, an object loses the approval when anybody else creates it or changes its
 //!   content. With the setting, the annotation then says `false`, so that an administrator's copy
-//!   or undo of the object does not approve it.
+//!   of the object does not approve it. An undo brings an approval back only with its content.
 //! - An object that a controller creates has the approval of its owner, whatever the owner's
 //!   template says. No new object is approved if one of its owners is not, because
 //!   `kubectl create job --from` copies a tenant's template with its annotations.
@@ -24,6 +24,7 @@ use crate::typed::core_v1::{ConfigMap, Node, Pod, Secret};
 use crate::unstructured::{annotation, at, items, set, text, unset};
 use model::object::Object;
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// The value `true` approves the object, and any other value does not.
 pub const APPROVED: &str = "rutter.dev/approved";
@@ -53,6 +54,27 @@ const PATH: [&str; 3] = ["metadata", "annotations", APPROVED];
 #[must_use]
 pub fn is_approved(object: &Value) -> bool {
     annotation(object, APPROVED) == "true"
+}
+
+/// Whether two versions of an object differ at most in their replicas and their status. Labels and
+/// annotations count, because a container can read those of its pod. So do fields such as a
+/// CronJob's schedule, because they decide when a command runs.
+#[must_use]
+pub fn has_same_content(old: &Value, new: &Value) -> bool {
+    let is_same = |path: &str| at(old, path) == at(new, path);
+    let others =
+        ["/data", "/binaryData", "/stringData", "/metadata/labels", "/metadata/annotations"];
+    spec_without_replicas(old).eq(spec_without_replicas(new)) && others.into_iter().all(is_same)
+}
+
+fn spec_without_replicas(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    let fields = object["spec"].as_object().into_iter().flatten();
+    BTreeMap::from_iter(fields.filter(|(name, _)| *name != "replicas")).into_iter()
+}
+
+/// Marks an object as not approved, so that an administrator's write does not approve it.
+pub fn deny(object: &mut Value) {
+    set(object, &PATH, "false");
 }
 
 /// Whether the stored Node runs only approved commands.
@@ -169,23 +191,12 @@ fn is_forged(request: &AdmissionRequest<'_>, object: &Value) -> bool {
     if !is_approved(object) || (request.may)(&EVERYTHING) {
         return false;
     }
-    !request.old.is_some_and(|old| is_approved(old) && has_same_content(request, old, object))
-}
-
-/// Whether pods run the same with both versions, as after a change of the replicas or the status.
-/// Labels and annotations count, because a container can read those of its pod.
-fn has_same_content(request: &AdmissionRequest<'_>, old: &Value, new: &Value) -> bool {
-    let is_same = |path: &str| at(old, path) == at(new, path);
-    let is_content_same = match kinds::strategy(request.kind).pod_template {
-        Some(template) => is_same(&format!("/{}", template.replace('.', "/"))),
-        None => ["/spec", "/data", "/binaryData", "/stringData"].into_iter().all(is_same),
-    };
-    is_content_same && is_same("/metadata/labels") && is_same("/metadata/annotations")
+    !request.old.is_some_and(|old| is_approved(old) && has_same_content(old, object))
 }
 
 fn withdraw(request: &AdmissionRequest<'_>, object: &mut Value) {
     if is_switched_on(request) {
-        set(object, &PATH, "false");
+        deny(object);
     } else {
         unset(object, &PATH);
     }

@@ -9,6 +9,7 @@ use super::{access, helm, kinds, secrets};
 use crate::describe::{self, Author, Detail};
 use crate::limits::{MERGED_FIELDS_MAX, TRANSACTION_OBJECTS_MAX};
 use crate::past::Past;
+use api::admission::approval;
 use api::format::shell::Command;
 use api::server_side_apply::difference::{FieldChange, FieldPath, difference};
 use api::server_side_apply::revert::revert_field;
@@ -64,6 +65,24 @@ pub fn plan(past: Past<'_>, caller: Caller<'_>, spec: &UndoSpec) -> Result<Plan,
     Ok(plan)
 }
 
+/// Whether administrators have decided all of `result`. Otherwise, taking back only the change that
+/// cost an object its approval would approve the commands that a tenant has written since.
+fn has_approved_content(
+    past: Past<'_>,
+    result: &Version,
+    present: Option<&Version>,
+    changes: &[&RecordedChange],
+) -> bool {
+    let earlier = changes.iter().filter_map(|change| change.event.before.as_ref());
+    let earlier: Vec<Version> = earlier.filter_map(|object| Version::open(past, object)).collect();
+    let is_approved = |version: &Version| approval::is_approved(&version.value);
+
+    // The result is a version that had the approval, or is put together only from such versions.
+    let has_same_content = |version| approval::has_same_content(version, &result.value);
+    earlier.iter().any(|version| is_approved(version) && has_same_content(&version.value))
+        || (present.is_some_and(is_approved) && earlier.iter().all(is_approved))
+}
+
 struct Reversal<'a> {
     past: Past<'a>,
     field: Option<&'a FieldPath>,
@@ -110,6 +129,12 @@ impl Reversal<'_> {
             }
         }
 
+        if let Some(version) = &mut version
+            && approval::is_approved(&version.value)
+            && !has_approved_content(past, version, present.as_ref(), changes)
+        {
+            approval::deny(&mut version.value);
+        }
         if let Some(tool) = kinds::gitops_tool(&changes[0].event.object) {
             let name = describe::short_name(past.kinds, key);
             let message =
