@@ -8,7 +8,8 @@
 //! member acts when its file changes, and never because an object has changed, so two members
 //! cannot overwrite each other in turns. `record` decides which edit is the last, and keeps a
 //! restart from applying a file again. An edit that is not applied at once overwrites no field that
-//! a client has set, because that change may be the later one.
+//! a client has set, because that change may be the later one, and undoes no later deletion.
+mod deletions;
 pub(crate) mod files;
 mod record;
 pub mod source;
@@ -219,7 +220,14 @@ impl ManifestDirectory {
             }
             return Ok(());
         }
-        let status = match self.write(name, objects, &record, !is_late).await {
+        let writing = async {
+            if is_late {
+                let edited = before.first_seen(&self.member_name, &edit).earliest;
+                deletions::refuse_later(&self.member, &self.api.kinds(), &objects, edited).await?;
+            }
+            self.write(name, objects, &record, !is_late).await
+        };
+        let status = match writing.await {
             Ok(status) => status,
             Err(error) => {
                 self.record_failure(name, before, &edit, file.occasion).await;

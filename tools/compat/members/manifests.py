@@ -152,6 +152,19 @@ def check_applying():
         write("m2", "patched.yaml", config_map("patched", "wednesday"))
         wait("the new edit", lambda: read("patched") == "wednesday")
 
+    with tap.step("a late edit does not bring back what was deleted meanwhile"):
+        wait("no file fails", lambda: not failures())
+        latest = late.replace("late}", "latest}")
+        write("m2", "patched.yaml", config_map("patched", "failed") + latest)
+        wait("it fails", failures)
+        CLUSTER.kubectl("delete", "cm", "patched")
+        CLUSTER.kubectl("create", "namespace", "latest")
+        wait("it is reported", lambda: "deleted after this edit" in str(failures()))
+        settle()
+        tap.equal(read("patched"), "")
+        write("m2", "patched.yaml", config_map("patched", "friday"))
+        wait("the new edit", lambda: read("patched") == "friday")
+
     with tap.step("a deleted object stays deleted, until its file is put back"):
         CLUSTER.kubectl("delete", "cm", "restart")
         CLUSTER.kill("m1")

@@ -141,6 +141,15 @@ impl ManifestRecord {
         self.failed.get(member).is_some_and(|failed| failed.digest == edit.digest)
     }
 
+    /// Returns `edit` with the times that it had when it first failed on `member`, if it has.
+    pub(super) fn first_seen<'e>(
+        &'e self,
+        member: &str,
+        edit: &'e ManifestEdit,
+    ) -> &'e ManifestEdit {
+        self.failed.get(member).filter(|failed| failed.digest == edit.digest).unwrap_or(edit)
+    }
+
     /// Whether any version of the file has been applied.
     pub(super) fn is_applied(&self) -> bool {
         self.applied_by.is_some()
