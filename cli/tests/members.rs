@@ -116,7 +116,7 @@ fn members_are_lost_replaced_and_removed() {
     cluster.rutter(&["member", "remove", "m3"]);
     let printed = || std::fs::read_to_string(cluster.path("up.out")).unwrap_or_default();
     eventually("m3 has stopped", || {
-        seen(printed(), |now| now.contains("m3 was removed from the cluster"))
+        seen(printed(), |now| now.contains("m3 will not be restarted: "))
     });
     let log = std::fs::read_to_string(cluster.home().join("m3.log")).expect("a log");
     assert!(

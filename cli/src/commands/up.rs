@@ -195,7 +195,8 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     if runtime == Some(FALLBACK) {
         settings.push(format!("--{}=true", APPROVE_COMMANDS.key));
     }
-    let target = members::start(&layout, &settings, &mut children, &report).await?;
+    let started = members::start(&layout, &settings, &mut children, &report).await;
+    let target = started.map_err(|failure| members::explain(&mut children, failure))?;
     let environment = write_environment(&kubeconfig::write(&layout)?, runtime)?;
     let members = (1..=up.members)
         .map(|number| SocketAddr::from(([127, 0, 0, 1], up.api_port + number)))
@@ -213,7 +214,8 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
             await_free_name(&dir, &target, &format!("n{number}")).await;
             let token =
                 operator::token(&target, pki::token::Role::Node, Some(format!("n{number}")))
-                    .await?;
+                    .await
+                    .map_err(|failure| members::explain(&mut children, failure))?;
             let process = node_process(&layout, up, runtime, number, token);
             children.push(ChildProcess::start(process)?);
         }

@@ -71,6 +71,19 @@ pub async fn start(
     ApiClient::new(&kubeconfig::read(&layout.kubeconfig())?)
 }
 
+/// Returns the reason of a member that has stopped for good, such as a recovered copy beside its
+/// original, because that is why a request has failed. Otherwise it returns `failure`.
+pub fn explain(children: &mut [ChildProcess], failure: Failure) -> Failure {
+    for child in children {
+        if child.exit_code() == Some(EXIT_REMOVED)
+            && let Err(reason) = child.check()
+        {
+            return reason;
+        }
+    }
+    failure
+}
+
 /// Refuses to found a second cluster in a used directory, or to start fewer members than it has.
 fn check(layout: &Layout, joined: &[u16]) -> Result<(), Failure> {
     let dir = layout.dir.display();

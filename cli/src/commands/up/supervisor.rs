@@ -3,6 +3,7 @@
 use super::layout::{DirectoryState, Layout, POLL};
 use super::process::ChildProcess;
 use super::{kubeconfig, replace};
+use crate::child::last_line;
 use crate::failure::{EXIT_DATA_LOST, EXIT_REMOVED, Failure};
 use rt::IgnoreError as _;
 use std::collections::BTreeMap;
@@ -117,10 +118,8 @@ async fn supervise_member(
     if code == Some(EXIT_REMOVED) {
         if !removed.contains(&number) {
             removed.push(number);
-            report(
-                "removed",
-                format!("m{number} was removed from the cluster and will not be restarted"),
-            );
+            let reason = last_line(&child.process.log);
+            report("removed", format!("m{number} will not be restarted: {reason}"));
         }
         return;
     }
