@@ -68,6 +68,12 @@ impl Concealer {
                 FieldContent::Private(secrecy) => self.known.add(&text, secrecy),
                 FieldContent::PrivateLabel => self.known.add(&text, Secrecy::Credential),
                 FieldContent::Public => self.known.add_public(&text),
+                FieldContent::Mutation => {
+                    for variable in quotes::variable_values(&text) {
+                        self.known.add(&text[variable], Secrecy::Setting);
+                    }
+                    return;
+                }
                 FieldContent::Message | FieldContent::OwnText | FieldContent::Word => return,
             }
             self.known.add_public(name);
@@ -165,6 +171,15 @@ impl Concealer {
                 stand_in(namespace)
             }
             (FieldContent::Message, Some(text)) => self.message(namespace, text),
+            (FieldContent::Mutation, Some(text)) => {
+                let mut concealed = text.to_owned();
+                for variable in quotes::variable_values(text).into_iter().rev() {
+                    let value = &text[variable.clone()];
+                    let stand_in = self.hasher.stand_in(&format!("{namespace}//{value}"));
+                    concealed.replace_range(variable, &stand_in);
+                }
+                self.message(namespace, &concealed)
+            }
             (FieldContent::OwnText, Some(text)) => {
                 KnownValues::default().replace(text, &|part| self.hasher.stand_in(part))
             }

@@ -52,6 +52,8 @@ pub(super) enum FieldContent {
     PrivateLabel,
     /// It stays, apart from the private values that it quotes.
     Message,
+    /// The same for a policy's mutation in CEL, which also loses the values of its variables.
+    Mutation,
     /// It stays, apart from what has the form of a credential.
     OwnText,
     /// It stays, unless it is a copy of a private value.
@@ -188,6 +190,7 @@ fn visit_field_set(set: &mut Value, place: FieldPlace<'_>, visit: &mut FieldVisi
             Some(("f", "metadata")) if place.name.is_empty() => {}
             Some(("f", name)) => {
                 visit_field_set(&mut inner, place.enter(name, &SiblingFields::default()), visit);
+                key = format!("f:{}", visit_key(name.to_owned(), place, visit));
             }
             Some((prefix, json)) => {
                 visit_field_set(&mut inner, place, visit);
@@ -211,6 +214,10 @@ fn walk(value: &mut Value, place: FieldPlace<'_>, visit: &mut FieldVisitor<'_>) 
                     walk(field, place.enter(name, &siblings), visit);
                 }
             }
+            if fields.keys().any(|name| place.is_private_key(name)) {
+                let entries = std::mem::take(fields).into_iter();
+                fields.extend(entries.map(|(name, field)| (visit_key(name, place, visit), field)));
+            }
         }
         Value::Array(items) => {
             for item in items {
@@ -224,6 +231,16 @@ fn walk(value: &mut Value, place: FieldPlace<'_>, visit: &mut FieldVisitor<'_>) 
         }
         Value::Null | Value::Bool(_) => {}
     }
+}
+
+/// Returns the name of a field of the map at `place`, as `visit` leaves it.
+fn visit_key(name: String, place: FieldPlace<'_>, visit: &mut FieldVisitor<'_>) -> String {
+    if !place.is_private_key(&name) {
+        return name;
+    }
+    let mut key = Value::String(name);
+    visit(FieldContent::Private(Secrecy::Credential), place.name, &mut key);
+    key.as_str().expect("a stand-in is a string").to_owned()
 }
 
 fn is_own_annotation(name: &str) -> bool {
@@ -276,9 +293,8 @@ impl FieldPlace<'_> {
             ("env" | "httpHeaders", "value", _) => setting(variable.unwrap_or_default()),
             (_, "command" | "args", _) => FieldContent::Private(Secrecy::Setting),
             (_, "gmsaCredentialSpec", _) => FieldContent::Private(Secrecy::Text),
-            (_, "message" | "note", _) | ("applyConfiguration" | "jsonPatch", "expression", _) => {
-                FieldContent::Message
-            }
+            (_, "message" | "note", _) => FieldContent::Message,
+            ("applyConfiguration" | "jsonPatch", "expression", _) => FieldContent::Mutation,
             // A Node repeats the handle after the driver's name, and the two must still match.
             (_, "volumeHandle" | "volumesInUse", _) | ("volumesAttached", "name", _) => {
                 FieldContent::OwnText
@@ -316,6 +332,12 @@ impl FieldPlace<'_> {
             }
             (rule, _) => return rule,
         })
+    }
+
+    /// Whether a key of this map is itself a credential, as in `tokens: {TOKEN: admin}`.
+    fn is_private_key(self, key: &str) -> bool {
+        self.rule == FieldRule::Fixed(FieldContent::Private(Secrecy::Credential))
+            && !quotes::is_plain(key)
     }
 
     /// Whether this field names an entry of another object, as `passwordSecret` may.

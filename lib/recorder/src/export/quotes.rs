@@ -170,6 +170,43 @@ impl KnownValues {
     }
 }
 
+/// Returns the contents of the literals in a CEL expression that follow `value:`, if it sets
+/// variables. The expression stays valid with other contents.
+pub(super) fn variable_values(expression: &str) -> Vec<Range<usize>> {
+    if !runs(expression, is_ascii_word).any(|word| &expression[word] == "env") {
+        return Vec::new();
+    }
+    let mut found: Vec<Range<usize>> = Vec::new();
+    for (at, word) in expression.match_indices("value") {
+        let is_in_literal = found.last().is_some_and(|literal| at < literal.end);
+        // The name has quotes if it is the key of a map.
+        let after_name = expression[at + word.len()..].trim_start_matches(['"', '\'']).trim_start();
+        if !is_in_literal && let Some(literal) = after_name.strip_prefix(':') {
+            let literal = literal.trim_start();
+            let start = expression.len() - literal.len();
+            found.extend(string_content(literal).map(|part| start + part.start..start + part.end));
+        }
+    }
+    found
+}
+
+/// Returns the content of the CEL string with which `text` begins, unless it is empty.
+fn string_content(text: &str) -> Option<Range<usize>> {
+    let quoted = text.trim_start_matches(['r', 'R']);
+    let is_raw = quoted.len() < text.len();
+    let quote = ["\"\"\"", "'''", "\"", "'"].into_iter().find(|quote| quoted.starts_with(quote))?;
+    let start = text.len() - quoted.len() + quote.len();
+
+    let mut is_escaped = false;
+    for (at, character) in text[start..].char_indices() {
+        if !is_escaped && text[start + at..].starts_with(quote) {
+            return (at > 0).then_some(start..start + at);
+        }
+        is_escaped = !is_raw && !is_escaped && character == '\\';
+    }
+    None
+}
+
 /// Whether a string is a single name, number, path or address. Any other may hold a credential:
 /// a sentence, a file, a list of options, a login, or a URL with a query or a random part.
 pub(super) fn is_plain(text: &str) -> bool {

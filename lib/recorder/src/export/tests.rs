@@ -114,6 +114,33 @@ fn the_other_builtin_kinds_lose_their_credentials() {
 }
 
 #[test]
+fn a_token_is_concealed_as_a_key_and_a_variable_within_a_policy() {
+    let token = "canary9Xk3Lq9Zt7Wm2";
+    let managed = json!([{"fieldsV1": {"f:spec": {"f:tokens": {format!("f:{token}"): {}}}}}]);
+    let custom = json!({
+        "metadata": {"managedFields": managed},
+        "spec": {"tokens": {token: "admin", "ci": "reader"}},
+    });
+    let expression =
+        r#"[X.env{name: "A", value: "a\"canary"}, {"name": "B", "value": r'canary\'}]"#;
+    let mutations = json!([{"applyConfiguration": {"expression": expression}}]);
+    let policy = json!({"spec": {"mutations": mutations}});
+    let [custom, policy] = &exported(&[
+        object("widgets.example.com", custom),
+        object("mutatingadmissionpolicies.admissionregistration.k8s.io", policy),
+    ])[..] else {
+        unreachable!("there are two objects");
+    };
+
+    let tokens = custom["spec"]["tokens"].as_object().expect("a map");
+    assert!(tokens.len() == 2 && tokens.contains_key("ci"), "{tokens:?}");
+    let expression = &policy["spec"]["mutations"][0]["applyConfiguration"]["expression"];
+    let expression = expression.as_str().expect("a text");
+    assert!(expression.starts_with(r#"[X.env{name: "A", value: "notrecorded/"#), "{expression}");
+    assert!(expression.ends_with("'}]"), "{expression}");
+}
+
+#[test]
 fn a_custom_object_keeps_only_harmless_fields() {
     let harmless = json!({
         "replicas": 3, "size": "small", "schedule": "0 3 * * *", "url": "https://db.shop:5432/app",
