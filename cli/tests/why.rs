@@ -151,7 +151,7 @@ fn tenants_learn_only_what_they_may_read(cluster: &Cluster) {
     assert!(answer.contains("0/3 nodes") && answer.contains("may not read nodes"), "{answer}");
     assert!(!answer.contains("large"), "{answer}");
 
-    cluster.kubectl(&["create", "clusterrole", "nodes", "--verb=get", "--resource=nodes"]);
+    cluster.kubectl(&["create", "clusterrole", "nodes", "--verb=get,list", "--resource=nodes"]);
     for role in ["nodes", "edit"] {
         cluster.kubectl(&[
             "create",

@@ -209,7 +209,7 @@ fn walk(value: &mut Value, place: FieldPlace<'_>, visit: &mut FieldVisitor<'_>) 
     match value {
         Value::Object(fields) => {
             let siblings = SiblingFields::of(fields);
-            for (name, field) in fields {
+            for (name, field) in &mut *fields {
                 if (place.name, name.as_str()) != ("metadata", "managedFields") {
                     walk(field, place.enter(name, &siblings), visit);
                 }
