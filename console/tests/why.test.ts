@@ -7,7 +7,8 @@ import { apply, createNamespace, kubectl } from "./programs";
 
 /** Replaces each answer, for a verdict that takes minutes to stage. */
 async function answerWith(page: Page, fields: Partial<Explanation>) {
-  const status = { findings: [], causes: [], suspects: [], others: [], omissions: [], ...fields };
+  const lists = { findings: [], containers: [], causes: [], suspects: [], others: [] };
+  const status = { headline: "It is broken.", ...lists, omissions: [], ...fields };
   await page.route(/\/explanations$/, (route) => route.fulfill({ json: { status } }));
 }
 

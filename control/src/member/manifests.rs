@@ -11,6 +11,7 @@
 //! a client has set, because that change may be the later one, and undoes no later deletion.
 mod deletions;
 pub(crate) mod files;
+mod identity;
 mod record;
 pub mod source;
 
@@ -28,6 +29,7 @@ use debugger::quoted_values;
 use debugger::undo::messages::{TransactionSpec, TransactionStatus};
 use hyper::header::{CONTENT_TYPE, HeaderValue, USER_AGENT};
 use hyper::{HeaderMap, Method};
+use identity::identity_of;
 use model::backoff::doubling;
 use model::revision::{Millis, Revision};
 use record::{ManifestEdit, ManifestRecord, Occasion};
@@ -76,21 +78,6 @@ struct File {
     record_revision: Option<Revision>,
     /// The member that has applied another version of the file.
     superseded_by: Option<String>,
-}
-
-/// The fields that identify an object of any kind.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ManifestHead {
-    api_version: String,
-    kind: String,
-    metadata: ManifestName,
-}
-
-#[derive(Deserialize)]
-struct ManifestName {
-    name: String,
-    namespace: Option<String>,
 }
 
 /// The API server's answer to a Transaction.
@@ -377,17 +364,6 @@ impl File {
         self.failures = self.failures.saturating_add(1);
         self.error = Some(error);
     }
-}
-
-/// Names an object like `Deployment.apps shop/web`. Returns `None` if it lacks a kind or a name,
-/// which the Transaction then reports.
-fn identity_of(object: &Value) -> Option<String> {
-    let ManifestHead { api_version, kind, metadata } = ManifestHead::deserialize(object).ok()?;
-    let group = api_version.split_once('/').map(|(group, _)| format!(".{group}"));
-    let namespace = metadata.namespace.filter(|name| name != "default").map(|name| name + "/");
-    let group = group.unwrap_or_default();
-    let namespace = namespace.unwrap_or_default();
-    Some(format!("{kind}{group} {namespace}{}", metadata.name))
 }
 
 /// Returns a notice for each file that has an object of an earlier file.

@@ -1,11 +1,10 @@
 //! Keeps a late edit of a manifest from bringing back an object that was deleted after that edit.
-use super::ManifestHead;
+use super::identity::key_of;
 use crate::error::Cause;
 use api::kinds::registry::KindRegistry;
 use consensus::Member;
 use model::object::key::Key;
 use model::revision::Millis;
-use serde::Deserialize as _;
 use serde_json::Value;
 use store::history::History;
 use store::history::query::{ChangeQuery, Scope};
@@ -34,14 +33,6 @@ pub(super) async fn refuse_later(
          while the member runs"
     )
     .into())
-}
-
-/// Returns `None` for an object that the Transaction will refuse, or whose kind it defines.
-fn key_of(kinds: &KindRegistry, object: &Value) -> Option<Key> {
-    let ManifestHead { api_version, kind, metadata } = ManifestHead::deserialize(object).ok()?;
-    let kind = kinds.by_api_version(&api_version, &kind)?;
-    let namespace = metadata.namespace.as_deref().unwrap_or("default");
-    Some(Key::new(&kind.resource, if kind.namespaced { namespace } else { "" }, &metadata.name))
 }
 
 fn first_deleted(
