@@ -283,7 +283,8 @@ def manifest_texts():
                 line = [helm, "template", "--namespace", NAMESPACE, "a", file.parent]
                 yield name, subprocess.run(line, check=True, capture_output=True, text=True).stdout
             elif file.suffix == ".yaml" and file.parent.name not in ("templates", HERE.name):
-                yield name, file.read_text()
+                # A user puts a certificate in this place of an example.
+                yield name, file.read_text().replace("CA_BUNDLE", '""')
 
 
 def manifests():
