@@ -305,7 +305,8 @@ They unpack to {sum(layer.unpacked_bytes for layer in layers) / 1e6:.0f} MB in
 
 Rutter's time is from the creation of a pod to its Event `Pulled`, and includes the sync of the
 unpacked files. containerd {version} gets the call `PullImage` of CRI. The CPU time is that of the
-agent or of containerd, with their children and without the kernel's own threads.""")
+agent or of containerd, with their children and without the kernel's own threads. Hashing costs more
+on a processor without SHA extensions, where the ratio of the CPU times was 2.0 (run once).""")
 
 
 def measure(home: Path) -> None:
