@@ -31,6 +31,7 @@ use hyper::header::{CONTENT_TYPE, HeaderValue, USER_AGENT};
 use hyper::{HeaderMap, Method};
 use identity::identity_of;
 use model::backoff::doubling;
+use model::injected_bugs::{Bug, injected};
 use model::revision::{Millis, Revision};
 use record::{ManifestEdit, ManifestRecord, Occasion};
 use rt::IgnoreError as _;
@@ -208,7 +209,7 @@ impl ManifestDirectory {
             return Ok(());
         }
         let writing = async {
-            if is_late {
+            if is_late && !injected(Bug::ManifestAppliedAtEachStart) {
                 let edited = before.first_seen(&self.member_name, &edit).earliest;
                 deletions::refuse_later(&self.member, &self.api.kinds(), &objects, edited).await?;
             }
