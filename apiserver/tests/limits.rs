@@ -3,7 +3,7 @@
 
 use crate::serve;
 use crate::serve::{ask, standalone};
-use model::limits::JSON_DEPTH_MAX;
+use model::limits::{JSON_DEPTH_MAX, YAML_ALIAS_NODES_MAX};
 use serde_json::{Value, json};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -82,13 +82,13 @@ fn rows() -> Vec<Row> {
             400,
             "error converting YAML to JSON",
         ),
-        ("POST", "aliases of YAML", dry(), YAML, aliases(99), 201, ""),
+        ("POST", "aliases of YAML", dry(), YAML, aliases(YAML_ALIAS_NODES_MAX), 201, ""),
         (
             "POST",
             "aliases of YAML",
             dry(),
             YAML,
-            aliases(100),
+            aliases(YAML_ALIAS_NODES_MAX + 1),
             400,
             "error converting YAML to JSON",
         ),

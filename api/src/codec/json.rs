@@ -24,10 +24,15 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
 pub fn read(bytes: &[u8]) -> Result<Parsed, String> {
     memory::check(bytes).map_err(|error| error.to_string())?;
 
-    parse_nested(&invalid_unicode::replace(bytes)).map_err(|error| {
+    read_unmeasured(bytes).map_err(|error| {
         // This is the text of Go's decoder, by which users search for an empty or a cut body.
         if error.is_eof() { "unexpected end of JSON input".to_owned() } else { error.to_string() }
     })
+}
+
+/// Like [`read`], for a caller that has a limit on memory of its own.
+pub(super) fn read_unmeasured(bytes: &[u8]) -> Result<Parsed, serde_json::Error> {
+    parse_nested(&invalid_unicode::replace(bytes))
 }
 
 /// Sorts strict decoding errors (`unknown field "…"`, `duplicate field "…"`) by position in the

@@ -1,15 +1,59 @@
-//! Parses the objects of YAML and JSON files, as `kubectl apply -f` does, and remembers the line of
-//! each field.
-use super::yaml::{self, FieldLines};
+//! Reads the objects of YAML and JSON files, as `kubectl apply -f` does (`StreamVisitor`), and
+//! remembers the line of each field.
+mod split;
+#[cfg(test)]
+mod tests;
+
+pub use super::yaml::Limit;
+
+use super::json;
+use super::yaml::{self, FieldLines, Limits, Size, YamlCause, YamlError};
+use model::json::memory;
+use model::json::parsed::Parsed;
 use serde_json::Value;
+use split::{Form, Piece, Pieces};
 use std::fmt;
 use std::sync::{Arc, OnceLock};
+
+/// The memory of a document or an object, apart from its text and its values.
+const RECORD_BYTES: usize = 256;
 
 /// The content of some files, in their order. A list stands for its items.
 #[derive(Default)]
 pub struct Manifests {
     pub objects: Vec<Manifest>,
     pub malformed: Vec<Malformed>,
+    /// Where reading has stopped. Only [`Manifests::within`] sets it.
+    pub exceeded: Option<Exceeded>,
+    origin: TextOrigin,
+    only_counts: bool,
+    spent: Size,
+}
+
+/// What all files together may have. Aliases count as their copies.
+#[derive(Clone, Copy, Debug)]
+pub struct Budget {
+    /// The bytes of the keys and the values, which are a little fewer than those of compact JSON.
+    pub json_bytes: usize,
+    /// The memory of the values, by the rules of `model::json::memory`.
+    pub memory_bytes: usize,
+}
+
+/// The place at which the files have exceeded their [`Budget`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exceeded {
+    pub file: String,
+    pub line: usize,
+    pub limit: Limit,
+}
+
+/// What becomes of a document with the field `items`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lists {
+    /// It stands for its items, whatever its kind is, as for kubectl.
+    Expand,
+    /// It is an object like any other.
+    Keep,
 }
 
 /// One object of a file.
@@ -26,10 +70,11 @@ pub struct Manifest {
 pub struct Malformed {
     pub document: Arc<Document>,
     pub line: usize,
+    /// The cause and its remedy. It repeats nothing of the file.
     pub message: String,
 }
 
-/// The text between two lines of `---`.
+/// The text between two lines of `---`, or one of several JSON objects.
 pub struct Document {
     pub file: String,
     /// The number of the file's lines before it.
@@ -39,64 +84,216 @@ pub struct Document {
     lines: OnceLock<FieldLines>,
 }
 
+/// Where the texts come from, which decides their limits.
+#[derive(Clone, Copy, Default)]
+enum TextOrigin {
+    #[default]
+    Files,
+    FilesWithin(Budget),
+    Request {
+        bytes: usize,
+        lists: Lists,
+    },
+}
+
 impl Manifests {
-    /// Adds the documents of a file. A syntax error becomes an item of `malformed`.
+    /// Returns an empty set that reads no further once its files exceed `budget`. The caller must
+    /// then report `exceeded`. If it takes that away, further files get the rest of the budget.
+    #[must_use]
+    pub fn within(budget: Budget) -> Self {
+        Self { origin: TextOrigin::FilesWithin(budget), ..Self::default() }
+    }
+
+    /// Like [`Manifests::within`], but keeps nothing except `exceeded`. So a caller can refuse its
+    /// input without the memory for the part that fits.
+    #[must_use]
+    pub fn counting(budget: Budget) -> Self {
+        Self { only_counts: true, ..Self::within(budget) }
+    }
+
+    /// Reads a text that a client has sent. All its documents together have the limits of one body.
+    #[must_use]
+    pub fn of_request(text: &str, lists: Lists) -> Self {
+        let origin = TextOrigin::Request { bytes: text.len(), lists };
+        let mut manifests = Self { origin, ..Self::default() };
+        manifests.add_text("", text);
+        manifests
+    }
+
+    /// Adds the documents of a file. One that is refused becomes an item of `malformed`.
     pub fn add_text(&mut self, file: &str, text: &str) {
-        let mut offset = 0;
-        for text in yaml::documents(text.trim_start_matches('\u{feff}')) {
-            let document =
-                Document { file: file.into(), offset, text: text.into(), lines: OnceLock::new() };
-            self.add_document(&Arc::new(document));
-            offset += text.matches('\n').count();
+        if self.exceeded.is_some() {
+            return;
         }
-    }
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let mut pieces = Pieces::of(text);
+        while let Some(piece) = pieces.next() {
+            let spent_before = self.spent;
+            let Err(error) = self.add_piece(file, &piece) else { continue };
 
-    fn add_document(&mut self, document: &Arc<Document>) {
-        let mut parsed = match yaml::parse_file(&document.text) {
-            Ok(parsed) if parsed.value.is_null() => return,
-            Ok(parsed) => parsed,
-            Err(error) => return self.malformed.push(document.syntax_error(error)),
-        };
-        let list = &mut parsed.value;
-        let version = list["apiVersion"].clone();
-        let item_kind = list["kind"].as_str().and_then(|kind| kind.strip_suffix("List"));
-        let item_kind = item_kind.map(str::to_owned);
-        let (Some(item_kind), Some(Value::Array(items))) = (item_kind, list.get_mut("items"))
-        else {
-            return self.add_object(parsed.value, parsed.duplicates, document, String::new());
-        };
-
-        for (index, mut item) in std::mem::take(items).into_iter().enumerate() {
-            // The items of a `PodList` need not repeat their kind.
-            if item.is_object() && item["kind"].is_null() && !item_kind.is_empty() {
-                item["kind"] = item_kind.as_str().into();
-                item["apiVersion"] = version.clone();
+            let line = piece.offset + error.line;
+            if let (TextOrigin::FilesWithin(_), Some(limit)) = (self.origin, error.shared_limit) {
+                self.exceeded = Some(Exceeded { file: file.into(), line, limit });
+                self.spent = spent_before;
+                return;
             }
-            let prefix = format!("items[{index}].");
-            let duplicates = parsed.duplicates.iter().filter_map(|path| path.strip_prefix(&prefix));
-            let duplicates = duplicates.map(Into::into).collect();
-            self.add_object(item, duplicates, document, prefix);
+            if self.only_counts {
+                continue;
+            }
+            let is_request = matches!(self.origin, TextOrigin::Request { .. });
+            let stops =
+                error.shared_limit.is_some() || (is_request && error.cause == YamlCause::Limit);
+            let document = Document::new(file, &piece);
+            self.malformed.push(Malformed { document, line, message: error.message });
+            if stops {
+                return;
+            }
+            if matches!(piece.form, Form::Yaml) && error.cause == YamlCause::Syntax {
+                pieces.resume_json_within(&piece, error.line);
+            }
         }
     }
 
-    fn add_object(
-        &mut self,
-        value: Value,
-        duplicates: Vec<String>,
-        document: &Arc<Document>,
-        prefix: String,
-    ) {
-        let manifest = Manifest { value, duplicates, document: document.clone(), prefix };
-        let is_missing = |field: &&str| manifest.value[field].as_str().is_none_or(str::is_empty);
-        let missing = Vec::from_iter(["apiVersion", "kind"].into_iter().filter(is_missing));
-        if missing.is_empty() {
-            return self.objects.push(manifest);
+    /// Like [`Manifests::add_text`]. As for kubectl, a comment may have bytes that are no text. In
+    /// a key or a value, kubectl would store U+FFFD for them, so such an object is refused.
+    pub fn add_bytes(&mut self, file: &str, bytes: &[u8]) {
+        if let Ok(text) = model::text::decode(bytes) {
+            return self.add_text(file, &text);
         }
-        self.malformed.push(Malformed {
-            line: manifest.line(missing[0]),
-            message: format!("this document has no {}", missing.join(" and no ")),
-            document: manifest.document,
-        });
+        let first = self.objects.len();
+        self.add_text(file, &model::text::decode_lossy(bytes));
+
+        let is_damaged = |text: &str| text.contains(char::REPLACEMENT_CHARACTER);
+        let damaged =
+            self.objects.extract_if(first.., |object| is_damaged(&object.value.to_string()));
+        let mut documents = Vec::from_iter(damaged.map(|object| object.document));
+        documents.dedup_by(|later, earlier| Arc::ptr_eq(later, earlier));
+        for document in documents {
+            let lines = || document.text.lines();
+            let before_comment = lines().position(|line| line.split('#').take(1).any(is_damaged));
+            let index = before_comment.or_else(|| lines().position(is_damaged));
+            let line = document.offset + index.unwrap_or_default() + 1;
+            let message = "a key or a value has invalid bytes; save the file as UTF-8".into();
+            self.malformed.push(Malformed { document, line, message });
+        }
+    }
+
+    /// Notes a file that has no text, so that it hides no other file.
+    pub fn add_unreadable(&mut self, file: &str, line: usize, message: String) {
+        let document = Document::new(file, &Piece { text: "", offset: 0, form: Form::Yaml });
+        self.malformed.push(Malformed { document, line, message });
+    }
+
+    fn limits(&self) -> Limits {
+        let mut limits = Limits::MANIFESTS;
+        match self.origin {
+            TextOrigin::Files => {}
+            TextOrigin::FilesWithin(budget) => {
+                limits.size.text_bytes = limits.size.text_bytes.min(budget.json_bytes);
+                limits.size.memory_bytes = budget.memory_bytes;
+            }
+            TextOrigin::Request { bytes, .. } => limits = Limits::of_body(bytes),
+        }
+        limits
+    }
+
+    fn add_piece(&mut self, file: &str, piece: &Piece<'_>) -> Result<(), YamlError> {
+        if !matches!(self.origin, TextOrigin::Request { .. }) {
+            // Each document of a file has these limits for itself.
+            self.spent.nodes = 0;
+            self.spent.alias_nodes = 0;
+        }
+        let parsed = self.parse(piece)?.filter(|parsed| !parsed.value.is_null());
+        let Some(Parsed { value, duplicates }) = parsed else { return Ok(()) };
+        let document = Document::new(file, piece);
+        let manifest = Manifest { value, duplicates, document, prefix: String::new() };
+
+        let keeps_lists = matches!(self.origin, TextOrigin::Request { lists: Lists::Keep, .. });
+        if !keeps_lists && manifest.value.get("items").is_some() {
+            return self.add_list(manifest);
+        }
+        self.add_object(manifest);
+        Ok(())
+    }
+
+    fn spend_memory(&mut self, bytes: usize, line: usize) -> Result<(), YamlError> {
+        self.spent.memory_bytes += bytes;
+        self.limits().check(&self.spent, line)
+    }
+
+    /// Returns `None` if it only counts.
+    fn parse(&mut self, piece: &Piece<'_>) -> Result<Option<Parsed>, YamlError> {
+        self.spend_memory(RECORD_BYTES, 1)?;
+        match &piece.form {
+            Form::Invalid(error) => Err(error.clone()),
+            Form::Yaml => {
+                let text = split::with_unix_lines(piece.text);
+                if self.only_counts {
+                    return yaml::measure(&text, &self.limits(), &mut self.spent).map(|()| None);
+                }
+                yaml::read(&text, &self.limits(), &mut self.spent).map(Some)
+            }
+            Form::Json => {
+                let bytes = piece.text.as_bytes();
+                let blank = piece.text.len() - piece.text.trim_start().len();
+                let first_line = piece.text[..blank].matches('\n').count() + 1;
+                self.spent.text_bytes += bytes.iter().filter(|byte| **byte > b' ').count();
+                self.spend_memory(memory::estimate(bytes), first_line)?;
+                if self.only_counts { Ok(None) } else { parse_json(piece.text).map(Some) }
+            }
+        }
+    }
+
+    fn add_list(&mut self, mut list: Manifest) -> Result<(), YamlError> {
+        // kubectl does not look at the version of a list.
+        if let Some((field, message)) = problem(&list.value, &["kind"]) {
+            self.refuse(list, field, message);
+            return Ok(());
+        }
+        let items = match list.value["items"].take() {
+            Value::Array(items) => items,
+            Value::Null => Vec::new(),
+            _ => {
+                let message = "a document with `items` is a list; make `items` a list of objects";
+                self.refuse(list, "items", message.into());
+                return Ok(());
+            }
+        };
+
+        // An item without a kind gets a copy of the list's kind and version, perhaps in a new map.
+        let inherited_bytes =
+            memory::MAP_BYTES + list.text("kind").len() + list.text("apiVersion").len();
+        for (index, value) in items.into_iter().enumerate() {
+            let inherits = is_unset(&value, "kind") && is_unset(&value, "apiVersion");
+            self.spend_memory(RECORD_BYTES + if inherits { inherited_bytes } else { 0 }, 1)?;
+            let mut item = list.item(index, value);
+            // The items of a `PodList` need not repeat their kind.
+            if inherits && item.value.is_object() {
+                let kind = list.text("kind");
+                item.value["kind"] = kind.strip_suffix("List").unwrap_or(kind).into();
+                item.value["apiVersion"] = list.text("apiVersion").into();
+            }
+
+            if item.value["items"].is_array() {
+                let message = "a list is within a list; move its items into the outer one";
+                self.refuse(item, "items", message.into());
+            } else {
+                self.add_object(item);
+            }
+        }
+        Ok(())
+    }
+
+    fn add_object(&mut self, manifest: Manifest) {
+        match problem(&manifest.value, &["apiVersion", "kind"]) {
+            Some((field, message)) => self.refuse(manifest, field, message),
+            None => self.objects.push(manifest),
+        }
+    }
+
+    fn refuse(&mut self, manifest: Manifest, field: &str, message: String) {
+        let line = manifest.line(field);
+        self.malformed.push(Malformed { document: manifest.document, line, message });
     }
 }
 
@@ -106,6 +303,19 @@ impl Manifest {
         let lines = self.document.lines.get_or_init(|| FieldLines::new(&self.document.text));
         self.document.offset + lines.line(&format!("{}{field}", self.prefix))
     }
+
+    /// Returns a field at the top. As in Kubernetes, one that is no text counts as empty.
+    fn text(&self, field: &str) -> &str {
+        self.value[field].as_str().unwrap_or_default()
+    }
+
+    /// Returns an item of this list.
+    fn item(&self, index: usize, value: Value) -> Self {
+        let prefix = format!("items[{index}].");
+        let duplicates = self.duplicates.iter().filter_map(|path| path.strip_prefix(&prefix));
+        let duplicates = duplicates.map(Into::into).collect();
+        Self { value, duplicates, document: self.document.clone(), prefix }
+    }
 }
 
 impl Document {
@@ -114,12 +324,9 @@ impl Document {
         self.text.lines().take(2).find_map(|line| line.strip_prefix("# Source: "))
     }
 
-    fn syntax_error(self: &Arc<Self>, error: yaml::YamlError) -> Malformed {
-        let line = self.offset + error.line.unwrap_or(1);
-        // The message names a line too, which must be that of the file.
-        let in_place = "\n".repeat(self.offset) + &self.text;
-        let message = yaml::parse_file(&in_place).err().unwrap_or(error).message;
-        Malformed { document: self.clone(), line, message }
+    fn new(file: &str, piece: &Piece<'_>) -> Arc<Self> {
+        let text = piece.text.into();
+        Arc::new(Self { file: file.into(), offset: piece.offset, text, lines: OnceLock::new() })
     }
 }
 
@@ -129,41 +336,37 @@ impl fmt::Display for Malformed {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Parses JSON whose syntax is valid, and whose memory has been counted.
+fn parse_json(text: &str) -> Result<Parsed, YamlError> {
+    let mut parsed = json::read_unmeasured(text.as_bytes()).map_err(|error| {
+        if error.is_syntax() {
+            return YamlError::syntax(error.line(), "a number is too large; put it in quotes");
+        }
+        let levels = model::json::depth::LEVELS_MAX;
+        let message = format!("lists and maps may nest {levels} levels deep; flatten them");
+        YamlError::new(YamlCause::Limit, error.line(), message)
+    })?;
+    yaml::normalize_numbers(&mut parsed.value);
+    Ok(parsed)
+}
 
-    fn parse(text: &str) -> Manifests {
-        let mut manifests = Manifests::default();
-        manifests.add_text("f", text);
-        manifests
-    }
+fn is_unset(value: &Value, field: &str) -> bool {
+    value[field].as_str().is_none_or(str::is_empty)
+}
 
-    #[test]
-    fn a_stream_yields_its_objects_and_the_items_of_its_lists() {
-        let object = |kind: &str| format!("apiVersion: v1\nkind: {kind}\n");
-        let list = "{kind: List, items: [{apiVersion: v1, kind: C}]}";
-        let typed_list = "apiVersion: v1\nkind: DList\nitems:\n- {}\n- a: 1\n  b: 2";
-        let first = object("A");
-        let second = object("B");
-        let text = format!(
-            "# head\n---\n{first}---\n# empty\n---\n---\n{second}...\n--- # last\n{list}\n---\n\
-             {typed_list}\n---\n"
-        );
-        let objects = parse(&text).objects;
-        let kinds = Vec::from_iter(objects.iter().map(|object| &object.value["kind"]));
-        assert_eq!(kinds, ["A", "B", "C", "D", "D"]);
-        assert_eq!(objects[1].line("kind"), 10);
-        assert_eq!(objects[4].line("b"), 20);
+/// Returns the field and the message if a value is no object with the `required` texts.
+fn problem(value: &Value, required: &[&'static str]) -> Option<(&'static str, String)> {
+    if !value.is_object() {
+        return Some((
+            "",
+            "this document is no object; write a map with apiVersion and kind".into(),
+        ));
     }
-
-    #[test]
-    fn each_malformed_document_is_named_with_its_line_in_the_file() {
-        let manifests =
-            parse("apiVersion: v1\nkind: A\n---\nkind: B\n---\na: 1\nb: c: d\n---\n7\n");
-        let lines = Vec::from_iter(manifests.malformed.iter().map(|malformed| malformed.line));
-        assert_eq!(lines, [4, 7, 9]);
-        assert!(manifests.malformed[1].message.contains("line 7"));
-        assert_eq!(manifests.malformed[0].to_string(), "f:4: this document has no apiVersion");
+    let is_other_type = |field: &&&str| !value[**field].is_null() && !value[**field].is_string();
+    if let Some(field) = required.iter().find(is_other_type) {
+        return Some((field, format!("{field} must be a text; put it in quotes")));
     }
+    let missing = Vec::from_iter(required.iter().copied().filter(|field| is_unset(value, field)));
+    let first = missing.first()?;
+    Some((first, format!("this document has no {}", missing.join(" and no "))))
 }

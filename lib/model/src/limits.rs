@@ -58,15 +58,21 @@ pub const NAME_BYTES_MAX: usize = 253;
 pub const PROTOBUF_VALUES_MAX: usize = 500_000;
 /// Items `{}` in the lists of a built-in object. With its defaults, each may need 2 KiB of memory.
 pub const EMPTY_ITEMS_MAX: usize = 10_000;
-/// Nodes of one YAML body.
+/// Nodes of one YAML body, with its aliases expanded.
 pub const YAML_NODES_MAX: usize = 250_000;
-/// Parser events from alias expansion in one YAML body. Nested aliases expand exponentially.
-pub const YAML_ALIAS_EVENTS_MAX: usize = 10_000;
-/// The nodes and the events from aliases in one document of a user's own file. kubectl converts
-/// such a file to JSON, so the limits of a body do not apply to it.
-pub const YAML_FILE_NODES_MAX: usize = 10_000_000;
-/// See [`YAML_FILE_NODES_MAX`].
-pub const YAML_FILE_ALIAS_EVENTS_MAX: usize = 1_000_000;
+/// The nodes that the aliases of one YAML body repeat. Nested aliases expand exponentially.
+pub const YAML_ALIAS_NODES_MAX: usize = 10_000;
+/// The nodes of one document of a user's own file, such as a list of 10,000 Deployments. Until they
+/// are counted, each needs 16 bytes.
+pub const YAML_FILE_NODES_MAX: usize = 2_000_000;
+/// The nodes that the aliases of such a document repeat. Kubernetes allows up to 1,200,000.
+pub const YAML_FILE_ALIAS_NODES_MAX: usize = 1_250_000;
+/// The anchors of one YAML document. Each needs about 150 bytes.
+pub const YAML_ANCHORS_MAX: usize = 100_000;
+/// The `%TAG` directives of one YAML document, whose cost is quadratic.
+pub const YAML_DIRECTIVES_MAX: usize = 100;
+/// The memory of all manifests that are read together, unless the caller sets a limit.
+pub const MANIFESTS_MEMORY_BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// With its aliases expanded, the scalars of a YAML body may have this many times its bytes.
 pub const YAML_EXPANSION_MAX: usize = 32;
 /// Comparisons of short strings in one escalation check. That check asks whether the author of a

@@ -25,14 +25,6 @@ impl Parsed {
     }
 }
 
-impl<'de> Deserialize<'de> for Parsed {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        ValueSeed { levels: usize::MAX, until_restart: None }
-            .deserialize(deserializer)
-            .map(ValueSeed::into_document)
-    }
-}
-
 /// Deserializes JSON up to `levels` deep. `serde_json` stops at 128 levels, so deeper values get a
 /// new deserializer.
 pub struct DocumentSeed {
@@ -44,7 +36,7 @@ impl<'de> DeserializeSeed<'de> for DocumentSeed {
     type Value = Parsed;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Parsed, D::Error> {
-        ValueSeed { levels: self.levels, until_restart: Some(LEVELS_PER_DESERIALIZER) }
+        ValueSeed { levels: self.levels, until_restart: LEVELS_PER_DESERIALIZER }
             .deserialize(deserializer)
             .map(ValueSeed::into_document)
     }
@@ -61,8 +53,8 @@ struct ParsedValue(Parsed);
 struct ValueSeed {
     /// The remaining levels.
     levels: usize,
-    /// The levels left until a new deserializer is needed; `None` means never.
-    until_restart: Option<usize>,
+    /// The levels left until a new deserializer is needed.
+    until_restart: usize,
 }
 
 impl ValueSeed {
@@ -78,7 +70,7 @@ impl ValueSeed {
     /// Returns the seed for this value's children.
     fn inner<E: serde::de::Error>(self) -> Result<Self, E> {
         let levels = self.levels.checked_sub(1).ok_or_else(|| E::custom("exceeded max depth"))?;
-        Ok(Self { levels, until_restart: self.until_restart.map(|left| left.saturating_sub(1)) })
+        Ok(Self { levels, until_restart: self.until_restart.saturating_sub(1) })
     }
 }
 
@@ -86,12 +78,12 @@ impl<'de> DeserializeSeed<'de> for ValueSeed {
     type Value = ParsedValue;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<ParsedValue, D::Error> {
-        if self.until_restart != Some(0) {
+        if self.until_restart != 0 {
             return deserializer.deserialize_any(self);
         }
         let rest = <&RawValue>::deserialize(deserializer)?;
         let mut deserializer = serde_json::Deserializer::from_str(rest.get());
-        Self { until_restart: Some(LEVELS_PER_DESERIALIZER), ..self }
+        Self { until_restart: LEVELS_PER_DESERIALIZER, ..self }
             .deserialize(&mut deserializer)
             .map_err(D::Error::custom)
     }
@@ -134,14 +126,6 @@ impl<'de> Visitor<'de> for ValueSeed {
 
     fn visit_unit<E>(self) -> Result<ParsedValue, E> {
         Ok(leaf(Value::Null))
-    }
-
-    fn visit_none<E>(self) -> Result<ParsedValue, E> {
-        Ok(leaf(Value::Null))
-    }
-
-    fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<ParsedValue, D::Error> {
-        self.deserialize(deserializer)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<ParsedValue, A::Error> {

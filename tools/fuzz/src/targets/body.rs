@@ -1,4 +1,5 @@
 //! Fuzzes JSON, YAML and protobuf bodies: decoding, defaulting, validation, storage and printing.
+use api::codec::manifests::{Lists, Manifests};
 use api::kind::Kind;
 use api::kinds::registry::KindRegistry;
 use api::server_side_apply::schema_path::SchemaPath;
@@ -25,6 +26,11 @@ pub fn json(bytes: &[u8]) {
 
 /// A YAML body must survive a round trip.
 pub fn yaml(bytes: &[u8]) {
+    // The console sends files of manifests too, whose documents are split before they are parsed.
+    for manifest in Manifests::of_request(&String::from_utf8_lossy(bytes), Lists::Expand).objects {
+        assert!(manifest.line("kind") >= 1);
+    }
+
     let Ok(parsed) = codec::yaml::parse(bytes) else { return };
     let printed = codec::yaml::print(&parsed.value).expect("a value is printed");
     let again = codec::yaml::parse(printed.as_bytes()).expect("the printed value parses");
