@@ -91,11 +91,22 @@ pub fn tolerated(tolerations: &[Value], taint: &Taint) -> bool {
     tolerations.iter().any(|toleration| {
         let key = text(toleration, "key");
         let effect = text(toleration, "effect");
-        let exists = text(toleration, "operator") == "Exists";
+        let operator = text(toleration, "operator");
         (effect.is_empty() || effect == taint.effect)
-            && (key == taint.key || (key.is_empty() && exists))
-            && (exists || text(toleration, "value") == taint.value)
+            && (key == taint.key || (key.is_empty() && operator == "Exists"))
+            && tolerates_value(operator, text(toleration, "value"), &taint.value)
     })
+}
+
+/// Whether the operator and the value of a toleration match the value of a taint.
+#[must_use]
+pub fn tolerates_value(operator: &str, value: &str, taint_value: &str) -> bool {
+    match operator {
+        "" | "Equal" => value == taint_value,
+        "Exists" => true,
+        // A stored `Gt` or `Lt` matches nothing in Kubernetes while its feature gate is off.
+        _ => false,
+    }
 }
 
 /// A port that a pod takes on its node's own address.
@@ -213,6 +224,7 @@ mod tests {
         for (toleration, want) in [
             (json!({"key": "k", "operator": "Equal", "value": "v", "effect": "NoSchedule"}), true),
             (json!({"key": "k", "value": "v"}), true),
+            (json!({"key": "k", "operator": "Gt", "value": "v"}), false),
             (json!({"key": "k", "value": "w"}), false),
             (json!({"key": "k", "operator": "Exists"}), true),
             (json!({"operator": "Exists"}), true),

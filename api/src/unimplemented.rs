@@ -52,11 +52,12 @@ pub fn warnings(kind: &Kind, object: &Value) -> Vec<String> {
     ROWS.iter().filter_map(warning).collect()
 }
 
-/// Returns the unimplemented fields of a resource, each as `spec.list[].field`.
+/// Returns the fields of a resource of which no value is implemented, each as
+/// `spec.list[].field`.
 pub fn fields(resource: &str) -> impl Iterator<Item = &'static str> {
     ROWS.iter()
         .filter(move |row| row.resource == resource && !row.field.is_empty())
-        .filter(|row| row.only_with.is_none())
+        .filter(|row| row.only_with.is_none() && row.values.is_empty())
         .map(|row| row.field)
 }
 

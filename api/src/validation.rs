@@ -4,6 +4,7 @@
 pub mod annotations;
 pub(crate) mod checks;
 pub mod errors;
+pub mod feature_gates;
 pub mod invalid;
 pub(crate) mod ip;
 pub(crate) mod labels;
@@ -80,6 +81,11 @@ pub fn check(kind: &Kind, change: Change<'_>, effort: &Effort) -> Result<Vec<Str
         metadata::validate_create(kind, strategy, new, &mut errors);
         (strategy.validate)(kind, new, &mut errors);
         (strategy.validate_create)(kind, new, &mut errors);
+    }
+
+    // No subresource can write a value that a gate refuses.
+    if subresource.is_empty() {
+        feature_gates::validate(kind, old, new, &mut errors);
     }
 
     let mut warnings = (strategy.validate_expressions)(kind, old, new, effort, &mut errors);

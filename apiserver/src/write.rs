@@ -9,7 +9,8 @@
 //! 3. **Mutating admission** lets plug-ins, policies and webhooks change the object.
 //! 4. **Prevent escalation:** a role or a binding may grant only what its author may grant. This
 //!    follows step 3, so it also covers the rules that a webhook has added.
-//! 5. **Prepare** the object: the server adds its own values, such as a generated name.
+//! 5. **Prepare** the object: the server drops the fields whose feature gate is off, and adds its
+//!    own values, such as a generated name.
 //! 6. **Validate** the object. This follows steps 3 and 5, so it covers their changes too.
 //! 7. **Allocate** the values that only one object may have, such as a cluster IP.
 //! 8. **Validating admission** sees the result, and can only accept or refuse it.
@@ -50,6 +51,7 @@ use api::kinds::excerpt::{self, Ownership, PodRemainder};
 use api::kinds::strategy::Allocation;
 use api::status::{Reason, Status};
 use api::validation::errors::RuleSet;
+use api::validation::feature_gates;
 use api::{kinds, unimplemented};
 use commit::{NewObject, PendingUpdate, Written};
 use model::object::Object;
@@ -97,6 +99,8 @@ async fn create_object(
     }
     let identity = metadata::new_identity(request, view.time());
     identity.write_to(&mut object);
+    let rules = request.state.config.rules;
+    warnings.extend(feature_gates::drop_disabled(&request.kind, None, &mut object, rules));
     // `withheld` names what the server has added, but neither admission nor the creator may see:
     // the token of a service account's Secret.
     let withheld = preparation::prepare(&attempt, &mut object)?;
@@ -261,6 +265,7 @@ async fn before_update(
     escalation::update(request, view, old, new)?;
 
     // 5. Prepare. The generation follows, because the preparation may still change the spec.
+    warnings.extend(feature_gates::drop_disabled(kind, Some(old), new, request.state.config.rules));
     // `withheld` names what step 8 must not see: a token that the server has put into a Secret.
     let withheld =
         if is_main_resource { preparation::prepare(&attempt, new)? } else { Withheld::Nothing };

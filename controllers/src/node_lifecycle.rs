@@ -312,7 +312,11 @@ fn tolerates(toleration: Toleration<'_>, taint: Taint<'_>) -> bool {
     let matches_key = toleration.key() == taint.key() || (toleration.key().is_empty() && exists);
     matches_key
         && matches!(toleration.effect(), TaintEffect::Unset | NoExecute)
-        && (exists || toleration.value() == taint.value())
+        && api::scheduling::tolerates_value(
+            toleration.operator(),
+            toleration.value(),
+            taint.value(),
+        )
 }
 
 /// Pauses evictions from lost nodes while all nodes are lost. `zones` then removes their taints,

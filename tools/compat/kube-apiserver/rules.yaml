@@ -141,3 +141,53 @@
         external:
           metric: {name: a, selector: {matchLabels: {path: /a}}}
           target: {type: Value, value: 1}
+# The fields and values of api/data/feature_gates.tsv that this kube-apiserver knows.
+- object: *template
+  at: [template, spec]
+  creates: &gated
+    toleration above a value: {tolerations: [{key: a, operator: Gt, value: "5"}]}
+    toleration below a value: {tolerations: [{key: a, operator: Lt, value: "5"}]}
+    label by a mount option: {securityContext: {seLinuxChangePolicy: MountOption}}
+    recursive label: {securityContext: {seLinuxChangePolicy: Recursive}}
+    trust bundle:
+      volumes: [{name: v, projected: {sources: [{clusterTrustBundle: {name: a, path: a}}]}}]
+    pod certificate:
+      volumes: [{name: v, projected: {sources: [{podCertificate: {signerName: a.b/c}}]}}]
+  updates: *gated
+- object: {apiVersion: v1, kind: Pod, spec: {containers: [*c], automountServiceAccountToken: false}}
+  at: [spec]
+  creates: *gated
+- object:
+    apiVersion: batch/v1
+    kind: CronJob
+    spec:
+      schedule: "0 0 1 1 *"
+      jobTemplate: {spec: {template: {spec: {restartPolicy: Never, containers: [*c]}}}}
+  at: [spec, jobTemplate, spec, template, spec]
+  creates: *gated
+- object: {apiVersion: node.k8s.io/v1, kind: RuntimeClass, handler: a}
+  creates:
+    toleration above a value: {scheduling: {tolerations: [{key: a, operator: Gt, value: "5"}]}}
+- object: {apiVersion: v1, kind: PersistentVolumeClaim, spec: *claim}
+  creates:
+    source in another namespace: {spec: {dataSourceRef: {<<: *source, namespace: other}}}
+    source in no namespace: {spec: {dataSourceRef: {<<: *source, namespace: ""}}}
+- object:
+    apiVersion: apps/v1
+    kind: StatefulSet
+    spec:
+      replicas: 0
+      selector: {matchLabels: {a: b}}
+      template: {metadata: {labels: {a: b}}, spec: {containers: [*c]}}
+  creates: &unavailable
+    two unavailable: {spec: {updateStrategy: {rollingUpdate: {maxUnavailable: 2}}}}
+    none unavailable: {spec: {updateStrategy: {rollingUpdate: {maxUnavailable: 0}}}}
+  updates: *unavailable
+- object: {apiVersion: coordination.k8s.io/v1, kind: Lease, spec: {holderIdentity: a}}
+  creates: &coordinated
+    coordinated: {spec: {strategy: OldestEmulationVersion, preferredHolder: b}}
+  updates: *coordinated
+- object: {apiVersion: v1, kind: Node, spec: {unschedulable: true}}
+  creates:
+    source of the configuration: {spec: {configSource: {configMap: {name: a}}}}
+    status of the configuration: {status: {config: {error: a}}}

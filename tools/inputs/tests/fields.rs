@@ -3,6 +3,8 @@
 //! forgotten field has none.
 use api::kind::Kind;
 use api::schema::structure::{Message, MessageField, Shape, message};
+use api::validation::errors::RuleSet;
+use api::validation::feature_gates;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -44,11 +46,12 @@ fn add_words(dir: &Path, prefix: &str, words: &mut BTreeSet<String>) {
 }
 
 fn has_warning(kind: &Kind, path: &[&MessageField]) -> bool {
-    let object = path.iter().rfold(Value::Bool(true), |inner, field| match field.shape {
+    let mut object = path.iter().rfold(Value::Bool(true), |inner, field| match field.shape {
         Shape::List => json!({field.name: [inner]}),
         _ => json!({field.name: inner}),
     });
     !api::unimplemented::warnings(kind, &object).is_empty()
+        || !feature_gates::drop_disabled(kind, None, &mut object, RuleSet::Rutter).is_empty()
 }
 
 impl Walk {

@@ -2,6 +2,7 @@
 use crate::kinds::strategy::{QuotaEvaluator, Strategy};
 use crate::table::cells;
 use crate::table::column::Column;
+use crate::unstructured::text;
 use crate::validation::checks::{entries, invalid_each};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -11,7 +12,7 @@ pub const STRATEGY: Strategy = Strategy {
     resource: "configmaps",
     validate: |_, object, errors| validate(object, errors),
     validate_update: |_, old, new, errors| validate_update(old, new, errors),
-    warnings: crate::parts::warnings,
+    warnings,
     columns: COLUMNS,
     quota: QuotaEvaluator::CountWithAlias,
     ..Strategy::NONE
@@ -28,6 +29,20 @@ const COLUMNS: &[Column] = &[
 const MARKED_IMMUTABLE: &str = "field is immutable when `immutable` is set";
 /// Bytes of all values of one ConfigMap or Secret.
 pub(crate) const DATA_BYTES_MAX: usize = 1024 * 1024;
+
+/// k3s and AKS import this ConfigMap of `kube-system` into the configuration of their CoreDNS.
+const COREDNS_CUSTOM: &str = "coredns-custom";
+const COREDNS_CUSTOM_WARNING: &str = "Rutter's name servers do not read coredns-custom: to forward \
+    a domain, set stubDomains in the ConfigMap kube-dns; for names of your own, use hostAliases, \
+    or set the part `dns: coredns` and install CoreDNS";
+
+fn warnings(config_map: &Value) -> Vec<String> {
+    let metadata = &config_map["metadata"];
+    if text(metadata, "name") == COREDNS_CUSTOM && text(metadata, "namespace") == "kube-system" {
+        return vec![COREDNS_CUSTOM_WARNING.into()];
+    }
+    crate::parts::warnings(config_map)
+}
 
 fn validate(value: &Value, errors: &mut FieldErrors) {
     let mut bytes = 0;

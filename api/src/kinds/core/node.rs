@@ -81,11 +81,6 @@ pub const STRATEGY: Strategy = Strategy {
     default: |_, object| default(object),
     reset_fields: |request, object| keep_join(request.old.unwrap_or(&Value::Null), object),
     update_unmanaged_fields: keep_join,
-    // Its feature has been removed.
-    prepare: |_, node| {
-        crate::unstructured::unset(node, &["spec", "configSource"]);
-        Ok(())
-    },
     warnings: |node| {
         let warning = "spec.externalID: this field is deprecated, and is unused by Kubernetes";
         Vec::from_iter(node["spec"].get("externalID").map(|_| warning.into()))

@@ -225,7 +225,7 @@ fn align_data_sources(old: &Value, spec: &mut Value) {
     );
     if !known && spec["dataSourceRef"].is_null() && data_source(old).is_null() {
         unset(spec, &["dataSource"]);
-    } else if source.is_object() && source["namespace"].is_null() {
+    } else if source.is_object() && text(&source, "namespace").is_empty() {
         set(spec, "dataSource", source.clone());
         set(spec, "dataSourceRef", source);
     }

@@ -178,7 +178,7 @@ pub(crate) fn validate_toleration(toleration: &Value, path: &str, errors: &mut F
                 "value must be empty when `operator` is 'Exists'",
             );
         }
-        // `Lt` and `Gt` are newer, and the error message does not list them.
+        // `feature_gates` refuses `Lt` and `Gt`, unless the stored object has one.
         "Exists" | "Lt" | "Gt" => {}
         other => one_of(&child_path(path, "operator"), other, &["Equal", "Exists"], errors),
     }
