@@ -1,4 +1,5 @@
 //! Transactions and Restores: all or none, conflicts, rights, and the undo of an undo.
+mod previews;
 mod properties;
 mod restores;
 mod secrets;

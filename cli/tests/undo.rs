@@ -50,6 +50,76 @@ fn changes_a_helm_upgrade_and_a_namespace_are_taken_back() {
     }
 }
 
+const DATABASE: &str = "
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata: {labels: {app: db}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers: [{name: db, image: rutter.dev/hello, volumeMounts: [{name: v, mountPath: /data}]}]
+  volumeClaimTemplates:
+  - metadata: {name: v}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+";
+
+#[test]
+fn a_stateful_set_gets_back_its_data_and_loses_none_without_force() {
+    let cluster = Cluster::start(18_473, &["--members", "1"]);
+    let cluster = &cluster;
+    let agent =
+        |line: &str| kubectl(cluster, &format!("--as=agent --as-group=system:masters {line}"));
+    let volume =
+        || kubectl(cluster, "get pvc v-db-0 --ignore-not-found -o jsonpath={.spec.volumeName}");
+    let await_pod = |is_wanted: &dyn Fn(String) -> bool| {
+        eventually("the claim has its volume", || is_wanted(volume()));
+        let state = "{.metadata.deletionTimestamp}{.status.phase}";
+        let state = format!("get pod db-0 --ignore-not-found -o jsonpath={state}");
+        eventually("the pod runs", || kubectl(cluster, &state) == "Running");
+        let directory = format!("get pv {} -o jsonpath={{.spec.local.path}}", volume());
+        PathBuf::from(kubectl(cluster, &directory)).join("orders")
+    };
+    transcript(cluster, "apply -f - --yes", DATABASE);
+    let file = await_pod(&|name| !name.is_empty());
+    let first = volume();
+    std::fs::write(&file, "42").expect("the volume exists");
+    let assert_data_is_back = || {
+        assert_eq!(await_pod(&|name| name == first), file);
+        assert_eq!(std::fs::read_to_string(&file).expect("the data is back"), "42");
+    };
+
+    agent("scale sts db --replicas=0");
+    eventually("the volume is deleted", || kubectl(cluster, "get pv -o name").is_empty());
+    let undone = transcript(cluster, "undo sts/db --yes", "");
+    assert!(undone.contains("create     persistentvolumeclaim/v-db-N"), "{undone}");
+    assert_data_is_back();
+
+    transcript(cluster, "mark before", "");
+    agent("delete pvc v-db-0 --wait=false");
+    agent("delete pod db-0");
+    let newer = await_pod(&|name| !name.is_empty() && name != first);
+    std::fs::write(&newer, "7").expect("the volume exists");
+    transcript(cluster, "undo --by agent --since before --yes", "");
+    assert_data_is_back();
+    assert_eq!(std::fs::read_to_string(newer).expect("the newer data is kept"), "7");
+
+    agent("scale sts db --replicas=2");
+    eventually("the second claim is bound", || {
+        kubectl(cluster, "get pvc").matches("Bound").count() == 2
+    });
+    let refused = transcript(cluster, "undo sts/db --yes", "");
+    let conflict = "conflict   persistentvolumeclaim/v-db-N  would be deleted with its data";
+    assert!(
+        refused.contains(conflict) && refused.contains("then       delete pod/db-N"),
+        "{refused}"
+    );
+    assert_eq!(kubectl(cluster, "get sts db -o jsonpath={.spec.replicas}"), "2");
+}
+
 /// Runs `rutter` with `input`, and returns all that it prints, with `N` for each number and time.
 fn transcript(cluster: &Cluster, line: &str, input: &str) -> String {
     let mut command = Command::new(rutter());
@@ -188,7 +258,8 @@ fn restore_a_namespace_with_its_data(cluster: &Cluster) {
     assert!(!file.exists());
 
     let restored = transcript(cluster, "restore -n shop namespace/shop", "y\n");
-    let lines = restored.lines().filter(|line| !line.starts_with("  create     replicaset/db-"));
+    let is_generated = |line: &&str| line.contains("/db-") || line.contains("/pvc-");
+    let lines = restored.lines().filter(|line| !is_generated(line));
     assert_eq!(
         lines.collect::<Vec<_>>().join("\n"),
         "Restore namespace/shop as it was before kubernetes-admin deleted it at N (revision N):
@@ -199,11 +270,13 @@ fn restore_a_namespace_with_its_data(cluster: &Cluster) {
   create     persistentvolumeclaim/data
   create     secret/db
   create     service/db
-  note       the data of persistentvolumeclaim/data comes back, unless its node was short of disk \
+  then       create configmap/kube-root-ca.crt
+  then       create endpoints/db
+  data       the data of persistentvolumeclaim/data comes back, unless its node was short of disk \
 space
-  made anew  endpoints (N), endpointslices (N), pods (N)
 Write these N objects as one change? [y/N] Written as revision N; `rutter undo N` takes it back."
     );
+    assert!(restored.contains("then       create pod/db-"), "{restored}");
     await_pod();
     assert_eq!(std::fs::read_to_string(file).expect("the data is back"), "42");
     assert_eq!(kept(), before);

@@ -180,10 +180,21 @@ pub const TRANSACTION_OBJECTS_MAX: usize = model::limits::COMMAND_WRITES_MAX;
 pub const TRANSACTION_FIELDS_SHOWN_MAX: usize = 100;
 /// Those of all its objects.
 pub const TRANSACTION_ALL_FIELDS_SHOWN_MAX: usize = 2_000;
-/// The remarks of its answer.
+/// The objects that its answer lists as written by controllers.
+pub const TRANSACTION_EFFECTS_MAX: usize = 2_000;
+/// The remarks of one topic in its answer.
 pub const TRANSACTION_REMARKS_MAX: usize = 500;
 /// The conflicts of its answer.
 pub const CONFLICTS_MAX: usize = 100;
+/// The body that asks for the merge of an edit. It has two versions of an object, and a text that
+/// may be as large as any other body.
+pub const EDIT_BYTES_MAX: usize =
+    2 * model::limits::STORED_OBJECT_BYTES_MAX + model::limits::REQUEST_BYTES_MAX;
+/// The malformed documents that the error about a typed text names.
+pub const EDIT_ERRORS_MAX: usize = 10;
+/// The indentation of an object that is printed for the console. It grows with the depth of each
+/// line, so the size of the object does not limit it.
+pub const EDIT_INDENTATION_BYTES_MAX: usize = 16 << 20;
 /// The changes that are searched for a user's last one, or for the author of a conflict.
 pub const LATER_CHANGES_MAX: usize = 1_000;
 /// The bytes that one undo reads to find the authors of its conflicts.
@@ -192,6 +203,12 @@ pub const CONFLICT_BYTES_MAX: usize = 128 << 20;
 pub const CONFLICT_FIELD_BYTES: usize = 512;
 /// The fields that one undo merges into objects that were changed since.
 pub const MERGED_FIELDS_MAX: usize = 4_096;
+/// The updates of one undo that are made again, to find what they have deleted.
+pub const CASUALTY_TRIALS_MAX: usize = 64;
+/// The garbage collector deletes the dependents of an object within this time after the object.
+pub const COLLECTION_DELAY_MAX: Duration = Duration::from_hours(1);
+/// The trials of a plan from which those steps are removed that would delete other people's work.
+pub const KEEPING_ROUNDS_MAX: usize = 4;
 /// The objects that come back in one command. It also has their addresses, volumes and quotas.
 pub const RESTORED_OBJECTS_MAX: usize = model::limits::COMMAND_WRITES_MAX / 2;
 /// Their bytes, without the last one. Encryption makes Secrets larger.

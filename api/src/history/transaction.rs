@@ -13,6 +13,19 @@ pub(super) const KIND: HistoryKind = HistoryKind {
 fn schema() -> Value {
     let undo = json!({
         "revision": field("integer", "The command that made this revision."),
+        "revisions": {
+            "type": "array", "items": {"type": "integer"},
+            "description": "The commands that made these revisions.",
+        },
+        "since": field("string", "A moment. Clients' changes after it, up to through or now."),
+        "by": field(
+            "string",
+            "Only this author's changes of the period. What others have changed since is kept.",
+        ),
+        "allNamespaces": field(
+            "boolean",
+            "The changes of the period in all namespaces, and of the objects without one.",
+        ),
         "through": field("integer", "Clients' changes from revision up to this one."),
         "operation": field("boolean", "The whole operation of revision, such as a Helm upgrade."),
         "object": field("string", "Only this KIND/NAME. Without revision, its last change."),
@@ -24,11 +37,14 @@ fn schema() -> Value {
             "items": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
         },
         "fieldManager": field("string", "The manager of the applied fields. Default: kubectl."),
+        "lenient": field(
+            "boolean",
+            "Drop the unknown fields of applied objects with a warning, instead of refusing them.",
+        ),
         "undo": {
             "type": "object", "properties": undo,
             "description": "The changes to take back. If it is empty, your last operation.",
         },
-        "force": field("boolean", "Overwrite the fields that are in conflict."),
     });
     with_spec(
         "Writes many objects as one change, or none of them. Each object is authorized, admitted \
@@ -41,6 +57,7 @@ fn schema() -> Value {
 pub(super) fn with_spec(description: &str, mut spec: Value) -> Value {
     spec["expect"] =
         field("string", "The digest of a dry run. Nothing is written if the result would differ.");
+    spec["force"] = field("boolean", "Overwrite or delete what is in conflict.");
     let list = |description: &str| {
         let items = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
         json!({"type": "array", "description": description, "items": items})
@@ -48,6 +65,15 @@ pub(super) fn with_spec(description: &str, mut spec: Value) -> Value {
     let status = json!({
         "summary": field("string", "Where the objects come from."),
         "objects": list("The objects that change, each with its action and its fields."),
+        "effects": list("The objects that controllers then create, change or delete."),
+        "moreEffects": field("integer", "The number of further such objects."),
+        "data": list("The claims and volumes that go, each with the fate of its data."),
+        "selection": {
+            "type": "object", "x-kubernetes-preserve-unknown-fields": true,
+            "description": "Whose changes are taken back, and what else their author did.",
+        },
+        "partial": field("boolean", "Something cannot be taken back. The remarks name it."),
+        "result": field("string", "One sentence about what was written, or why nothing is."),
         "conflicts": list("In a dry run: later changes, each with field, author and time."),
         "remarks": list("What is made anew, lost or different, and warnings."),
         "digest": field("string", "For spec.expect."),

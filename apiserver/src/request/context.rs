@@ -15,7 +15,7 @@ use bytes::Bytes;
 use debugger::trace::context::SpanContext;
 use hyper::Uri;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT};
-use model::note::{Note, RequestNote};
+use model::note::RequestNote;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,9 +50,9 @@ pub struct RequestOrigin {
 impl RequestOrigin {
     /// Returns the note of the request's commands.
     #[must_use]
-    pub fn note(&self, transaction: Option<&str>) -> Box<str> {
+    pub fn note(&self) -> RequestNote {
         let millis = u32::try_from(rt::now().since(self.began).as_millis()).unwrap_or(u32::MAX);
-        let note = RequestNote {
+        RequestNote {
             admission: self.admission.changes(),
             audit: Some(self.audit_id.to_string()),
             by: self.impersonator.as_deref().map(Into::into),
@@ -61,9 +61,8 @@ impl RequestOrigin {
             rule: self.rule.to_string(),
             session: self.session.as_deref().map(Into::into),
             traceparent: self.traceparent.map(Into::into),
-            transaction: transaction.map(Into::into),
-        };
-        Note::Request(note).encode().into()
+            ..RequestNote::default()
+        }
     }
 }
 

@@ -5,11 +5,12 @@
 //! Its conditions name the versions of the base, so the log refuses it if one of these has changed.
 use model::command::{Change, Condition, Refusal, Write};
 use model::object::key::Key;
-use model::object::{Body, Identity, Object};
+use model::object::{Body, Identity, Object, Uid};
 use model::revision::Revision;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use store::apply::preview_above;
 use store::view::View;
 
@@ -20,6 +21,8 @@ pub(crate) struct Draft {
     pub is_dry_run: bool,
     /// No webhook and no admission policy sees the writes.
     pub is_forecast: bool,
+    /// The caller lacks the right to a write, so the draft must show only what the caller can read.
+    is_untried: AtomicBool,
     /// Caches identify objects by their revisions, so those of a draft lie in a distant, random
     /// range.
     floor: Revision,
@@ -31,7 +34,8 @@ struct Staged {
     view: Arc<View>,
     /// The written keys in the order of their first writes, possibly repeated.
     keys: Vec<Key>,
-    /// The uids and creation times that admission has seen for the new objects.
+    /// The uids and creation times of the new objects. The command keeps them, so that one of its
+    /// objects can refer to another.
     identities: BTreeMap<Key, Identity>,
 }
 
@@ -43,11 +47,30 @@ impl Draft {
             keys: Vec::new(),
             identities: BTreeMap::new(),
         });
-        Self { base, is_dry_run, is_forecast: false, floor, staged }
+        Self { base, is_dry_run, is_forecast: false, is_untried: false.into(), floor, staged }
     }
 
     pub(crate) fn for_forecast(base: Arc<View>) -> Self {
         Self { is_forecast: true, ..Self::new(base, true) }
+    }
+
+    /// Whether a part was staged that the caller may not write.
+    pub(crate) fn is_untried(&self) -> bool {
+        self.is_untried.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_untried(&self) {
+        self.is_untried.store(true, Ordering::Relaxed);
+    }
+
+    /// Removes an object from the view that later parts see, without making that one of `writes`.
+    pub(crate) fn hide(&self, key: Key) {
+        let mut staged = self.staged.lock();
+        let removal = Write { key, condition: Condition::Exists, change: Change::Delete };
+        // The condition fails only if the object is missing already.
+        if let Ok(view) = preview_above(&staged.view, self.floor, vec![removal]) {
+            staged.view = Arc::new(view);
+        }
     }
 
     /// The base with the writes so far.
@@ -59,15 +82,18 @@ impl Draft {
     ///
     /// # Errors
     /// The index of a write whose condition fails.
-    pub(crate) fn stage(&self, writes: Vec<Write>) -> Result<Vec<Arc<Object>>, (usize, Refusal)> {
+    pub(crate) fn stage(
+        &self,
+        mut writes: Vec<Write>,
+    ) -> Result<Vec<Arc<Object>>, (usize, Refusal)> {
         let mut staged = self.staged.lock();
         let before = staged.view.clone();
         let keys: Vec<Key> = writes.iter().map(|write| write.key.clone()).collect();
-        for write in &writes {
-            if let (Condition::Absent, Change::Put(Body { identity: Some(identity), .. })) =
-                (write.condition, &write.change)
-            {
-                staged.identities.insert(write.key.clone(), *identity);
+        for write in &mut writes {
+            if let (Condition::Absent, Change::Put(body)) = (write.condition, &mut write.change) {
+                // The first objects of a namespace come without one.
+                let new = || Identity::new(Uid::derive(&rt::unique().to_le_bytes()), before.time());
+                staged.identities.insert(write.key.clone(), *body.identity.get_or_insert_with(new));
             }
         }
         let after = preview_above(&before, self.floor, writes)

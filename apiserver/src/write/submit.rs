@@ -18,6 +18,7 @@ use api::user::UserInfo;
 use consensus::SubmitError;
 use model::command::{Change, Command, CommandId, Outcome, Refusal, Write};
 use model::injected_bugs::{Bug, injected};
+use model::note::{Note, RequestNote};
 use model::object::Object;
 use model::revision::Revision;
 use std::ops::RangeInclusive;
@@ -64,8 +65,9 @@ pub async fn submit(
     submit_unchanged(request, read, writes).await
 }
 
-/// Submits the writes of a draft as one command, whose note names it `transaction`. Returns its
-/// revisions, or `None` if an object has changed since the draft began.
+/// Submits the writes of a draft as one command, whose note has the name `transaction` and the
+/// `digest` of its preview. Returns its revisions, or `None` if an object has changed since the
+/// draft began.
 ///
 /// # Errors
 /// As `submit`.
@@ -73,10 +75,16 @@ pub async fn submit_draft(
     request: &ResourceRequest,
     draft: &Draft,
     transaction: &str,
+    digest: Option<&str>,
 ) -> Result<Option<RangeInclusive<Revision>>, Status> {
     let (writes, _) = secrets::seal_all(&request.state, &draft.writes()).await?;
     size::check(request, &writes)?;
-    let note = request.origin.note(Some(transaction));
+    let note = RequestNote {
+        transaction: Some(transaction.into()),
+        digest: digest.map(Into::into),
+        ..request.origin.note()
+    };
+    let note = Note::Request(note).encode().into();
     let command = Command { note, ..command(request, draft.base.revision(), writes) };
     let outcome =
         await_outcome(&request.state, request.origin.unconfirmed.as_deref(), command).await?;
@@ -129,7 +137,7 @@ fn command(request: &ResourceRequest, read: Revision, writes: Vec<Write>) -> Com
         cause: Revision(0),
         read,
         read_index: 0,
-        note: request.origin.note(None),
+        note: Note::Request(request.origin.note()).encode().into(),
         writes,
     }
 }

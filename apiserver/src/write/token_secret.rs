@@ -22,8 +22,6 @@ pub fn prepare(request: &ResourceRequest, view: &View, object: &mut Value) -> bo
         return false;
     }
     let lacks_token = object["data"]["token"].as_str().unwrap_or_default().is_empty();
-    // The token of an account that a transaction creates is filled in once that account exists.
-    let view = request.draft.as_ref().map_or(view, |draft| &draft.base);
     fill(view, &request.state.keys.get(), object);
     lacks_token
 }

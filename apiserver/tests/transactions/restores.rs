@@ -314,6 +314,106 @@ async fn the_undo_of_a_creation_reports_the_owned_objects_that_it_would_delete()
 
     let undo = json!({"undo": {"object": "crd/boats.sea.dev"}});
     assert_has(cluster.refused("root", "transactions", undo).await, &["boat/b  created by root"]);
-    let undone = cluster.undo("root", json!({"object": "deploy/web"})).await;
-    assert_has(&undone["remarks"], &["the data of persistentvolumeclaim/data may be deleted"]);
+    let mut undo = json!({"undo": {"object": "deploy/web"}});
+    let conflicts = ["boat/b  created by root", "persistentvolumeclaim/data  created by root"];
+    assert_has(cluster.refused("root", "transactions", undo.clone()).await, &conflicts);
+    undo["force"] = true.into();
+    let undone = cluster.write("root", "transactions", undo).await;
+    assert_has(&undone["effects"], &["boat/b", "persistentvolumeclaim/data"]);
+}
+
+#[tokio::test]
+async fn a_moment_reverts_each_differing_object_or_names_it() {
+    for in_parts in [false, true] {
+        let cluster = Cluster::new().await;
+        let pods = "/api/v1/namespaces/a/pods";
+        let objects = [
+            map("plain", json!({"k": "good"})),
+            object("Pod", "bare", pod()),
+            object("Pod", "limited", pod()),
+        ];
+        cluster.apply("ann", json!(objects)).await;
+        cluster.add_owned(&format!("{MAPS}/plain"), map("owned", json!({"k": "good"}))).await;
+        let moment = cluster.revision().await.to_string();
+        let spec = json!({"object": "ns/a", "at": moment, "inParts": in_parts});
+        let same = cluster.write("ann", "restores", spec.clone()).await;
+        assert_eq!(same["result"], "Nothing to write: the objects are already like that.");
+
+        for name in ["plain", "owned"] {
+            cluster.patch("bob", &format!("{MAPS}/{name}"), json!({"data": {"k": "bad"}})).await;
+        }
+        let mut bare = cluster.get(&format!("{pods}/bare")).await;
+        bare["spec"]["containers"][0]["image"] = "bad".into();
+        cluster.ok("bob", "PUT", &format!("{pods}/bare"), bare).await;
+        let deadline = json!({"spec": {"activeDeadlineSeconds": 900}});
+        cluster.patch("bob", &format!("{pods}/limited"), deadline).await;
+
+        let restored = cluster.write("ann", "restores", spec.clone()).await;
+        for name in ["plain", "owned"] {
+            assert_eq!(cluster.get(&format!("{MAPS}/{name}")).await["data"]["k"], "good");
+        }
+        let bare = cluster.get(&format!("{pods}/bare")).await;
+        assert_eq!(bare["spec"]["containers"][0]["image"], "web:1");
+        let stays = "pod/limited stays different: spec.activeDeadlineSeconds cannot be changed";
+        assert_has(&restored["remarks"], &[stays]);
+        assert_eq!(restored["partial"], true);
+        assert_eq!(cluster.write("ann", "restores", spec).await["result"], "Nothing to write.");
+    }
+}
+
+#[tokio::test]
+async fn owner_references_come_back_in_the_same_command_also_in_a_cycle() {
+    let cluster = Cluster::new().await;
+    let [x, y, orphan] = ["x", "y", "orphan"].map(|name| format!("{MAPS}/{name}"));
+    cluster.apply("ann", json!([map("x", json!({}))])).await;
+    for (owner, name) in [(&x, "y"), (&y, "x"), (&x, "orphan")] {
+        cluster.add_owned(owner, map(name, json!({}))).await;
+    }
+    cluster.remove(&[&x, &y]).await;
+    cluster.patch("root", &orphan, json!({"metadata": {"ownerReferences": null}})).await;
+
+    let restored = cluster.restore("ann", "cm/x").await;
+    assert_eq!(restored["revisions"][1], cluster.revision().await, "no second command follows");
+    assert_eq!(restored["objects"].as_array().map(Vec::len), Some(3), "{restored}");
+    for (owner, dependent) in [(&x, &y), (&y, &x), (&x, &orphan)] {
+        let references = cluster.get(dependent).await["metadata"]["ownerReferences"].take();
+        assert_eq!(references.as_array().map(Vec::len), Some(1));
+        assert_eq!(references[0]["uid"], cluster.get(owner).await["metadata"]["uid"]);
+    }
+}
+
+#[tokio::test]
+async fn a_volume_that_comes_back_alone_is_not_reclaimed_again() {
+    let cluster = Cluster::new().await;
+    cluster.add_claim().await;
+    let deletes = json!({"spec": {"persistentVolumeReclaimPolicy": "Delete"}});
+    cluster.patch("root", VOLUME, deletes).await;
+    cluster.remove(&[CLAIM]).await;
+    let reclaimed = json!({"status": {"phase": "Released", "reason": "Reclaimed"}});
+    cluster.patch("root", &format!("{VOLUME}/status"), reclaimed).await;
+    cluster.remove(&[VOLUME]).await;
+
+    let restored = cluster.restore("root", "pv/pvc-1").await;
+    assert_has(
+        &restored["remarks"],
+        &["is reserved", "the data of persistentvolume/pvc-1 comes back"],
+    );
+    assert_eq!(restored["partial"], false, "{restored}");
+    let reservation = json!({"namespace": "a", "name": "data"});
+    assert_eq!(cluster.get(VOLUME).await["spec"]["claimRef"], reservation);
+}
+
+#[tokio::test]
+async fn a_deletion_is_found_behind_many_writes_of_the_status() {
+    let cluster = Cluster::new().await;
+    let mut web = workload("Deployment", "web", &[]);
+    web["metadata"]["finalizers"] = json!(["sea.dev/wait"]);
+    cluster.apply("ann", json!([web])).await;
+    cluster.ok("ann", "DELETE", WEB, Value::Null).await;
+    for replicas in 1..=debugger::limits::LATER_CHANGES_MAX + 1 {
+        let status = json!({"status": {"replicas": replicas}});
+        cluster.patch("root", &format!("{WEB}/status"), status).await;
+    }
+    cluster.patch("root", WEB, json!({"metadata": {"finalizers": null}})).await;
+    assert_has(&cluster.restore("ann", "deploy/web").await["summary"], &["before ann deleted it"]);
 }

@@ -7,17 +7,20 @@ use crate::failure::{EXIT_USAGE, Failure, Output};
 use crate::flags::consent::ConsentFlags;
 use crate::flags::object::ObjectArgument;
 use crate::flags::scope::{ScopeFlags, ScopedConnection};
+use crate::flags::undo::UndoSelection;
 use crate::flags::when::When;
 use crate::manifests::ManifestFlags;
 use crate::output;
 use api::history::API_VERSION;
-use api::server_side_apply::difference::FieldPath;
-use debugger::undo::messages::{RestoreSpec, Topic, TransactionSpec, TransactionStatus, UndoSpec};
+use debugger::undo::messages::{RestoreSpec, Topic, TransactionSpec, TransactionStatus};
+use debugger::undo::retry;
 use hyper::Method;
 use serde_json::{Value, json};
 use wait::{Wait, WaitFlags};
 
 const DRY_RUN: &str = "?dryRun=All";
+/// With `--yes`, a repair is shown and tried so often if its objects change meanwhile.
+const PREVIEWS_MAX: usize = 4;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Apply {
@@ -35,17 +38,10 @@ pub(crate) struct Apply {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Undo {
-    /// A revision, a range such as 120..140 or 5m..now, or an object such as configmap/web for its
-    /// last change. Default: your last operation.
-    #[arg(value_name = "REVISION|OBJECT", num_args = 0..=3)]
-    words: Vec<String>,
-    /// Take back the whole operation, such as a Helm upgrade, that the change belongs to.
-    #[arg(long)]
-    operation: bool,
-    /// Take back only this field: data.MODE.
-    #[arg(long, value_name = "PATH")]
-    field: Option<FieldPath>,
-    /// Overwrite the fields that were changed since.
+    #[command(flatten)]
+    selection: UndoSelection,
+    /// Overwrite the fields that were changed since, and delete the claims and dependents that are
+    /// in conflict.
     #[arg(long)]
     force: bool,
     /// For a recording: print kubectl commands that make the change in the recorded cluster.
@@ -65,12 +61,15 @@ pub(crate) struct Restore {
     /// last deletion.
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     at: Option<When>,
-    /// Bring back the missing objects in several changes, if they are too many for one.
+    /// Write the objects in several changes, if they are too many for one.
     #[arg(long)]
     in_parts: bool,
     /// Allow objects of an earlier namespace of the same name. Its new users can then read them.
     #[arg(long)]
     into_new_namespace: bool,
+    /// Let controllers delete the claims and dependents that are in conflict.
+    #[arg(long)]
+    force: bool,
     /// For a recording: print kubectl commands that make the change in the recorded cluster.
     #[arg(long, conflicts_with = "wait")]
     print: bool,
@@ -104,21 +103,22 @@ pub(crate) async fn apply(flags: &Apply, output: Output) -> Result<(), Failure> 
     };
     let mut session = Session::open(&flags.writing, "Transaction", false, output).await?;
     let Some(shown) = session.ask(json!(spec)).await? else { return Ok(()) };
-    spec.expect = session.expectation(&shown);
-    session.write(json!(spec)).await?;
+    // Only what a person has agreed to must be written exactly.
+    spec.expect = (!flags.writing.consent.yes).then_some(shown.digest);
+    let written = session.send(json!(spec), "").await?;
+    session.report(&written);
     session.require_complete()
 }
 
 pub(crate) async fn undo(flags: &Undo, output: Output) -> Result<(), Failure> {
     let mut session = Session::open(&flags.writing, "Transaction", flags.print, output).await?;
-    let undo = Some(flags.selection(&mut session.connection).await?);
+    let undo = Some(flags.selection.spec(&mut session.connection).await?);
     let mut spec = TransactionSpec { undo, force: flags.force, ..TransactionSpec::default() };
     let shown = session.ask(json!(spec)).await?;
     let mut wait = Wait::begin(&flags.waiting, &flags.writing.scope, shown.as_ref()).await;
     if let Some(shown) = shown {
-        spec.expect = session.expectation(&shown);
-        spec.undo = shown.undo;
-        wait.record(session.write(json!(spec)).await?);
+        spec.undo.clone_from(&shown.undo);
+        wait.record(session.repair(&json!(spec), shown).await?);
     }
     wait.finish(output).await?;
     session.require_complete()
@@ -130,6 +130,7 @@ pub(crate) async fn restore(flags: &Restore, output: Output) -> Result<(), Failu
         at: flags.at.clone().map(|when| when.0),
         in_parts: flags.in_parts,
         into_new_namespace: flags.into_new_namespace,
+        force: flags.force,
         expect: None,
     };
     let mut session = Session::open(&flags.writing, "Restore", flags.print, output).await?;
@@ -139,72 +140,52 @@ pub(crate) async fn restore(flags: &Restore, output: Output) -> Result<(), Failu
         wait.finish(output).await?;
         return session.require_complete();
     };
-    spec.expect = session.expectation(&shown);
     // An age means a later moment each time.
     spec.at = spec.at.and(shown.at.map(|at| at.to_string()));
 
-    let mut remaining = usize::MAX;
-    while remaining > 0 {
-        let written = session.write(json!(spec)).await?;
-        if written.remaining >= remaining {
-            let what = format!("{remaining} objects do not come back or do not stay");
-            return Err(Failure::new(what, "see `rutter log --deleted`"));
-        }
-        remaining = written.remaining;
-        spec.expect = None;
+    let mut revisions = Vec::new();
+    let spec = json!(spec);
+    let parts = write_parts(&mut session, &spec, shown, |written| {
+        revisions.extend(written.revisions.map(|[first, _]| first.to_string()));
         wait.record(written);
-    }
+    });
+    parts.await.map_err(|failure| match revisions.len() {
+        0 => failure,
+        _ => Failure::incomplete(
+            format!(
+                "the parts of the revisions {} are written, but not the next one: {}",
+                revisions.join(", "),
+                failure.what
+            ),
+            failure.next,
+        ),
+    })?;
     wait.finish(output).await?;
     session.require_complete()
 }
 
-impl Undo {
-    async fn selection(&self, server: &mut ScopedConnection) -> Result<UndoSpec, Failure> {
-        let first = self.words.first().map_or("", String::as_str);
-        let (revision, through) = match first.split_once("..") {
-            Some((since, until)) if !first.contains('/') => {
-                Some(resolve_range(server, since, until).await?).unzip()
-            }
-            _ => (first.parse().ok(), None),
-        };
-        let object = &self.words[usize::from(revision.is_some())..];
-        Ok(UndoSpec {
-            revision,
-            through,
-            operation: self.operation,
-            object: (!object.is_empty()).then(|| object.join("/")),
-            field: self.field.clone(),
-        })
-    }
-}
+/// Writes a restore, and shows each further part before it is written.
+async fn write_parts(
+    session: &mut Session<'_>,
+    spec: &Value,
+    mut shown: TransactionStatus,
+    mut record: impl FnMut(TransactionStatus),
+) -> Result<(), Failure> {
+    loop {
+        let written = session.repair(spec, shown).await?;
+        let remaining = written.remaining;
+        record(written);
+        if remaining == 0 {
+            return Ok(());
+        }
 
-/// Returns the first and the last revision. A revision at the start is included. Any other moment
-/// names a state, so the range begins after it.
-async fn resolve_range(
-    server: &mut ScopedConnection,
-    since: &str,
-    until: &str,
-) -> Result<(u64, u64), Failure> {
-    let invalid = |error| Failure::new(error, "see `rutter help undo`").with_code(EXIT_USAGE);
-    let start: When = since.parse().map_err(invalid)?;
-    let end: When = until.parse().map_err(invalid)?;
-    let first = match start.revision() {
-        Some(revision) => revision.0,
-        None => start.resolve(server).await?.0 + 1,
-    };
-    let last = match end.revision() {
-        Some(revision) => revision.0,
-        None => end.resolve(server).await?.0,
-    };
-    if first > last {
-        let what = format!("nothing was changed from {since} to {until}");
-        return Err(Failure::new(what, "start the range at an earlier moment"));
+        shown = session.send(spec.clone(), DRY_RUN).await?;
+        if shown.remaining >= remaining {
+            let what = format!("{remaining} objects do not come back or do not stay");
+            return Err(Failure::new(what, "see `rutter log --deleted`"));
+        }
+        session.show(&shown);
     }
-    Ok((first, last))
-}
-
-fn leaves_out(status: &TransactionStatus) -> bool {
-    status.remarks.iter().any(|remark| matches!(remark.topic, Topic::Lost | Topic::Incomplete))
 }
 
 struct Session<'a> {
@@ -258,7 +239,8 @@ impl<'a> Session<'a> {
         }
         if self.output == Output::Text || is_final {
             output::print(self.output, &json!(shown), |_| {
-                let text = preview::of(&shown, &self.connection.namespace);
+                let text = super::log::authors::preview(&shown)
+                    + &preview::of(&shown, &self.connection.namespace);
                 if self.prints { preview::script(&text, &shown) } else { text }
             });
         }
@@ -273,7 +255,7 @@ impl<'a> Session<'a> {
             ));
         }
         if is_final {
-            self.has_left_out = !self.flags.consent.dry_run && leaves_out(&shown);
+            self.has_left_out = shown.partial;
             return Ok(None);
         }
 
@@ -290,31 +272,81 @@ impl<'a> Session<'a> {
         spec["force"] = true.into();
         match self.send(spec, DRY_RUN).await {
             Ok(forced) => {
-                shown.objects = forced.objects;
-                shown.remarks = forced.remarks;
+                let conflicts = std::mem::take(&mut shown.conflicts);
+                *shown = TransactionStatus { conflicts, ..forced };
                 shown.remarks.retain(|remark| remark.topic != Topic::Overwritten);
             }
             Err(error) => shown.remark(Topic::Note, format!("--force would fail: {}", error.what)),
         }
     }
 
-    /// Only what a person has agreed to must be written exactly.
-    fn expectation(&self, shown: &TransactionStatus) -> Option<String> {
-        (!self.flags.consent.yes).then(|| shown.digest.clone())
+    /// Writes exactly the undo or the restore that was shown.
+    async fn repair(
+        &mut self,
+        spec: &Value,
+        mut shown: TransactionStatus,
+    ) -> Result<TransactionStatus, Failure> {
+        let mut previews = 1;
+        loop {
+            let mut spec = spec.clone();
+            spec["expect"] = shown.digest.as_str().into();
+            let failure = match self.send(spec.clone(), "").await {
+                Ok(written) => return Ok(self.finish(shown, written)),
+                Err(failure) => failure,
+            };
+
+            // The answer may have got lost. A dry run with the digest says what was written.
+            self.connection = self.flags.scope.connect().await.map_err(|_| Failure {
+                next: "it may have been written, so see `rutter log` before you try again".into(),
+                ..Failure::new(&failure.what, "")
+            })?;
+            let Ok(again) = self.send(spec, DRY_RUN).await else { return Err(failure) };
+            if again.revisions.is_some() {
+                return Ok(self.finish(shown, again));
+            }
+            let has_changed = !retry::is_same_result(&again.digest, &shown.digest);
+            let may_go_on = self.flags.consent.yes && again.conflicts.is_empty();
+            if !has_changed || !may_go_on || previews == PREVIEWS_MAX {
+                return Err(failure);
+            }
+            previews += 1;
+            self.show(&again);
+            shown = again;
+        }
     }
 
-    async fn write(&mut self, spec: Value) -> Result<TransactionStatus, Failure> {
-        let written = self.send(spec, "").await?;
-        output::print(self.output, &json!(written), |_| preview::result(&written));
-        self.has_left_out |= leaves_out(&written);
-        Ok(written)
+    /// Prints the result of a repair. The answer to a repeated request has only its revisions.
+    fn finish(&mut self, shown: TransactionStatus, answer: TransactionStatus) -> TransactionStatus {
+        let mut written = match answer.revisions {
+            Some(_) if answer.objects.is_empty() => {
+                TransactionStatus { revisions: answer.revisions, ..shown }
+            }
+            _ => answer,
+        };
+        written.result = written.describe_result().unwrap_or_default();
+        self.report(&written);
+        written
+    }
+
+    /// Prints a plan that needs no further consent.
+    fn show(&self, plan: &TransactionStatus) {
+        if self.output == Output::Text {
+            output::print(self.output, &json!(plan), |_| {
+                preview::of(plan, &self.connection.namespace)
+            });
+        }
+    }
+
+    fn report(&mut self, written: &TransactionStatus) {
+        output::print(self.output, &json!(written), |_| preview::result(written));
+        self.has_left_out |= written.partial;
     }
 
     fn require_complete(&self) -> Result<(), Failure> {
         if !self.has_left_out {
             return Ok(());
         }
-        let next = "the remarks of the plan name that part; bring it back from a backup";
+        let next = "the plan names that part, which you must repair in another way";
         Err(Failure::incomplete("a part of the change is left out", next))
     }
 

@@ -16,6 +16,7 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from urllib.parse import unquote
 
 import hostile_cluster
 
@@ -34,7 +35,7 @@ TEXTS = {
 # The flags that Rutter itself writes.
 FLAGS = (
     "-A -c -f - -n -p --at --context --dir --force --kubeconfig --patch-file --previous --print "
-    "--replicas=1 --type --type=merge --types=Warning --operation --dry-run"
+    "--replicas=1 --type --type=merge --types=Warning --operation --dry-run --raw"
 ).split()
 # The test must see each of these commands, or its cluster no longer has the problem for it.
 EXPECTED = (
@@ -120,6 +121,9 @@ def faults_of_call(words, given, text):
             yield f"it has the flag {word!r}"
         elif word.startswith("{") and words[words.index(word) - 1] == "-p":
             given = word
+        elif words[words.index(word) - 1] == "--raw":
+            if not re.fullmatch(r"[\w./:%-]+", word) or unquote(word.rsplit("/", 1)[1]) != text:
+                yield f"it has the path {word!r}"
         elif re.search(r"evil|[^\w./:=-]", word.replace(text, "").replace(f"%2D{text[1:]}", "")):
             yield f"it has the argument {word!r}"
     try:

@@ -3,7 +3,6 @@ use super::kinds;
 use super::messages::{Remark, Topic};
 use super::plan::{Plan, Step, collect, transaction_of};
 use crate::describe::short_name;
-use crate::limits::LATER_CHANGES_MAX;
 use crate::past::Past;
 use api::status::{Reason, Status};
 use model::object::Uid;
@@ -55,15 +54,7 @@ pub(super) fn check_namespaces(
     }
 
     for (name, moments) in moments {
-        let key = Key::new(kinds::NAMESPACES, "", name);
-        let present = past.present.get_key(&key);
-        let mut uids: BTreeSet<_> = present.iter().map(|present| present.uid).collect();
-        for moment in moments {
-            if present.is_none_or(|present| present.revision > moment) {
-                uids.extend(past.object_at(&key, moment)?.map(|then| then.uid));
-            }
-        }
-        if uids.len() > 1 && !have_one_origin(past, &key, uids)? {
+        if spans_namespaces(past, name, moments)? {
             let message = format!(
                 "the objects belong to an earlier namespace {name}, which may have had other \
                  users; to give them to today's, use `rutter restore --into-new-namespace`"
@@ -74,10 +65,36 @@ pub(super) fn check_namespaces(
     Ok(())
 }
 
+/// Whether the namespace of `moment` was another than today's, and than its original.
+pub(super) fn is_of_other_namespace(
+    past: Past<'_>,
+    name: &str,
+    moment: Revision,
+) -> Result<bool, Status> {
+    spans_namespaces(past, name, BTreeSet::from([moment]))
+}
+
+/// Whether the name meant unrelated namespaces at these moments and today.
+fn spans_namespaces(
+    past: Past<'_>,
+    name: &str,
+    moments: BTreeSet<Revision>,
+) -> Result<bool, Status> {
+    let key = Key::new(kinds::NAMESPACES, "", name);
+    let present = past.present.get_key(&key);
+    let mut uids: BTreeSet<_> = present.iter().map(|present| present.uid).collect();
+    for moment in moments {
+        if present.is_none_or(|present| present.revision > moment) {
+            uids.extend(past.object_at(&key, moment)?.map(|then| then.uid));
+        }
+    }
+    Ok(uids.len() > 1 && !have_one_origin(past, &key, uids)?)
+}
+
 /// Whether namespaces of one name go back to the same one, through restores. The annotation
 /// counts only as a restore wrote it, because clients can change it.
 fn have_one_origin(past: Past<'_>, key: &Key, mut uids: BTreeSet<Uid>) -> Result<bool, Status> {
-    let query = ChangeQuery::newest(Scope::object(key), LATER_CHANGES_MAX);
+    let query = ChangeQuery::newest(Scope::object(key), usize::MAX);
     let restores = collect(past, query, |change| {
         change.event.before.is_none()
             && transaction_of(&change.command).is_some_and(|note| note != "apply")

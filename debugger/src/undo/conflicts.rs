@@ -1,17 +1,19 @@
 //! Finds the later changes that a transaction would overwrite, with their authors and times.
 use super::messages::Conflict;
-use super::plan::{COMPLETION, transaction_of};
-use super::selection::is_deletion;
+use super::plan::transaction_of;
+use super::selection::{can_be_undone, is_deletion};
 use crate::describe::{self, Author, Detail, VisibleField};
 use crate::limits::{CONFLICT_BYTES_MAX, CONFLICT_FIELD_BYTES, CONFLICTS_MAX, LATER_CHANGES_MAX};
 use crate::past::Past;
-use crate::scan::{Scan, bytes_of};
+use crate::scan::{Scan, ScanStep, bytes_of};
 use api::server_side_apply::difference::FieldPath;
 use api::status::{Cause, Status};
+use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
 use model::watch_event::EventType;
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use store::history::query::{Authors, ChangeQuery, RecordedChange, Scope};
 
 /// Describes the conflicts of server-side apply, which are given by key and short name, by the
@@ -23,151 +25,209 @@ pub fn of_apply(
     past: Option<Past<'_>>,
     objects: &[(Key, String, Vec<Cause>)],
 ) -> Result<Vec<Conflict>, Status> {
-    let mut search = past.map(|past| Conflicts::new(past, BTreeSet::new()));
+    let mut search = past.map(|past| Search::new(past, "", BTreeSet::new()));
     let mut found = Vec::new();
-    for (key, name, causes) in objects.iter().take(CONFLICTS_MAX) {
-        let later = search.as_mut().map(|search| search.later(key, Revision(0), Authors::All));
+    for (key, name, causes) in objects.iter().take(CONFLICTS_MAX + 1) {
+        let later = search.as_mut().map(|search| search.by_clients(key, Revision(0)));
         let later = later.transpose()?.unwrap_or_default();
-        let causes = causes.iter().take(CONFLICTS_MAX - found.len());
-        found.extend(causes.map(|cause| later.conflict_of_apply(name, cause)));
+        for cause in causes.iter().take(CONFLICTS_MAX + 1) {
+            add(&mut found, later.conflict_of_apply(name, cause));
+        }
     }
     Ok(found)
 }
 
-pub(super) struct Conflicts<'a> {
+/// Returns the last change after `after` that wrote each of `paths`, as far as the caller may read
+/// it.
+pub(super) fn of_fields(
+    past: Past<'_>,
+    key: &Key,
+    after: Revision,
+    paths: &[FieldPath],
+) -> Result<Vec<Conflict>, Status> {
+    let mut search = Search::new(past, &key.namespace, BTreeSet::new());
+    let by_clients = search.by_clients(key, after)?;
+    search.explain_fields(key, after, &by_clients, paths)
+}
+
+/// Adds a conflict to those of an answer. The last one that fits says that there are more.
+pub(super) fn add(conflicts: &mut Vec<Conflict>, conflict: Conflict) {
+    if conflicts.len() > CONFLICTS_MAX || conflicts.contains(&conflict) {
+        return;
+    }
+    conflicts.push(if conflicts.len() < CONFLICTS_MAX {
+        conflict
+    } else {
+        let message = "further conflicts, which this answer leaves out".into();
+        Conflict { message, ..Conflict::default() }
+    });
+}
+
+/// Reads the later changes of objects, within one budget.
+pub(super) struct Search<'a> {
     past: Past<'a>,
+    /// The objects of other namespaces are named with theirs.
+    namespace: &'a str,
     /// The changes that are taken back themselves.
     selected: BTreeSet<Revision>,
     bytes_read: usize,
-    pub found: Vec<Conflict>,
 }
 
 /// Changes of one object, newest first, each with its fields.
 #[derive(Default)]
-struct Later {
+pub(super) struct Later {
     changes: Vec<(RecordedChange, Vec<VisibleField>)>,
-    /// There are more than were read.
-    is_cut: bool,
+    /// There may be older ones than were read.
+    pub is_cut: bool,
 }
 
-impl<'a> Conflicts<'a> {
-    pub(super) fn new(past: Past<'a>, selected: BTreeSet<Revision>) -> Self {
-        Self { past, selected, bytes_read: 0, found: Vec::new() }
+impl<'a> Search<'a> {
+    pub(super) fn new(past: Past<'a>, namespace: &'a str, selected: BTreeSet<Revision>) -> Self {
+        Self { past, namespace, selected, bytes_read: 0 }
     }
 
-    /// Adds a conflict for each of `paths`, which somebody has changed since `undone`.
-    pub(super) fn add_fields(
-        &mut self,
-        undone: &RecordedChange,
-        paths: &[FieldPath],
-    ) -> Result<(), Status> {
-        if paths.is_empty() {
-            return Ok(());
-        }
-        let key = &undone.event.object.key;
-        let after = undone.event.revision;
-        let all = self.later(key, after, Authors::All)?;
-        // Changes of the status may have filled the first search.
-        let clients =
-            if all.is_cut { self.later(key, after, Authors::Clients)? } else { Later::default() };
+    /// Such as `configmap/web`, or `configmap/web in billing`.
+    pub(super) fn name(&self, key: &Key) -> String {
         let name = describe::short_name(self.past.kinds, key);
-        for path in paths.iter().take(CONFLICTS_MAX) {
-            let found = all.conflict(&name, path).or_else(|| clients.conflict(&name, path));
-            self.add(found.unwrap_or_else(|| unexplained(&name, path)));
+        if key.namespace.is_empty() || *key.namespace == *self.namespace {
+            return name;
         }
-        Ok(())
+        format!("{name} in {}", key.namespace)
     }
 
-    /// As `add_fields`, but the changes of controllers are no conflicts.
-    pub(super) fn add_clients_fields(
+    /// Returns what clients have done to an object after a revision, apart from its status and
+    /// from the selected changes.
+    pub(super) fn by_clients(&mut self, key: &Key, after: Revision) -> Result<Later, Status> {
+        let past = self.past;
+        self.read(key, after, Authors::Clients, &|change| can_be_undone(past, change))
+    }
+
+    /// Returns a conflict for each of `paths`, whose values have changed after a revision.
+    pub(super) fn explain_fields(
         &mut self,
-        undone: &RecordedChange,
+        key: &Key,
+        after: Revision,
+        by_clients: &Later,
         paths: &[FieldPath],
-    ) -> Result<(), Status> {
-        if paths.is_empty() {
-            return Ok(());
-        }
-        let key = &undone.event.object.key;
-        let later = self.later(key, undone.event.revision, Authors::Clients)?;
-        let name = describe::short_name(self.past.kinds, key);
-        for path in paths.iter().take(CONFLICTS_MAX) {
-            match later.conflict(&name, path) {
-                Some(conflict) => self.add(conflict),
-                None if later.is_cut => self.add(unexplained(&name, path)),
-                None => {}
-            }
-        }
-        Ok(())
+    ) -> Result<Vec<Conflict>, Status> {
+        let name = self.name(key);
+        let of_client = |path| by_clients.last_write(after, path);
+        let needs_all = paths.iter().any(|path| of_client(path).is_none());
+        let all = if needs_all {
+            self.read(key, after, Authors::All, &|_| true)?
+        } else {
+            Later::default()
+        };
+
+        let explain = |path| match of_client(path).or_else(|| all.last_write(after, path)) {
+            Some((change, what)) => by_change(&name, Some(path), &what, change),
+            None => without_change(&name, Some(path), &format!("{path}: changed since")),
+        };
+        Ok(paths.iter().map(explain).collect())
     }
 
-    /// Adds a conflict for the last creation or deletion of an object after a revision.
-    pub(super) fn add_existence(&mut self, key: &Key, after: Revision) -> Result<(), Status> {
-        let exists = self.past.present.get_key(key).is_some_and(|one| one.facet.deleting.is_none());
-        let is_wanted = |change: &&RecordedChange| {
+    /// Returns the conflict of the last creation or deletion of an object after a revision.
+    pub(super) fn explain_existence(
+        &mut self,
+        key: &Key,
+        after: Revision,
+    ) -> Result<Conflict, Status> {
+        let present = self.past.present.get_key(key);
+        let exists = present.is_some_and(|present| present.facet.deleting.is_none());
+        let is_wanted = |change: &RecordedChange| {
             if exists { is_creation(change) } else { is_deletion(&change.event) }
         };
-        let mut found = None;
-        for authors in [Authors::Clients, Authors::All] {
-            if found.is_none() {
-                let later = self.later(key, after, authors)?;
-                found = later.changes.iter().map(|(change, _)| change).find(is_wanted).cloned();
-            }
-        }
-
-        let name = describe::short_name(self.past.kinds, key);
+        let name = self.name(key);
         let what = if exists { "created" } else { "deleted" };
-        self.add(match found {
-            Some(change) => by_change(&name, None, what, &change),
-            None => without_change(&name, None, &format!("{what} since")),
-        });
-        Ok(())
-    }
-
-    /// Adds a conflict for an object that the caller may not read.
-    pub(super) fn add_hidden_content(&mut self, container: &Key) {
-        let name = describe::short_name(self.past.kinds, container);
-        self.add(without_change(&name, None, "has objects that you may not read"));
-    }
-
-    pub(super) fn is_full(&self) -> bool {
-        self.found.len() >= CONFLICTS_MAX
-    }
-
-    fn add(&mut self, conflict: Conflict) {
-        if !self.is_full() && !self.found.contains(&conflict) {
-            self.found.push(conflict);
-        }
-    }
-
-    fn later(&mut self, key: &Key, after: Revision, authors: Authors) -> Result<Later, Status> {
-        let query = ChangeQuery::newest(Scope::object(key), LATER_CHANGES_MAX);
-        let mut scan = Scan::new(self.past, ChangeQuery { after, authors, ..query });
-        let mut changes = Vec::new();
-        while self.bytes_read < CONFLICT_BYTES_MAX
-            && let Some(change) = scan.next().transpose()?
-        {
-            self.bytes_read += bytes_of(&change);
-            let is_completion = transaction_of(&change.command).as_deref() == Some(COMPLETION);
-            if !is_completion && !self.selected.contains(&change.event.revision) {
-                let fields = describe::fields(self.past, &change, Detail::Status);
-                self.bytes_read += fields.len() * CONFLICT_FIELD_BYTES;
-                changes.push((change, fields));
+        for authors in [Authors::Clients, Authors::All] {
+            if let Some((change, _)) = self.read(key, after, authors, &is_wanted)?.changes.first() {
+                return Ok(by_change(&name, None, what, change));
             }
         }
-        Ok(Later { changes, is_cut: scan.rest().is_some() })
+        Ok(without_change(&name, None, &format!("{what} since")))
+    }
+
+    fn read(
+        &mut self,
+        key: &Key,
+        after: Revision,
+        authors: Authors,
+        is_wanted: &dyn Fn(&RecordedChange) -> bool,
+    ) -> Result<Later, Status> {
+        let query = ChangeQuery::newest(Scope::object(key), LATER_CHANGES_MAX);
+        let selected = &self.selected;
+        let is_wanted = |change: &RecordedChange| {
+            !selected.contains(&change.event.revision) && is_wanted(change)
+        };
+        let mut scan =
+            Scan::filtered(self.past, ChangeQuery { after, authors, ..query }, &is_wanted);
+
+        let mut changes = Vec::new();
+        while self.bytes_read < CONFLICT_BYTES_MAX {
+            let change = match scan.step()? {
+                ScanStep::Change(change) => change,
+                ScanStep::End => return Ok(Later { changes, is_cut: false }),
+                ScanStep::Cut(_) => break,
+            };
+            let fields = describe::fields(self.past, &change, Detail::Status);
+            self.bytes_read += bytes_of(&change) + fields.len() * CONFLICT_FIELD_BYTES;
+            changes.push((change, fields));
+        }
+        Ok(Later { changes, is_cut: true })
     }
 }
 
 impl Later {
-    /// Describes the last change that wrote `path`.
-    fn conflict(&self, name: &str, path: &FieldPath) -> Option<Conflict> {
-        self.changes.iter().find_map(|(change, fields)| {
-            let what = match fields.iter().find(|field| field.path.overlaps(path)) {
-                Some(field) => field.to_string(),
-                None if is_creation(change) => format!("{path}: set in a new object"),
-                None => return None,
-            };
-            Some(by_change(name, Some(path.to_string()), &what, change))
+    /// Whether there is a change after this revision.
+    pub(super) fn has_any_after(&self, revision: Revision) -> bool {
+        self.after(revision).next().is_some()
+    }
+
+    /// Returns the change that created this very object.
+    pub(super) fn creation_of(&self, object: &Object) -> Option<&RecordedChange> {
+        let mut changes = self.changes.iter().map(|(change, _)| change);
+        changes.find(|change| is_creation(change) && change.event.object.uid == object.uid)
+    }
+
+    /// Whether a change after the revision has written `path`.
+    pub(super) fn has_written(&self, after: Revision, path: &FieldPath) -> bool {
+        self.last_write(after, path).is_some()
+    }
+
+    /// Whether an update after the revision has changed `path`, and no undo has taken it back. Its
+    /// author has then chosen today's value, even if that is the same as before.
+    pub(super) fn has_chosen(&self, after: Revision, path: &FieldPath) -> bool {
+        let mut undone: Vec<RangeInclusive<u64>> = Vec::new();
+        for (change, fields) in self.after(after) {
+            let is_undone = undone.iter().any(|range| range.contains(&change.event.revision.0));
+            if is_undone || !fields.iter().any(|field| field.path.overlaps(path)) {
+                continue;
+            }
+            match undone_revisions(change) {
+                Some(range) => undone.push(range),
+                None => return true,
+            }
+        }
+        false
+    }
+
+    fn after(
+        &self,
+        revision: Revision,
+    ) -> impl Iterator<Item = &(RecordedChange, Vec<VisibleField>)> {
+        self.changes.iter().take_while(move |(change, _)| change.event.revision > revision)
+    }
+
+    /// Returns the last change that wrote `path`, and says what it did.
+    fn last_write(&self, after: Revision, path: &FieldPath) -> Option<(&RecordedChange, String)> {
+        self.after(after).find_map(|(change, fields)| {
+            match fields.iter().find(|field| field.path.overlaps(path)) {
+                Some(field) => Some((change, field.to_string())),
+                None if is_creation(change) => {
+                    Some((change, format!("{path}: set in a new object")))
+                }
+                None => None,
+            }
         })
     }
 
@@ -182,11 +242,41 @@ impl Later {
                 None if is_creation(change) => format!("{field}: set"),
                 None => return None,
             };
-            Some(by_change(name, Some(field.into()), &what, change))
+            Some(by_change(name, None, &what, change))
         });
-        let by_manager = || format!("{field}: {}", cause.message);
-        found.unwrap_or_else(|| without_change(name, Some(field.into()), &by_manager()))
+        let by_manager = || without_change(name, None, &format!("{field}: {}", cause.message));
+        Conflict { field: Some(field.into()), ..found.unwrap_or_else(by_manager) }
     }
+}
+
+/// The conflict of a change. `what` says what it did to the object of this name.
+pub(super) fn by_change(
+    name: &str,
+    field: Option<&FieldPath>,
+    what: &str,
+    change: &RecordedChange,
+) -> Conflict {
+    let author = Author::of(&change.command);
+    let time = change.event.time.rfc3339();
+    let revision = change.event.revision;
+    let what = format!("{what} by {author} at {time} (revision {revision})");
+    let conflict = without_change(name, field, &what);
+    Conflict { author: Some(author), time: Some(time), revision: Some(revision.0), ..conflict }
+}
+
+/// A conflict for which no change is known.
+pub(super) fn without_change(name: &str, field: Option<&FieldPath>, what: &str) -> Conflict {
+    let message = format!("{name}  {what}");
+    let field = field.map(ToString::to_string);
+    Conflict { object: name.into(), field, message, ..Conflict::default() }
+}
+
+/// If the change is that of an undo, returns the first and the last revision that it took back.
+fn undone_revisions(change: &RecordedChange) -> Option<RangeInclusive<u64>> {
+    let note = transaction_of(&change.command)?;
+    let revisions = note.strip_prefix("undo ")?;
+    let (first, last) = revisions.split_once("..").unwrap_or((revisions, revisions));
+    Some(first.parse().ok()?..=last.parse().ok()?)
 }
 
 /// Splits a path. The notation of server-side apply differs only in dots, brackets and quotes.
@@ -197,22 +287,4 @@ fn words(path: &str) -> Vec<String> {
 
 fn is_creation(change: &RecordedChange) -> bool {
     change.event.event_type == EventType::Added
-}
-
-fn by_change(name: &str, field: Option<String>, what: &str, change: &RecordedChange) -> Conflict {
-    let author = Author::of(&change.command);
-    let time = change.event.time.rfc3339();
-    let revision = change.event.revision;
-    let what = format!("{what} by {author} at {time} (revision {revision})");
-    let conflict = without_change(name, field, &what);
-    Conflict { author: Some(author), time: Some(time), revision: Some(revision.0), ..conflict }
-}
-
-fn unexplained(name: &str, path: &FieldPath) -> Conflict {
-    without_change(name, Some(path.to_string()), &format!("{path}: changed since"))
-}
-
-fn without_change(name: &str, field: Option<String>, what: &str) -> Conflict {
-    let message = format!("{name}  {what}");
-    Conflict { object: name.into(), field, message, ..Conflict::default() }
 }

@@ -2,12 +2,15 @@
 use crate::describe::{MANIFEST_RECORD_TYPE, NOISE};
 use crate::moment::holds_marks;
 use api::kinds::conditions;
+use api::kinds::core::limit_range;
 use api::kinds::core::node::JOIN_ANNOTATION;
 use api::kinds::core::service::allocation::{self, ALLOCATOR_LABEL};
 use api::kinds::core::service_account::{self, ACCOUNT_UID, ROOT_CA, TOKEN_SECRET};
-use api::unstructured::{self, annotation, set, unset};
+use api::server_side_apply::difference::FieldPath;
+use api::unstructured::{self, set, unset};
 use api::volume_binding::objects::{BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIMS, SELECTED_NODE};
 use model::object::Object;
+use model::object::facet::Owner;
 use model::object::key::Key;
 use serde_json::Value;
 use store::history::query::Scope;
@@ -20,8 +23,20 @@ const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
 const JOBS: &str = "jobs.batch";
 const NODES: &str = "nodes";
 const PODS: &str = "pods";
+const REPLICA_SETS: &str = "replicasets.apps";
 const SECRETS: &str = "secrets";
 const SERVICES: &str = "services";
+
+/// The objects of these resources restrict the writes to their namespace.
+pub const NAMESPACE_LIMITS: [&str; 2] = [api::quota::RESOURCE, limit_range::STRATEGY.resource];
+/// Controllers delete these objects all the time, so a search for lost dependents skips them.
+pub(super) const OFTEN_DELETED: &[&str] = &[
+    "events",
+    "leases.coordination.k8s.io",
+    "endpointslices.discovery.k8s.io",
+    PODS,
+    REPLICA_SETS,
+];
 
 /// The labels and annotations by which a tool marks the objects that it keeps as they are in Git.
 const GITOPS_MARKS: [(&str, &str); 4] = [
@@ -30,12 +45,6 @@ const GITOPS_MARKS: [(&str, &str); 4] = [
     ("kustomize.toolkit.fluxcd.io/name", "Flux"),
     ("helm.toolkit.fluxcd.io/name", "Flux"),
 ];
-
-/// Whether the object is the Secret of a service account's token, and lacks the token.
-#[must_use]
-pub fn needs_token(object: &Object) -> bool {
-    holds_token(object) && annotation(&object.value(), ACCOUNT_UID).is_empty()
-}
 
 /// Whether this earlier version of an object may give access that was revoked since.
 #[must_use]
@@ -102,8 +111,43 @@ pub(super) fn is_left_to_deployment(present: &View, object: &Object) -> bool {
         let deployment = present.get("deployments.apps", &object.key.namespace, name);
         deployment.is_some_and(|deployment| deployment.facet.deleting.is_none())
     };
-    let owner = object.facet.controller().filter(|owner| &*owner.kind == "Deployment");
-    &*object.key.resource == "replicasets.apps" && owner.is_some_and(|owner| exists(&owner.name))
+    is_of_deployment(object) && object.facet.controller().is_some_and(|owner| exists(&owner.name))
+}
+
+pub(super) fn is_of_deployment(object: &Object) -> bool {
+    &*object.key.resource == REPLICA_SETS && has_controller_of_kind(object, "Deployment")
+}
+
+/// Whether the cluster itself keeps the object's fields as they should be.
+pub(super) fn is_maintained(object: &Object) -> bool {
+    is_made_anew(object) || is_of_deployment(object) || holds_token(object)
+}
+
+/// Whether controllers add and remove the owners of such an object.
+pub(super) fn is_adopted(key: &Key) -> bool {
+    matches!(&*key.resource, PODS | REPLICA_SETS | CLAIMS | "controllerrevisions.apps")
+}
+
+/// Whether the object is a claim that has a volume.
+pub(super) fn has_data(object: &Object) -> bool {
+    &*object.key.resource == CLAIMS && object.facet.field("status.phase") == Some("Bound")
+}
+
+pub(super) fn is_unbound_claim(object: &Object) -> bool {
+    &*object.key.resource == CLAIMS && !has_data(object)
+}
+
+/// Whether the object is the claim of an ephemeral volume, which is meant to end with its pod.
+pub(super) fn is_ephemeral_claim(object: &Object) -> bool {
+    let is_named_after = |pod: &Owner| object.key.name.starts_with(&format!("{}-", pod.name));
+    &*object.key.resource == CLAIMS
+        && has_controller_of_kind(object, "Pod")
+        && object.facet.controller().is_some_and(is_named_after)
+}
+
+/// Whether an object with a `generateName` gets the same name each time.
+pub(super) fn has_stable_name(object: &Object) -> bool {
+    &*object.key.resource == PODS && has_controller_of_kind(object, "StatefulSet")
 }
 
 /// Whether Rutter derives the object from others.
@@ -131,20 +175,22 @@ pub(super) fn is_finished(object: &Object) -> bool {
     }
 }
 
-/// Whether the restore of a namespace may give an existing object its earlier fields.
-pub(super) fn can_be_reverted(object: &Object) -> bool {
-    !matches!(&*object.key.resource, PODS | JOBS | CLAIMS)
-        && !has_controller(object)
-        && !holds_token(object)
-        && !is_made_anew(object)
-        && !holds_marks(&object.key)
+/// For a kind whose spec is mostly immutable, returns the fields that can always be set back.
+pub(super) fn mutable_fields(key: &Key) -> Option<Vec<FieldPath>> {
+    let of_spec: &[&[&str]] = match &*key.resource {
+        PODS => &[&["spec", "containers", "image"], &["spec", "initContainers", "image"]],
+        JOBS => &[&["spec", "suspend"], &["spec", "parallelism"]],
+        CLAIMS => &[],
+        _ => return None,
+    };
+    let metadata: &[&[&str]] = &[&["metadata"]];
+    Some(metadata.iter().chain(of_spec).map(|path| FieldPath::of(path)).collect())
 }
 
 /// Whether `earlier` is a bound claim whose namesake in `present` lacks its volume.
 pub(super) fn is_replaced_claim(present: &View, earlier: &Object) -> bool {
     let volume = earlier.facet.field("spec.volumeName");
-    &*earlier.key.resource == CLAIMS
-        && earlier.facet.field("status.phase") == Some("Bound")
+    has_data(earlier)
         && present
             .get_key(&earlier.key)
             .is_some_and(|now| now.facet.field("spec.volumeName") != volume)
@@ -176,24 +222,33 @@ pub(super) fn assigned(key: &Key) -> &'static [&'static [&'static str]] {
             &["metadata", "annotations", BOUND_BY_CONTROLLER],
             &["metadata", "annotations", SELECTED_NODE],
         ],
+        JOBS => &[
+            &["spec", "selector", "matchLabels", "batch.kubernetes.io/controller-uid"],
+            &["metadata", "labels", "batch.kubernetes.io/controller-uid"],
+            &["metadata", "labels", "controller-uid"],
+            &["spec", "template", "metadata", "labels", "batch.kubernetes.io/controller-uid"],
+            &["spec", "template", "metadata", "labels", "controller-uid"],
+        ],
         "deployments.apps" => &[&["metadata", "annotations", "deployment.kubernetes.io/revision"]],
         _ => &[],
     }
 }
 
-/// Copies the assigned fields and the owners from `present`.
+/// Copies the assigned fields from `present`.
 pub(super) fn keep_assigned(key: &Key, present: &Value, object: &mut Value) {
-    let owners: &[&str] = &["metadata", "ownerReferences"];
     // The address `None` is the client's choice.
     let is_headless = |service: &Value| service["spec"]["clusterIP"] == "None";
-    let is_chosen = &*key.resource == SERVICES && (is_headless(present) || is_headless(object));
-    let fields: &[&[&str]] = if is_chosen { &[] } else { assigned(key) };
-    for path in fields.iter().chain([&owners]) {
-        match path.iter().fold(present, |value, name| &value[*name]) {
-            Value::Null => unset(object, path),
-            value => set(object, path, value.clone()),
-        }
+    if &*key.resource == SERVICES && (is_headless(present) || is_headless(object)) {
+        return;
     }
+    for path in assigned(key) {
+        copy(path, present, object);
+    }
+}
+
+/// Copies the owners from `present`.
+pub(super) fn keep_owners(present: &Value, object: &mut Value) {
+    copy(&["metadata", "ownerReferences"], present, object);
 }
 
 /// Removes what belonged to the deleted `source` alone. Returns how the new object will differ.
@@ -246,8 +301,19 @@ pub(crate) fn gitops_tool(object: &Object) -> Option<&'static str> {
     GITOPS_MARKS.into_iter().find(|(name, _)| has(name)).map(|(_, tool)| tool)
 }
 
-fn has_controller(object: &Object) -> bool {
-    object.facet.owners.iter().any(|owner| owner.controller)
+pub(super) fn has_controller(object: &Object) -> bool {
+    object.facet.controller().is_some()
+}
+
+pub(super) fn has_controller_of_kind(object: &Object, kind: &str) -> bool {
+    object.facet.controller().is_some_and(|owner| *owner.kind == *kind)
+}
+
+fn copy(path: &[&str], from: &Value, to: &mut Value) {
+    match path.iter().fold(from, |value, name| &value[*name]) {
+        Value::Null => unset(to, path),
+        value => set(to, path, value.clone()),
+    }
 }
 
 fn holds_token(object: &Object) -> bool {

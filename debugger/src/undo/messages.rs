@@ -1,5 +1,6 @@
 //! The `spec` and the `status` of Transactions and Restores.
 use crate::describe::{Author, VisibleField};
+use crate::forecast::effects::VolumeData;
 use api::server_side_apply::difference::FieldPath;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -12,10 +13,14 @@ pub struct TransactionSpec {
     pub apply: Vec<Value>,
     /// The manager of the applied fields. Default: `kubectl`.
     pub field_manager: Option<String>,
+    /// Drop the unknown fields of applied objects with a warning, instead of refusing them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lenient: bool,
     pub undo: Option<UndoSpec>,
-    /// Overwrite the fields that are in conflict.
+    /// Overwrite or delete what is in conflict.
     pub force: bool,
-    /// The digest of a dry run. Nothing is written if the result would differ.
+    /// The digest of a dry run. Nothing is written if the result would differ. If an undo with it
+    /// was written before, the answer has the revisions of that one.
     pub expect: Option<String>,
 }
 
@@ -33,6 +38,18 @@ pub struct UndoSpec {
     pub object: Option<String>,
     /// Only this field.
     pub field: Option<FieldPath>,
+    /// The commands that made these revisions.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub revisions: Vec<u64>,
+    /// A moment. Clients' changes after it, up to `through` or up to now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<String>,
+    /// Only this author's changes of the period, by a name that `rutter log` prints.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
+    /// The changes of the period in all namespaces, and of the objects without one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub all_namespaces: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -42,11 +59,14 @@ pub struct RestoreSpec {
     pub object: String,
     /// A moment. Default: just before the object's last deletion.
     pub at: Option<String>,
-    /// Bring back only missing objects, and only as many as one command holds.
+    /// Write only as many objects as one command holds.
     pub in_parts: bool,
     /// Allow objects of an earlier namespace of the same name.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub into_new_namespace: bool,
+    /// Let controllers delete the claims and the dependents that are in conflict.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
     /// As in `TransactionSpec`.
     pub expect: Option<String>,
 }
@@ -59,6 +79,17 @@ pub struct TransactionStatus {
     pub summary: String,
     /// Without the objects that stay as they are.
     pub objects: Vec<ObjectChange>,
+    /// After an undo or a restore: what controllers and nodes then write, apart from statuses. A
+    /// name that they will choose ends with `*`.
+    pub effects: Vec<ObjectChange>,
+    /// The number of further effects.
+    pub more_effects: usize,
+    /// The claims and the volumes that go.
+    pub data: Vec<VolumeData>,
+    /// Something that was asked for cannot be taken back.
+    pub partial: bool,
+    /// One sentence about what was written, or about a plan without objects.
+    pub result: String,
     /// Only a dry run has any, and then no objects. A write fails with 409 instead.
     pub conflicts: Vec<Conflict>,
     pub remarks: Vec<Remark>,
@@ -68,6 +99,9 @@ pub struct TransactionStatus {
     pub digest: String,
     /// Selects the same changes again, whatever is written later.
     pub undo: Option<UndoSpec>,
+    /// Whose changes the undo of a period or of a list takes back, and what else its author did.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub selection: Option<crate::changes::selected::Selected>,
     /// The revision whose objects a restore brings back.
     pub at: Option<u64>,
     /// The objects that a restore in parts has left for the next part.
@@ -121,7 +155,7 @@ pub struct Remark {
     pub message: String,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Topic {
     /// Controllers make these objects again.
@@ -132,8 +166,16 @@ pub enum Topic {
     Different,
     /// This may give access that was revoked.
     Access,
-    /// The objects are written, but the second command has failed.
-    Incomplete,
+    /// A conflict in which the other side stays.
+    Kept,
+    /// The data of a volume comes back, or is set aside.
+    Data,
+    /// Running pods do not notice the change.
+    Restart,
+    /// A search has reached its limit.
+    Unknown,
+    /// The caller may not make the write, so a dry run has skipped some checks.
+    Untried,
     /// A conflict that `force` overrides.
     Overwritten,
     /// A warning, such as one of admission.

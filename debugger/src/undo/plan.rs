@@ -1,7 +1,7 @@
 //! The steps of a transaction, and the description of their results.
-use super::kinds;
-use super::messages::{ObjectAction, ObjectChange, Remark, Topic, TransactionStatus};
+use super::messages::{Conflict, ObjectAction, ObjectChange, Remark, Topic, TransactionStatus};
 use super::version::essential;
+use super::{conflicts, kinds};
 use crate::describe::{self, Detail, VisibleField};
 use crate::limits::{
     OPERATION_BYTES_MAX, OPERATION_CHANGES_MAX, TRANSACTION_ALL_FIELDS_SHOWN_MAX,
@@ -9,21 +9,40 @@ use crate::limits::{
 };
 use crate::past::Past;
 use crate::scan::{Scan, bytes_of};
+use api::format::shell::Command;
 use api::kinds::registry::KindRegistry;
 use api::server_side_apply::difference::difference;
 use api::status::{Reason, Status};
 use api::typed::AnyObject;
 use api::typed::core_v1::Secret;
+use api::unstructured::unset;
 use model::note::Note;
 use model::object::key::Key;
-use model::object::{Object, hash};
+use model::object::{Object, Uid, hash};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use store::history::query::{ChangeQuery, CommandHeader, RecordedChange};
-use store::view::View;
 
-/// The note of the second command, which fills in what depends on the uids of new objects.
+/// In the logs of earlier versions, the note of a second command that set the owner references.
 pub const COMPLETION: &str = "completion";
+
+/// How an undo or a restore is planned.
+#[derive(Clone, Copy)]
+pub struct Options<'a> {
+    /// The caller will write the plan in spite of its conflicts.
+    pub force: bool,
+    /// Whether the time for running the controllers on a copy is used up.
+    pub is_late: &'a dyn Fn() -> bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OnConflict {
+    /// The steps overwrite the other side, and `status.conflicts` names it.
+    #[default]
+    Report,
+    /// The steps leave the other side as it is, and a remark names it.
+    Keep,
+}
 
 #[derive(Debug, Default)]
 pub struct Plan {
@@ -31,21 +50,24 @@ pub struct Plan {
     pub note: String,
     /// In the order of writing.
     pub steps: Vec<Step>,
-    /// The owner references that the second command sets.
+    /// The owner references that need the uids of new objects. A dependent may have no step.
     pub links: Vec<Link>,
+    pub on_conflict: OnConflict,
+    /// The objects that controllers would delete, and would not make again.
+    pub losses: Vec<Uid>,
     /// For a Secret, the owners and the namespace with which it comes back.
     pub roots_of_secrets: BTreeMap<Key, BTreeSet<Key>>,
     /// The answer, without the parts that only the steps can show.
     pub status: TransactionStatus,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Step {
     /// A configuration for server-side apply.
     Apply(Value),
     /// Creates or replaces an object. It keeps the managed fields that it has.
     Put(Key, Value),
-    /// As `Put`, without the caller's rights: the volume of a claim that the caller brings back.
+    /// As `Put`, without the caller's rights: the volume of a claim that the plan writes.
     PutVolume(Key, Value),
     Delete(Key),
 }
@@ -73,6 +95,35 @@ impl Plan {
         Ok(Self { note: "apply".into(), steps, ..Self::default() })
     }
 
+    /// Starts the digest with the source of the objects, and with what is lost or different.
+    pub fn begin_digest(&mut self) {
+        let TransactionStatus { summary, remarks, conflicts, data, .. } = &self.status;
+        // These come and go with the pods, and change nothing of what is written or lost.
+        let is_passing = |topic| matches!(topic, Topic::Note | Topic::Restart | Topic::Unknown);
+        let remarks = remarks.iter().filter(|remark| !is_passing(remark.topic));
+        let remarks: Vec<_> = remarks.map(|remark| &remark.message).collect();
+        let conflicts: Vec<_> = conflicts.iter().map(|conflict| &conflict.message).collect();
+        let data: Vec<_> = data
+            .iter()
+            .map(|data| (&data.namespace, &data.claim, &data.volume, data.fate))
+            .collect();
+
+        let text = format!("{remarks:?}{conflicts:?}{data:?}{:?}", self.losses);
+        self.status.digest = format!("{:032x}", hash(&Key::new("", "", summary), text.as_bytes()));
+    }
+
+    pub(super) fn add_conflict(&mut self, conflict: Conflict) {
+        match self.on_conflict {
+            OnConflict::Report => conflicts::add(&mut self.status.conflicts, conflict),
+            OnConflict::Keep => self.status.remark(Topic::Kept, conflict.message),
+        }
+    }
+
+    pub(super) fn deleted_keys(&self) -> BTreeSet<Key> {
+        let deletions = self.steps.iter().filter(|step| matches!(step, Step::Delete(_)));
+        deletions.filter_map(Step::key).cloned().collect()
+    }
+
     /// Puts deletions first, because they free quota and ports, and then what others depend on.
     pub(super) fn sort(&mut self) {
         self.steps.sort_by_key(|step| match step {
@@ -92,37 +143,78 @@ pub fn sort_for_apply(kinds: &KindRegistry, configurations: &mut [Value]) {
     });
 }
 
-impl Link {
-    /// Adds the reference to `dependent`, unless its owner is missing or has adopted it already.
-    pub fn complete(&self, view: &View, dependent: &mut Value) {
-        let Some(owner) = view.get_key(&self.owner) else { return };
-        let mut reference = self.reference.clone();
-        reference["uid"] = owner.uid.to_string().into();
+impl Step {
+    /// `None` for a configuration, whose kind and namespace the API server resolves.
+    #[must_use]
+    pub fn key(&self) -> Option<&Key> {
+        match self {
+            Self::Put(key, _) | Self::PutVolume(key, _) | Self::Delete(key) => Some(key),
+            Self::Apply(_) => None,
+        }
+    }
+}
 
+impl Link {
+    /// Gives `dependent` the reference with the owner's new uid, in place of that with the old one.
+    pub fn add_to(&self, dependent: &mut Value, owner: Uid) {
         let mut references =
             AnyObject::new(dependent).metadata().owner_references().as_slice().to_vec();
-        if references.iter().all(|known| known["uid"] != reference["uid"]) {
-            references.push(reference);
-            AnyObject::FIELD.metadata().owner_references().set_items(dependent, references);
+        references.retain(|known| known["uid"] != self.reference["uid"]);
+        let mut reference = self.reference.clone();
+        reference["uid"] = owner.to_string().into();
+        // Another controller may have adopted the object since, and it can have only one.
+        if references.iter().any(|known| known["controller"] == true) {
+            unset(&mut reference, &["controller"]);
+        }
+        references.push(reference);
+        AnyObject::FIELD.metadata().owner_references().set_items(dependent, references);
+    }
+}
+
+impl ObjectChange {
+    pub(super) fn new(kinds: &KindRegistry, key: &Key, action: ObjectAction) -> Self {
+        Self {
+            object: describe::short_name(kinds, key),
+            namespace: Some(key.namespace.to_string()).filter(|name| !name.is_empty()),
+            plural: kinds::plural(key).into(),
+            action,
+            fields: Vec::new(),
+            more_fields: 0,
         }
     }
 }
 
 impl TransactionStatus {
-    /// Adds a remark, unless there are too many.
-    pub fn remark(&mut self, topic: Topic, message: String) {
-        let remark = Remark { topic, message };
-        if self.remarks.len() < TRANSACTION_REMARKS_MAX && !self.remarks.contains(&remark) {
-            self.remarks.push(remark);
+    /// Adds a remark. The last one that fits into its topic says that there are more.
+    pub fn remark(&mut self, topic: Topic, mut message: String) {
+        self.partial |= matches!(topic, Topic::Lost | Topic::Kept);
+        let mut known = self.remarks.iter().filter(|remark| remark.topic == topic);
+        let count = known.clone().count();
+        if count > TRANSACTION_REMARKS_MAX || known.any(|remark| remark.message == message) {
+            return;
         }
+        if count == TRANSACTION_REMARKS_MAX {
+            message = "more of this kind, which this answer leaves out".into();
+        }
+        self.remarks.push(Remark { topic, message });
     }
 
-    /// Starts the digest with the source of the objects, and with what is lost or different.
-    pub fn begin_digest(&mut self) {
-        let remarks = self.remarks.iter().filter(|remark| remark.topic != Topic::Note);
-        let remarks: Vec<_> = remarks.map(|remark| &remark.message).collect();
-        let key = Key::new("", "", &self.summary);
-        self.digest = format!("{:032x}", hash(&key, format!("{remarks:?}").as_bytes()));
+    /// Says what was written, or that nothing is to be. `None` for a plan that has objects or
+    /// conflicts.
+    #[must_use]
+    pub fn describe_result(&self) -> Option<String> {
+        if let Some([first, _]) = self.revisions {
+            let undo = Command::new("rutter undo").word(first);
+            let written = if self.objects.is_empty() { "Already written" } else { "Written" };
+            return Some(format!("{written} as revision {first}; `{undo}` takes it back."));
+        }
+        if !self.objects.is_empty() || !self.conflicts.is_empty() {
+            return None;
+        }
+        // A remark may name something that stays different.
+        let is_all = !self.partial && self.remarks.is_empty();
+        let reason = if is_all { ": the objects are already like that" } else { "" };
+        Some(format!("Nothing to write{reason}."))
     }
 
     /// Adds the result of one step, also to the digest. Both versions are opened.
@@ -159,12 +251,9 @@ impl TransactionStatus {
         let more_fields = changes.len().saturating_sub(shown_max);
         let shown = changes.into_iter().take(shown_max);
         self.objects.push(ObjectChange {
-            object: describe::short_name(kinds, key),
-            namespace: Some(key.namespace.to_string()).filter(|name| !name.is_empty()),
-            plural: kinds::plural(key).into(),
-            action,
             fields: shown.map(|change| VisibleField::new(key, change)).collect(),
             more_fields,
+            ..ObjectChange::new(kinds, key, action)
         });
     }
 }
@@ -194,20 +283,17 @@ pub(super) fn collect(
     query: ChangeQuery,
     is_wanted: impl Fn(&RecordedChange) -> bool,
 ) -> Result<Vec<RecordedChange>, Status> {
-    let too_large = || too_large("give a shorter range of revisions, or use `rutter restore`");
-    let mut scan = Scan::new(past, query);
+    const NEXT: &str = "give a shorter range of revisions, or use `rutter restore`";
     let mut changes = Vec::new();
     let mut bytes = 0;
-    for change in &mut scan {
+    for change in Scan::filtered(past, query, &is_wanted).advice(NEXT) {
         let change = change?;
-        if is_wanted(&change) {
-            bytes += bytes_of(&change);
-            changes.push(change);
-        }
+        bytes += bytes_of(&change);
+        changes.push(change);
         if changes.len() > OPERATION_CHANGES_MAX || bytes > OPERATION_BYTES_MAX {
-            return Err(too_large());
+            return Err(too_large(NEXT));
         }
     }
     changes.reverse();
-    scan.rest().map_or(Ok(changes), |_| Err(too_large()))
+    Ok(changes)
 }

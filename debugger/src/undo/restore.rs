@@ -2,14 +2,15 @@
 //!
 //! With a moment, the restore of a namespace is refused if it would change an object that the
 //! caller may not write, such as a quota.
+use super::conflicts::Search;
+use super::consequences::{self, Guard};
 use super::messages::RestoreSpec;
 use super::plan::{Plan, too_large};
-use super::revival::{Existing, Revival};
+use super::revival::{Purpose, Revival};
 use super::selection::{Caller, is_deletion};
 use super::version::Version;
 use super::{access, kinds, secrets, volumes};
 use crate::describe::{Author, short_name};
-use crate::limits::LATER_CHANGES_MAX;
 use crate::past::Past;
 use crate::scan::Scan;
 use crate::{moment, reference};
@@ -17,16 +18,22 @@ use api::format::shell::Command;
 use api::status::{Reason, Status};
 use model::object::Object;
 use model::revision::Revision;
+use std::collections::BTreeSet;
 use store::history::query::{ChangeQuery, RecordedChange, Scope};
 
 /// Without a moment, only missing objects come back. With one, existing objects get their earlier
-/// fields too. Nothing is deleted.
+/// fields too. No step deletes anything, but controllers may, until `is_late` ends their trial.
 ///
 /// # Errors
 /// 403 if the caller may not get a Secret's value back, 404 if the object did not exist then, 409
 /// while its deletion is unfinished, 410 if the moment is not retained, 413 if it exceeds one
 /// command and `spec.in_parts` is not set.
-pub fn plan(past: Past<'_>, caller: Caller<'_>, spec: &RestoreSpec) -> Result<Plan, Status> {
+pub fn plan(
+    past: Past<'_>,
+    caller: Caller<'_>,
+    spec: &RestoreSpec,
+    is_late: &dyn Fn() -> bool,
+) -> Result<Plan, Status> {
     let namespace = caller.namespace;
     let last = reference::find(past, namespace, &spec.object)?;
     let name = short_name(past.kinds, &last.key);
@@ -60,36 +67,40 @@ pub fn plan(past: Past<'_>, caller: Caller<'_>, spec: &RestoreSpec) -> Result<Pl
     let mut plan = Plan { note: "restore".into(), ..Plan::default() };
     plan.status.summary = format!("Restore {name} as it was {when}");
     plan.status.at = Some(moment.0);
-    let reverts = spec.at.is_some() && !spec.in_parts;
-    let mut revival = Revival::new(past, moment);
-    revival.add(version, if reverts { Existing::Revert } else { Existing::Keep })?;
+    let purpose = if spec.at.is_some() { Purpose::RestoreMoment } else { Purpose::RestoreMissing };
+    let mut revival = Revival::new(past, purpose, BTreeSet::new());
+    revival.add(version, moment)?;
     revival.finish(&mut plan)?;
     if !spec.into_new_namespace {
         access::check_namespaces(past, moment, &[], &plan)?;
     }
     secrets::check(past, caller.user, moment, &plan)?;
-    access::remark(past, &mut plan);
 
     if plan.status.remaining > 0 && !spec.in_parts {
-        return Err(too_large("add --in-parts to bring back the missing ones in several changes"));
+        return Err(too_large("add --in-parts to write them in several changes"));
     }
     if plan.steps.is_empty() && spec.at.is_none() && !spec.in_parts {
         if kinds::is_replaced_claim(past.present, &object) {
-            return Err(Status::bad_request(volumes::describe_replaced(past, &object.key, moment)));
+            return Err(Status::bad_request(volumes::describe_replaced(past, &object, moment)?));
         }
         return Err(Status::bad_request(format!(
             "{name} exists again; add --at {moment} to give it the fields that it had {when}"
         )));
     }
+
+    let guard = Guard { search: Search::new(past, namespace, BTreeSet::new()), period: None };
+    consequences::add(past, guard, is_late, &mut plan)?;
+    access::remark(past, &mut plan);
     Ok(plan)
 }
 
 /// Returns the change that began the last deletion of an object of this name.
 fn deletion_of(past: Past<'_>, last: &Object) -> Result<RecordedChange, Status> {
-    let mut query = ChangeQuery::newest(Scope::object(&last.key), LATER_CHANGES_MAX);
+    const NEXT: &str = "name an earlier state with --at, as in --at 15m";
+    let mut query = ChangeQuery::newest(Scope::object(&last.key), usize::MAX);
     if last.facet.deleting.is_none() {
-        let removals = ChangeQuery { only_deletions: true, limit: 1, ..query.clone() };
-        let removal = Scan::new(past, removals).next().transpose()?;
+        let removals = ChangeQuery { only_deletions: true, ..query.clone() };
+        let removal = Scan::new(past, removals).advice(NEXT).next().transpose()?;
         query.through = removal.map_or(Revision(0), |removal| removal.event.revision);
     }
 
@@ -97,10 +108,9 @@ fn deletion_of(past: Past<'_>, last: &Object) -> Result<RecordedChange, Status> 
         let before = change.event.before.as_ref();
         is_deletion(&change.event) && before.is_some_and(|before| before.facet.deleting.is_none())
     };
-    let found = Scan::new(past, query).find(|change| change.as_ref().map_or(true, is_beginning));
-    found.unwrap_or_else(|| {
+    Scan::filtered(past, query, &is_beginning).advice(NEXT).next().unwrap_or_else(|| {
         Err(Status::bad_request(format!(
-            "{} was not deleted since {}; name an earlier state with --at, as in --at 15m",
+            "{} was not deleted since {}; {NEXT}",
             short_name(past.kinds, &last.key),
             moment::describe_oldest(past),
         )))

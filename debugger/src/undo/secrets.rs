@@ -81,7 +81,7 @@ impl Removals<'_> {
 
         let mut changes = Scan::new(self.past, self.later_changes(key));
         while !returning.is_empty() {
-            let Some(change) = changes.next().transpose()? else { return Ok(false) };
+            let crate::scan::ScanStep::Change(change) = changes.step()? else { return Ok(false) };
             let Some(before) = &change.event.before else { continue };
             // An earlier change has already deleted such a Secret, which only awaits a finalizer.
             if before.facet.deleting.is_some() || !self.is_own(&change)? {

@@ -41,6 +41,9 @@ pub struct RequestNote {
     /// The authenticated user, if the request used impersonation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
+    /// The digest of the preview that a transaction's client has confirmed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
     /// The client's IP address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,

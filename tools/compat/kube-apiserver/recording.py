@@ -314,6 +314,41 @@ def redeployments():
             equal(shell(workers), "8")
 
 
+def printed_preconditions():
+    """Each script takes back the creation of `a`, `b` and a Job, and the deletion of an owner."""
+    for program in ("sh", "bash", "zsh"):
+        kubectl = f"kubectl -n {program}"
+        shell(f"kubectl create namespace {program}")
+        uid = f"{kubectl} get configmap owner -o jsonpath={{.metadata.uid}}"
+        shell(f"{kubectl} create configmap owner; {kubectl} create configmap owned")
+        owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": shell(uid)}
+        patch = json.dumps({"metadata": {"ownerReferences": [owner]}})
+        shell(f"{kubectl} patch configmap owned -p '{patch}'")
+        Path("mistakes").write_text(f"""{kubectl} create configmap a --from-literal k=1
+            {kubectl} create configmap b; {kubectl} create job work --image a
+            {kubectl} delete configmap owner; {kubectl} wait cm/owned --for delete || true""")
+        shell(f"rutter record -n {program} --to {program}.log -- sh -e mistakes")
+        log = shell(f"rutter log -n {program} --dir {program}.log cm/a -o json 2>/dev/null")
+        undo = f"rutter undo -n {program} {json.loads(log)['revision']}..now --dir {program}.log"
+        Path("repair").write_text(shell(f"{undo} --print 2>/dev/null"))
+        names = f"{kubectl} get configmap a b owner owned --ignore-not-found -o name"
+
+        with step(f"{program}: a repair stops at an object whose content has changed"):
+            shell(f"{kubectl} label configmap a wanted=yes")
+            shell(f"{program} repair", 1)
+            equal(shell(names).split(), ["configmap/a", "configmap/b"])
+        with step(f"{program}: a repair deletes what is unchanged, and restores an owner"):
+            shell(f"{kubectl} label configmap a wanted-; {program} repair")
+            equal(shell(names).split(), ["configmap/owner", "configmap/owned"])
+            field = "{.metadata.ownerReferences[*].uid}"
+            equal(shell(f"{kubectl} get configmap owned -o jsonpath='{field}'"), shell(uid))
+            soon(lambda line=kubectl: equal(shell(f"{line} get jobs,pods -o name"), "") or True)
+        with step(f"{program}: a repair spares a newer object of the same name and content"):
+            shell(f"{kubectl} create configmap a --from-literal k=1")
+            shell(f"{program} repair", 1)
+            shell(f"{kubectl} get configmap a")
+
+
 def exports():
     masters = "--as-group system:masters"
     Path("changes").write_text(f"""K='kubectl -n shared {masters}'
@@ -493,6 +528,7 @@ def main(home):
             readers()
             interruptions(source, relay, recorder)
         redeployments()
+        printed_preconditions()
         exports()
         prepared_clusters()
         bad_input(source, other_cluster)

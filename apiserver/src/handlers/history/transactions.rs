@@ -12,22 +12,27 @@ use crate::request::options::write_options;
 use crate::resource::{ResourceRequest, decode, metadata, object};
 use api::format::shell::Command;
 use api::status::{Cause, CauseReason, Reason, Status};
-use debugger::undo::messages::{
-    Conflict, Remark, RestoreSpec, Topic, TransactionSpec, TransactionStatus,
-};
-use debugger::undo::plan::{COMPLETION, Link, Plan, Step};
-use debugger::undo::{self, Caller};
+use debugger::limits::FORECAST_TIME_MAX;
+use debugger::past::Past;
+use debugger::undo::messages::{Conflict, RestoreSpec, Topic, TransactionSpec, TransactionStatus};
+use debugger::undo::plan::{self, Plan};
+use debugger::undo::{self, Caller, retry};
 use hyper::header::CONTENT_TYPE;
-use model::object::key::Key;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use staging::{Options, Rights, Staging};
-use std::collections::BTreeMap;
+use staging::{Options, Staging};
 use std::sync::Arc;
 use store::view::View;
 
 /// With this manager, `rutter apply` and `kubectl apply` can take turns without conflicts.
 const DEFAULT_MANAGER: &str = "kubectl";
+
+enum Planned {
+    /// A plan, and the view for which it was made.
+    New(Plan, Arc<View>),
+    /// The answer to a request that was written before.
+    Written(TransactionStatus),
+}
 
 /// Plans a Transaction, and writes it as one command.
 ///
@@ -40,22 +45,22 @@ pub async fn create_transaction(request: &ResourceRequest) -> Result<Response, S
         return Err(Status::bad_request(message));
     }
     let manager = spec.field_manager.as_deref().unwrap_or(DEFAULT_MANAGER);
-    let options = Options { manager, force: spec.force, ..options(request)? };
+    let force = spec.force;
+    let options = Options { manager, force, is_lenient: spec.lenient, ..options(request)? };
+    let expect = spec.expect.as_deref();
 
     let plan = async || {
         let Some(undo) = spec.undo.clone() else {
             let view = request.view();
-            return Ok((Plan::apply(&request.state.kinds(&view), spec.apply.clone())?, view));
+            let plan = Plan::apply(&request.state.kinds(&view), spec.apply.clone())?;
+            return Ok(Planned::New(plan, view));
         };
-        let user = request.user.name.clone();
-        let namespace = request.target.namespace.clone();
-        let planned = with_past(request, move |past| {
-            let plan = undo::plan(past, Caller { user: &user, namespace: &namespace }, &undo)?;
-            Ok((plan, Arc::new(past.present.clone())))
+        let planned = plan_repair(request, expect, move |past, caller, is_late| {
+            undo::plan(past, caller, &undo, plan::Options { force, is_late })
         });
         planned.await
     };
-    respond(request, &name, &run(request, options, spec.expect.as_deref(), plan).await?)
+    respond(request, &name, &run(request, options, expect, plan).await?)
 }
 
 /// Plans a Restore, and writes its objects.
@@ -64,20 +69,19 @@ pub async fn create_transaction(request: &ResourceRequest) -> Result<Response, S
 /// As `create_transaction`.
 pub async fn create_restore(request: &ResourceRequest) -> Result<Response, Status> {
     let (name, spec): (_, RestoreSpec) = read(request).await?;
+    let options = Options { force: spec.force, ..options(request)? };
+    let expect = spec.expect.as_deref();
     let plan = || {
         let spec = spec.clone();
-        let user = request.user.name.clone();
-        let namespace = request.target.namespace.clone();
-        with_past(request, move |past| {
-            let caller = Caller { user: &user, namespace: &namespace };
-            Ok((undo::restore::plan(past, caller, &spec)?, Arc::new(past.present.clone())))
+        plan_repair(request, expect, move |past, caller, is_late| {
+            undo::restore::plan(past, caller, &spec, is_late)
         })
     };
-    respond(request, &name, &run(request, options(request)?, spec.expect.as_deref(), plan).await?)
+    respond(request, &name, &run(request, options, expect, plan).await?)
 }
 
-/// Applies `objects` to a draft of the newest view, with the caller's rights. It takes over the
-/// fields of other managers.
+/// Applies `objects` to a draft of the newest view, as a dry run does, but without webhooks and
+/// policies. It takes over the fields of other managers.
 pub(super) async fn draft_for_forecast(
     request: &ResourceRequest,
     objects: Vec<Value>,
@@ -88,7 +92,7 @@ pub(super) async fn draft_for_forecast(
     let options = Options { is_dry_run: true, force: true, ..options(request)? };
 
     let mut staging = Staging::with_draft(request, draft.clone(), options);
-    staging.stage_all(plan.steps, &mut TransactionStatus::default()).await?;
+    staging.stage_all(&plan, &mut TransactionStatus::default()).await?;
     staging.audit();
     Ok(draft)
 }
@@ -110,7 +114,7 @@ pub(super) async fn read<T: DeserializeOwned>(
 
 fn options(request: &ResourceRequest) -> Result<Options<'static>, Status> {
     let is_dry_run = write_options("CreateOptions", &request.query)?.dry_run;
-    Ok(Options { is_dry_run, manager: DEFAULT_MANAGER, force: false, rights: Rights::Checked })
+    Ok(Options { is_dry_run, manager: DEFAULT_MANAGER, force: false, is_lenient: false })
 }
 
 pub(super) fn respond(
@@ -127,91 +131,94 @@ pub(super) fn respond(
     object::respond_unconverted(request.format, 201, &object)
 }
 
+/// Plans an undo or a restore, unless the caller has written the preview `expect` already.
+async fn plan_repair<P>(
+    request: &ResourceRequest,
+    expect: Option<&str>,
+    plan: P,
+) -> Result<Planned, Status>
+where
+    P: FnOnce(Past<'_>, Caller<'_>, &dyn Fn() -> bool) -> Result<Plan, Status> + Send + 'static,
+{
+    let user = request.user.name.clone();
+    let namespace = request.target.namespace.clone();
+    let expect = expect.map(str::to_owned);
+    let planned = with_past(request, move |past| {
+        if let Some(digest) = &expect
+            && let Some(status) = retry::find(past, &user, digest)?
+        {
+            return Ok(Planned::Written(status));
+        }
+        let began = rt::now();
+        let is_late = || rt::now().since(began) > FORECAST_TIME_MAX;
+        let plan = plan(past, Caller { user: &user, namespace: &namespace }, &is_late)?;
+        Ok(Planned::New(plan, Arc::new(past.present.clone())))
+    });
+    planned.await
+}
+
 /// Plans, stages and submits, and starts again if an object has changed meanwhile.
-async fn run<F: Future<Output = Result<(Plan, Arc<View>), Status>>>(
+async fn run<F: Future<Output = Result<Planned, Status>>>(
     request: &ResourceRequest,
     options: Options<'_>,
-    expected_digest: Option<&str>,
+    expect: Option<&str>,
     plan: impl Fn() -> F,
 ) -> Result<TransactionStatus, Status> {
     for _ in 0..TRANSACTION_ATTEMPTS {
-        let (Plan { note, steps, links, mut status, .. }, base) = plan().await?;
-        status.begin_digest();
-        if options.force {
-            for conflict in std::mem::take(&mut status.conflicts) {
-                status.remark(Topic::Overwritten, conflict.message);
-            }
-        }
-        let mut staging = Staging::new(request, base.clone(), options);
-        if request.state.config.is_recording {
-            undo::kubectl::describe(&base, &request.state.kinds(&base), steps, &mut status)?;
-        } else if status.conflicts.is_empty() {
-            staging.stage_all(steps, &mut status).await?;
-        }
-
-        if !status.conflicts.is_empty() {
-            status.objects.clear();
-            return if options.is_dry_run { Ok(status) } else { Err(refusal(&status.conflicts)) };
-        }
-        if options.is_dry_run {
-            staging.audit();
-            return Ok(status);
-        }
-        if expected_digest.is_some_and(|expected| expected != status.digest) {
-            let message = "the objects have changed since they were shown, and nothing was \
-                           written; run the command again";
-            return Err(Status::new(409, Reason::Conflict, message));
-        }
-        if staging.submit(&note, &mut status).await? {
-            let tokens = staging.secrets_without_token();
-            if let Err(error) = complete(request, options, &links, &tokens).await {
-                let message = format!("owner references or tokens are missing: {}", error.message);
-                status.remarks.push(Remark { topic: Topic::Incomplete, message });
-            }
+        let answer = match plan().await? {
+            Planned::Written(status) => Some(status),
+            Planned::New(plan, base) => attempt(request, options, expect, plan, base).await?,
+        };
+        if let Some(mut status) = answer {
+            status.result = status.describe_result().unwrap_or_default();
             return Ok(status);
         }
     }
     Err(contended())
 }
 
-/// Writes the owner references and the tokens that need the uids of new objects. They are part of
-/// the creations, so they need no further rights.
-async fn complete(
+/// Returns `None` if an object has changed since `base`.
+async fn attempt(
     request: &ResourceRequest,
     options: Options<'_>,
-    links: &[Link],
-    tokens: &[Key],
-) -> Result<(), Status> {
-    let mut by_key: BTreeMap<&Key, Vec<&Link>> =
-        tokens.iter().map(|key| (key, Vec::new())).collect();
-    for link in links {
-        by_key.entry(&link.dependent).or_default().push(link);
-    }
-    if by_key.is_empty() {
-        return Ok(());
-    }
-
-    for _ in 0..TRANSACTION_ATTEMPTS {
-        let view = request.view();
-        let mut steps = Vec::new();
-        for (key, links) in &by_key {
-            let Some(object) = view.get_key(key) else { continue };
-            let mut value: Value = request.state.config.keys.open(object)?.value();
-            for link in links {
-                link.complete(&view, &mut value);
-            }
-            steps.push(Step::Put(object.key.clone(), value));
-        }
-
-        let mut staging =
-            Staging::new(request, view, Options { rights: Rights::Implied, ..options });
-        let mut unused = TransactionStatus::default();
-        staging.stage_all(steps, &mut unused).await?;
-        if staging.submit(COMPLETION, &mut unused).await? {
-            return Ok(());
+    expect: Option<&str>,
+    mut plan: Plan,
+    base: Arc<View>,
+) -> Result<Option<TransactionStatus>, Status> {
+    plan.begin_digest();
+    let mut status = std::mem::take(&mut plan.status);
+    if options.force {
+        for conflict in std::mem::take(&mut status.conflicts) {
+            status.remark(Topic::Overwritten, conflict.message);
         }
     }
-    Err(contended())
+
+    let mut staging = Staging::new(request, base.clone(), options);
+    if request.state.config.is_recording {
+        undo::kubectl::describe(&base, &request.state.kinds(&base), &plan, &mut status)?;
+    } else if status.conflicts.is_empty() {
+        staging.stage_all(&plan, &mut status).await?;
+    }
+    status.digest = retry::digest(&status.digest, base.revision());
+
+    if !status.conflicts.is_empty() {
+        status.objects.clear();
+        status.effects.clear();
+        status.more_effects = 0;
+        status.data.clear();
+        return if options.is_dry_run { Ok(Some(status)) } else { Err(refusal(&status.conflicts)) };
+    }
+    if options.is_dry_run {
+        staging.audit();
+        return Ok(Some(status));
+    }
+    if expect.is_some_and(|expect| !retry::is_same_result(expect, &status.digest)) {
+        let message = "the objects have changed since they were shown, and nothing was written; \
+                       run the command again";
+        return Err(Status::new(409, Reason::Conflict, message));
+    }
+    let is_written = staging.submit(&plan.note, expect, &mut status).await?;
+    Ok(is_written.then_some(status))
 }
 
 fn refusal(conflicts: &[Conflict]) -> Status {

@@ -1,14 +1,16 @@
 //! Prints what a transaction would write, and what it has written.
 use crate::escape::escape;
 use crate::local_time::localize;
-use api::format::shell::{self, Command};
+use api::format::shell;
 use debugger::undo::messages::{ObjectAction, ObjectChange, Topic, TransactionStatus};
-use std::collections::BTreeMap;
 
-/// More created or deleted objects than this are counted by kind.
-const NAMED_OBJECTS_MAX: usize = 12;
+const ACTIONS: [(ObjectAction, &str); 3] = [
+    (ObjectAction::Create, "create"),
+    (ObjectAction::Delete, "delete"),
+    (ObjectAction::Update, "update"),
+];
 
-/// Objects outside `namespace` are shown with their own.
+/// Objects outside `namespace` are shown with their own. Losses come last, near the question.
 pub(super) fn of(status: &TransactionStatus, namespace: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     for conflict in &status.conflicts {
@@ -17,45 +19,41 @@ pub(super) fn of(status: &TransactionStatus, namespace: &str) -> String {
     if !status.conflicts.is_empty() && !status.objects.is_empty() {
         lines.push("With --force, all of this would be written:".into());
     }
-    for (action, label) in [(ObjectAction::Create, "create"), (ObjectAction::Delete, "delete")] {
-        let objects: Vec<_> = status.objects.iter().filter(|one| one.action == action).collect();
-        if objects.len() > NAMED_OBJECTS_MAX {
-            lines.push(labelled(label, &counts(&objects)));
-        } else {
-            lines.extend(objects.iter().map(|object| labelled(label, &name(object, namespace))));
-        }
-    }
-    for object in status.objects.iter().filter(|object| object.action == ObjectAction::Update) {
-        let mut fields: Vec<String> = object.fields.iter().map(ToString::to_string).collect();
-        if object.more_fields > 0 {
-            fields.push(format!("and {} more fields", object.more_fields));
-        } else if fields.is_empty() {
-            fields.push("only its field managers".into());
-        }
-        let name = name(object, namespace);
-        lines.extend(fields.iter().map(|field| labelled("update", &format!("{name}  {field}"))));
+    lines.extend(object_lines(&status.objects, namespace));
+    lines.extend(effect_lines(status, namespace));
+    for data in &status.data {
+        let text = match &*data.namespace {
+            own if own.is_empty() || own == namespace => data.message.clone(),
+            own => format!("in {own}, {}", data.message),
+        };
+        lines.push(labelled("data", &text));
     }
     for remark in &status.remarks {
         let label = match remark.topic {
+            // The effects name these objects.
+            Topic::MadeAnew if !status.effects.is_empty() => continue,
             Topic::MadeAnew => "made anew",
             Topic::Access => "access",
             Topic::Lost => "lost",
-            Topic::Different | Topic::Incomplete => "different",
+            Topic::Different => "different",
+            Topic::Kept => "kept",
+            Topic::Data => "data",
+            Topic::Restart => "restart",
+            Topic::Unknown => "not known",
+            Topic::Untried => "not tried",
             Topic::Overwritten => "overwrite",
             Topic::Note => "note",
         };
         lines.push(labelled(label, &localize(&remark.message)));
     }
+    lines.extend(status.describe_result());
 
+    let mut text = String::new();
     if !status.summary.is_empty() {
-        lines.insert(0, format!("{}:", localize(&status.summary)));
+        text = escape(&localize(&status.summary)) + ":\n";
     }
-    if status.objects.is_empty() && status.conflicts.is_empty() {
-        let reason =
-            if is_all_left_out(status) { "" } else { ": the objects are already like that" };
-        lines.push(format!("Nothing to write{reason}."));
-    }
-    lines.iter().map(|line| escape(line) + "\n").collect()
+    text.extend(lines.iter().map(|line| escape(line) + "\n"));
+    text
 }
 
 /// Whether the plan for a recording has changes, and none of them can be printed.
@@ -89,15 +87,47 @@ pub(super) fn question(status: &TransactionStatus) -> String {
 }
 
 pub(super) fn result(status: &TransactionStatus) -> String {
-    let missing = status.remarks.iter().filter(|remark| remark.topic == Topic::Incomplete);
-    let missing: String = missing.map(|remark| escape(&remark.message) + "\n").collect();
-    match status.revisions {
-        Some([first, _]) => {
-            let undo = Command::new("rutter undo").word(first);
-            format!("Written as revision {first}; `{undo}` takes it back.\n{missing}")
+    let result = status.describe_result();
+    result.unwrap_or_else(|| "Nothing was written: the objects are already like that.".into())
+        + "\n"
+}
+
+fn object_lines(objects: &[ObjectChange], namespace: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (action, label) in ACTIONS {
+        for object in objects.iter().filter(|object| object.action == action) {
+            let name = name(object, namespace);
+            if action != ObjectAction::Update {
+                lines.push(labelled(label, &name));
+                continue;
+            }
+            let mut fields: Vec<String> = object.fields.iter().map(ToString::to_string).collect();
+            if object.more_fields > 0 {
+                fields.push(format!("and {} more fields", object.more_fields));
+            } else if fields.is_empty() {
+                fields.push("only its field managers".into());
+            }
+            lines.extend(fields.iter().map(|field| labelled(label, &format!("{name}  {field}"))));
         }
-        None => "Nothing was written: the objects are already like that.\n".into(),
     }
+    lines
+}
+
+/// New objects whose names have the same beginning share a line.
+fn effect_lines(status: &TransactionStatus, namespace: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (action, label) in ACTIONS {
+        let effects = status.effects.iter().filter(|effect| effect.action == action);
+        let names: Vec<String> = effects.map(|effect| name(effect, namespace)).collect();
+        for same in names.chunk_by(|one, other| one == other) {
+            let count = if same.len() > 1 { format!(" ({})", same.len()) } else { String::new() };
+            lines.push(labelled("then", &format!("{label} {}{count}", same[0])));
+        }
+    }
+    if status.more_effects > 0 {
+        lines.push(labelled("then", &format!("{} more objects", status.more_effects)));
+    }
+    lines
 }
 
 fn labelled(label: &str, text: &str) -> String {
@@ -109,14 +139,4 @@ fn name(object: &ObjectChange, namespace: &str) -> String {
         Some(own) => format!("{} in {own}", object.object),
         None => object.object.clone(),
     }
-}
-
-fn counts(objects: &[&ObjectChange]) -> String {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for object in objects {
-        *counts.entry(&object.plural).or_default() += 1;
-    }
-    let counts: Vec<_> =
-        counts.iter().map(|(plural, count)| format!("{plural} ({count})")).collect();
-    counts.join(", ")
 }

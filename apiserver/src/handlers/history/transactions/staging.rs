@@ -1,5 +1,9 @@
 //! Passes each object of a transaction through the usual write path, as a request of its own whose
 //! writes go to a draft.
+//!
+//! A dry run also accepts a part that the caller may only read. It must then teach the caller
+//! nothing more: no webhook or policy is asked, and the draft lacks the quotas and the LimitRanges
+//! that the caller may not read.
 use crate::audit;
 use crate::authorization::authorize;
 use crate::encoding::negotiation::ResponseFormat;
@@ -19,14 +23,14 @@ use api::typed::AnyObject;
 use api::user::UserInfo;
 use debugger::describe::short_name;
 use debugger::undo::messages::{Topic, TransactionStatus};
-use debugger::undo::plan::{Step, too_large};
-use debugger::undo::{conflicts_of_apply, needs_token};
+use debugger::undo::plan::{Link, Plan, Step, too_large};
+use debugger::undo::{NAMESPACE_LIMITS, conflicts_of_apply};
 use hyper::header::{CONTENT_TYPE, HeaderValue, USER_AGENT};
 use hyper::{HeaderMap, Method};
 use model::object::key::Key;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::view::View;
 
@@ -38,15 +42,8 @@ pub(super) struct Options<'a> {
     /// The field manager of applied objects.
     pub manager: &'a str,
     pub force: bool,
-    pub rights: Rights,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Rights {
-    /// The caller needs the right to each write.
-    Checked,
-    /// They follow from writes that were checked.
-    Implied,
+    /// An applied object may have what a create accepts with a warning, such as unknown fields.
+    pub is_lenient: bool,
 }
 
 pub(super) struct Staging<'a> {
@@ -54,6 +51,8 @@ pub(super) struct Staging<'a> {
     options: Options<'a>,
     draft: Arc<Draft>,
     keys: BTreeSet<Key>,
+    /// The objects that the answer lists.
+    described: BTreeSet<Key>,
     /// The size of the objects that were read and written.
     bytes: usize,
     /// The audit record and the status code of each part.
@@ -67,8 +66,23 @@ struct Part {
     verb: &'static str,
     /// Null for a deletion.
     body: Value,
-    /// It is written as the cluster, and the caller learns nothing about it.
-    is_volume: bool,
+    author: Author,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Author {
+    Caller,
+    /// The part is the volume of a claim. Only a caller who may read it learns of it.
+    ClusterForVolume,
+    /// The part belongs to a dry run of a caller who may only read its object. The check for
+    /// escalation would quote roles that the caller may not read.
+    ClusterForReader,
+}
+
+enum StagingEnd {
+    Complete,
+    /// The caller may only read a part, and the draft is one that asks webhooks.
+    NeedsPrivateDraft,
 }
 
 impl<'a> Staging<'a> {
@@ -81,25 +95,80 @@ impl<'a> Staging<'a> {
         draft: Arc<Draft>,
         options: Options<'a>,
     ) -> Self {
-        Self { request, options, draft, keys: BTreeSet::new(), bytes: 0, audited: Vec::new() }
+        Self {
+            request,
+            options,
+            draft,
+            keys: BTreeSet::new(),
+            described: BTreeSet::new(),
+            bytes: 0,
+            audited: Vec::new(),
+        }
     }
 
     /// Adds the changes, the warnings and the conflicts of server-side apply to `status`.
     pub(super) async fn stage_all(
         &mut self,
-        steps: Vec<Step>,
+        plan: &Plan,
         status: &mut TransactionStatus,
     ) -> Result<(), Status> {
+        let unstaged = status.clone();
+        while let StagingEnd::NeedsPrivateDraft = self.stage_steps(plan, status).await? {
+            let draft = Arc::new(Draft::for_forecast(self.draft.base.clone()));
+            *self = Self::with_draft(self.request, draft, self.options);
+            status.clone_from(&unstaged);
+        }
+        Ok(())
+    }
+
+    async fn stage_steps(
+        &mut self,
+        plan: &Plan,
+        status: &mut TransactionStatus,
+    ) -> Result<StagingEnd, Status> {
+        let mut links: BTreeMap<&Key, Vec<&Link>> = BTreeMap::new();
+        for link in &plan.links {
+            links.entry(&link.dependent).or_default().push(link);
+        }
         let mut pace = self.request.pace();
         let mut conflicts = Vec::new();
-        for step in steps {
+        let mut steps = plan.steps.iter().cloned();
+        loop {
             pace.step().await;
-            let part = self.part(step)?;
-            let name = short_name(&self.request.state.kinds(&self.draft.view()), &part.key);
-            if !self.keys.insert(part.key.clone()) {
-                return Err(Status::bad_request(format!("{name} is listed twice; remove one")));
+            let mut part = if let Some(step) = steps.next() {
+                let mut part = self.part(step)?;
+                self.link_owners(&mut part, &mut links);
+                if !self.keys.insert(part.key.clone()) {
+                    let name = self.name(&part.key);
+                    return Err(Status::bad_request(format!("{name} is listed twice; remove one")));
+                }
+                part
+            } else {
+                // These dependents have no step, or one that came before that of their owner.
+                let Some(own) = links.pop_first() else { break };
+                let Some(stored) = self.draft.view().get_key(own.0).cloned() else { continue };
+                let value = self.request.state.config.keys.open(&stored)?.value();
+                self.keys.insert(stored.key.clone());
+                let mut part = self.part(Step::Put(stored.key.clone(), value))?;
+                self.link_owners(&mut part, &mut BTreeMap::from([own]));
+                part
+            };
+
+            if self.is_for_reader(&part).await {
+                if !self.draft.is_forecast {
+                    return Ok(StagingEnd::NeedsPrivateDraft);
+                }
+                self.prepare_for_reader(&mut part, status).await;
+                // Its conversion would send the caller's text to a webhook.
+                if part.kind.conversion.is_some() && part.verb == "patch" {
+                    let name = self.name(&part.key);
+                    status
+                        .remark(Topic::Untried, format!("{name} needs a webhook, and is left out"));
+                    continue;
+                }
             }
             let key = part.key.clone();
+            let name = self.name(&key);
             match Box::pin(self.stage(part, &name, status)).await {
                 Err(error) if is_apply_conflict(&error) => {
                     conflicts.push((key, name, error.causes.clone()));
@@ -118,7 +187,73 @@ impl<'a> Staging<'a> {
                 return Err(too_large("write them in several parts"));
             }
         }
-        self.describe_conflicts(conflicts, status).await
+        self.describe_conflicts(conflicts, status).await?;
+        Ok(StagingEnd::Complete)
+    }
+
+    /// Gives the part its references to the owners that the draft has, and removes those links.
+    fn link_owners(&self, part: &mut Part, links: &mut BTreeMap<&Key, Vec<&Link>>) {
+        let Some(own) = links.get_mut(&part.key) else { return };
+        let view = self.draft.view();
+        if part.verb == "delete" {
+            own.clear();
+        }
+        own.retain(|link| {
+            let Some(owner) = view.get_key(&link.owner) else { return true };
+            link.add_to(&mut part.body, owner.uid);
+            false
+        });
+        if own.is_empty() {
+            links.remove(&part.key);
+        }
+    }
+
+    /// Whether the part belongs to a dry run of a caller who may read its object, but not write it.
+    async fn is_for_reader(&self, part: &Part) -> bool {
+        if !self.options.is_dry_run || part.author != Author::Caller {
+            return false;
+        }
+        let creates = part.verb == "patch" && self.draft.view().get_key(&part.key).is_none();
+        let may_write = self.may(part.verb, &part.kind, &part.key).await
+            && (!creates || self.may("create", &part.kind, &part.key).await);
+        !may_write && self.may("get", &part.kind, &part.key).await
+    }
+
+    /// Prepares the draft for a part that the caller may only read.
+    async fn prepare_for_reader(&self, part: &mut Part, status: &mut TransactionStatus) {
+        part.author = Author::ClusterForReader;
+        if !self.draft.is_untried() {
+            let message = format!(
+                "you may not write {}, so rights, webhooks, policies and quotas were not fully \
+                 tried",
+                self.name(&part.key)
+            );
+            status.remark(Topic::Untried, message);
+            self.draft.set_untried();
+        }
+
+        let view = self.draft.view();
+        let kinds = self.request.state.kinds(&view);
+        for resource in NAMESPACE_LIMITS {
+            let kind = kinds.by_resource(resource).expect("the kind is built in");
+            let stored = view.list(resource, Some(&part.key.namespace));
+            for key in Vec::from_iter(stored.map(|object| object.key.clone())) {
+                if !self.keys.contains(&key) && !self.may("get", kind, &key).await {
+                    self.draft.hide(key);
+                }
+            }
+        }
+    }
+
+    /// Whether the caller has this verb on the object. No audit event records the question.
+    async fn may(&self, verb: &str, kind: &Kind, key: &Key) -> bool {
+        let target = target_of(kind, key, verb);
+        let attributes = attributes::of(&target, verb, &[]);
+        authorize(&self.request.state, &self.request.user, &attributes).await.is_ok()
+    }
+
+    fn name(&self, key: &Key) -> String {
+        short_name(&self.request.state.kinds(&self.draft.view()), key)
     }
 
     /// Writes the draft, and sets `status.revisions`. Returns `false` if an object has changed
@@ -126,12 +261,13 @@ impl<'a> Staging<'a> {
     pub(super) async fn submit(
         &self,
         note: &str,
+        digest: Option<&str>,
         status: &mut TransactionStatus,
     ) -> Result<bool, Status> {
         if self.keys.is_empty() {
             return Ok(true);
         }
-        let submitted = submit::submit_draft(self.request, &self.draft, note).await;
+        let submitted = submit::submit_draft(self.request, &self.draft, note, digest).await;
         // After an error, the command may still be applied.
         if !matches!(submitted, Ok(None)) {
             self.audit_with(submitted.as_ref().err().map(|error| error.code));
@@ -147,13 +283,6 @@ impl<'a> Staging<'a> {
         self.audit_with(None);
     }
 
-    pub(super) fn secrets_without_token(&self) -> Vec<Key> {
-        let view = self.draft.view();
-        let is_new = |key: &&Key| self.draft.base.get_key(key).is_none();
-        let created = self.keys.iter().filter(is_new).filter_map(|key| view.get_key(key));
-        created.filter(|object| needs_token(object)).map(|object| object.key.clone()).collect()
-    }
-
     fn audit_with(&self, error_code: Option<u16>) {
         for (context, code) in &self.audited {
             audit::record_part(&self.request.state, context, error_code.unwrap_or(*code));
@@ -163,7 +292,10 @@ impl<'a> Staging<'a> {
     fn part(&self, step: Step) -> Result<Part, Status> {
         let view = self.draft.view();
         let kinds = self.request.state.kinds(&view);
-        let is_volume = matches!(step, Step::PutVolume(..));
+        let author = match step {
+            Step::PutVolume(..) => Author::ClusterForVolume,
+            _ => Author::Caller,
+        };
         let (key, verb, body) = match step {
             Step::Apply(body) => (None, "patch", body),
             Step::Delete(key) => (Some(key), "delete", Value::Null),
@@ -196,7 +328,7 @@ impl<'a> Staging<'a> {
             let message = format!("a {} has no name; set its metadata.name", kind.kind);
             return Err(Status::bad_request(message));
         }
-        Ok(Part { kind, key, verb, body, is_volume })
+        Ok(Part { kind, key, verb, body, author })
     }
 
     async fn stage(
@@ -208,7 +340,8 @@ impl<'a> Staging<'a> {
         let state = &self.request.state;
         let mut request = self.request_for(&part)?;
         let mut context = self.audit_context(&request, part.verb);
-        if self.options.rights == Rights::Checked && !part.is_volume {
+        let is_volume = part.author == Author::ClusterForVolume;
+        if part.author == Author::Caller {
             let attributes = attributes::of(&request.target, part.verb, &[]);
             let rule = authorize(state, &request.user, &attributes).await;
             let denied = |error: &Status| audit::record_part(state, &context, error.code);
@@ -216,8 +349,8 @@ impl<'a> Staging<'a> {
         }
 
         // Admission may quote what the caller may not see.
-        let is_withheld = part.is_volume
-            || part.verb != "patch" && crate::encryption::applies_to(&part.key.resource);
+        let is_withheld =
+            is_volume || part.verb != "patch" && crate::encryption::applies_to(&part.key.resource);
         let written = write_part(&mut request, part.verb, part.body.take()).await;
         context.body = request.http.body.clone();
         let denied = |error: &Status| audit::record_part(state, &context, error.code);
@@ -231,7 +364,7 @@ impl<'a> Staging<'a> {
         if state.config.audit.is_some() {
             self.audited.push((context, response.code.as_u16()));
         }
-        if part.is_volume {
+        if is_volume && !self.may("get", &part.kind, &part.key).await {
             return Ok(());
         }
 
@@ -246,6 +379,10 @@ impl<'a> Staging<'a> {
             Some(state.config.keys.open(stored).unwrap_or_else(|_| stored.clone()))
         };
         let versions = [open(&self.draft.base), open(&view)];
+        // A second write of an object only adds owner references.
+        if !self.described.insert(part.key.clone()) {
+            return Ok(());
+        }
         self.bytes += versions.iter().flatten().map(|object| object.bytes.len()).sum::<usize>();
         status.record(&state.kinds(&view), &part.key, versions.each_ref().map(Option::as_deref));
         Ok(())
@@ -255,25 +392,20 @@ impl<'a> Staging<'a> {
     fn request_for(&self, part: &Part) -> Result<ResourceRequest, Status> {
         let outer = self.request;
         let Part { kind, key, verb, .. } = part;
-        let target = RequestInfo {
-            group: kind.group.to_string(),
-            version: kind.version.to_string(),
-            resource: kind.plural.to_string(),
-            namespace: key.namespace.to_string(),
-            name: if *verb == "create" { String::new() } else { key.name.to_string() },
-            ..RequestInfo::default()
-        };
+        let target = target_of(kind, key, verb);
         resolve::check_path(kind, &target, verb)?;
         if !kind.has(verb) {
             return Err(not_allowed());
         }
 
-        let Options { manager, force, is_dry_run, .. } = self.options;
+        let Options { manager, force, is_dry_run, is_lenient } = self.options;
+        let manager = utf8_percent_encode(manager, ENCODED);
+        let validation = if is_lenient { "Warn" } else { "Strict" };
         let (method, media_type, query) = match *verb {
             "patch" => (
                 Method::PATCH,
                 APPLY_PATCH,
-                format!("fieldManager={}&force={force}", utf8_percent_encode(manager, ENCODED)),
+                format!("fieldManager={manager}&force={force}&fieldValidation={validation}"),
             ),
             "delete" => (Method::DELETE, JSON, "propagationPolicy=Background".into()),
             "update" => (Method::PUT, JSON, "fieldValidation=Ignore".into()),
@@ -292,7 +424,10 @@ impl<'a> Staging<'a> {
         Ok(ResourceRequest {
             state: outer.state.clone(),
             http: Request { method, uri, headers, body, user, from },
-            user: if part.is_volume { UserInfo::cluster() } else { outer.user.clone() },
+            user: match part.author {
+                Author::Caller => outer.user.clone(),
+                Author::ClusterForVolume | Author::ClusterForReader => UserInfo::cluster(),
+            },
             holder: outer.holder.clone(),
             seat: outer.seat.clone(),
             target: Arc::new(target),
@@ -318,7 +453,6 @@ impl<'a> Staging<'a> {
             impersonated,
             verb,
             target: Some(request.target.clone()),
-            rule: (self.options.rights == Rights::Implied).then(|| origin.rule.clone()),
             admission: origin.admission.clone(),
             ..RequestContext::new(&request.http)
         }
@@ -337,6 +471,17 @@ impl<'a> Staging<'a> {
         let described = with_past(self.request, move |past| conflicts_of_apply(Some(past), &copy));
         status.conflicts = described.await.or_else(|_| conflicts_of_apply(None, &conflicts))?;
         Ok(())
+    }
+}
+
+fn target_of(kind: &Kind, key: &Key, verb: &str) -> RequestInfo {
+    RequestInfo {
+        group: kind.group.to_string(),
+        version: kind.version.to_string(),
+        resource: kind.plural.to_string(),
+        namespace: key.namespace.to_string(),
+        name: if verb == "create" { String::new() } else { key.name.to_string() },
+        ..RequestInfo::default()
     }
 }
 
