@@ -486,7 +486,7 @@ async fn filter(
 
     // 1. Authorize the handler. Reading the past needs a further permission.
     let fields = attributes::required_fields(query.get("fieldSelector"));
-    let permit = Permit::obtain(state, &user, handler, &target, &fields).await?;
+    let permit = Permit::obtain(state, &user, handler, &target, &query, &fields).await?;
     context.rule = Some(permit.rule());
     let attributes = attributes::of(&target, context.verb, &fields);
     // Reviews use the current permissions even under `/asof/`, so they need no past view.
@@ -635,11 +635,11 @@ async fn serve_non_resource(
         }
         _ => None,
     };
-    if permit.uses_body() {
-        http.body = seat.receive(body.read(PLAIN_BYTES_MAX)).await?;
+    if let Some(bytes_max) = permit.body_bytes_max() {
+        http.body = seat.receive(body.read(bytes_max)).await?;
         context.body = http.body.clone();
     }
-    let request = NonResourceRequest { http: &http, user: &user, query: &query, past };
+    let request = NonResourceRequest { http: &http, user: &user, query: &query, seat: &seat, past };
     non_resource::serve(state, permit, route, request).await
 }
 
@@ -684,7 +684,7 @@ async fn serve_aggregated(
     context.rule = Some(match context.handler.zip(context.target.as_ref()) {
         Some((handler, target)) => {
             let fields = attributes::required_fields(query.get("fieldSelector"));
-            Permit::obtain(state, &user, handler, target, &fields).await?.rule()
+            Permit::obtain(state, &user, handler, target, &query, &fields).await?.rule()
         }
         None => non_resource::authorize(state, &user, &http.method, path).await?.rule,
     });

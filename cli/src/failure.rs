@@ -10,10 +10,10 @@ pub(crate) const EXIT_USAGE: u8 = 2;
 pub(crate) const EXIT_REMOVED: u8 = 3;
 /// The exit code of a member whose data is lost or corrupt. It must be replaced.
 pub(crate) const EXIT_DATA_LOST: u8 = 4;
-/// The exit code of `rutter status`, `why`, `check` and `test` if they find a problem.
+/// The exit code of `rutter status`, `why`, `forecast`, `check` and `test` if they find a problem.
 pub(crate) const EXIT_DEGRADED: u8 = 5;
 /// The exit code of a command that has printed its result, but has left out a part of its work.
-const EXIT_INCOMPLETE: u8 = 6;
+pub(crate) const EXIT_INCOMPLETE: u8 = 6;
 /// The exit code of `rutter test run --faults` if a fault has changed the result of only some runs.
 pub(crate) const EXIT_UNCONFIRMED: u8 = 7;
 

@@ -95,8 +95,10 @@ fn a_simulation_continues_the_log_of_a_real_cluster() {
         simulated["revision"].as_u64() > real["revision"].as_u64(),
         "the simulation continued the log: {simulated}"
     );
-    let forecast =
-        cluster.rutter(&["forecast", "lose", "n1", "--dir", &left.display().to_string()]);
+    // The loss may cause a problem, so the exit code does not count.
+    let lost =
+        cluster.try_rutter(&["forecast", "lose", "n1", "--dir", &left.display().to_string()]);
+    let forecast: serde_json::Value = serde_json::from_slice(&lost.stdout).expect("a forecast");
     assert!(forecast["revision"].as_u64() > real["revision"].as_u64(), "{forecast}");
     let revision = real["revision"].to_string();
     let there = cluster.rutter(&[

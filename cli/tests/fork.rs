@@ -126,7 +126,7 @@ fn check_forecasts(cluster: &Cluster) {
     let mut large = web(2);
     large["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = 999.into();
     std::fs::write(cluster.path("large.json"), large.to_string()).expect("writes");
-    expect(cluster, "forecast apply -f large.json", 0, &["would stay pending", "Insufficient cpu"]);
+    expect(cluster, "forecast apply -f large.json", 5, &["would stay pending", "Insufficient cpu"]);
     expect(cluster, "forecast delete deploy/web", 0, &["were deleted", "2 pods would stop"]);
     assert_eq!(state(), before);
 

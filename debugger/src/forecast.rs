@@ -1,41 +1,46 @@
 //! Says what would happen after a change, by making it on a copy of the cluster.
 //!
-//! A deletion needs the right to read the object, and the right to delete it is not checked. The
-//! answer counts the nodes that the caller may not read, as in "on 2 nodes". It reveals how many
-//! pods fit, as a real scaling would. A ConfigMap or a Secret that the caller may not read counts
-//! as complete.
+//! A change needs the right to read its object, and not the right to write it. The answer has only
+//! what the caller may read, and `hidden.rs` keeps other objects from deciding it. A ConfigMap or a
+//! Secret that the caller may not read counts as complete.
 mod answer;
+mod copy;
+mod data;
 mod drain;
+pub mod effects;
 pub mod external;
+mod hidden;
 mod observer;
 mod sentences;
 #[cfg(test)]
 mod tests;
 
 pub use answer::{Forecast, ReadyPods, WaitingPods, Workload};
+pub(crate) use hidden::Placement;
 
-use crate::limits::{
-    FORECAST_BYTES_MAX, FORECAST_HORIZON, FORECAST_STEPS_MAX, FORECAST_WARNINGS_MAX,
-};
+use crate::limits::{FORECAST_WARNINGS_MAX, FORECAST_WORKLOADS_MAX};
 use crate::past::Past;
 use crate::why::outlook::{Outlook, Problems};
 use crate::{deletion, describe, reference};
-use ::model::command::{Change, Outcome, Write};
+use ::model::command::Write;
 use ::model::object::Object;
+use ::model::object::key::Key;
+use ::model::watch_event::WatchEvent;
 use api::status::{Reason, Status};
 use api::typed::admissionregistration_v1::{
     MutatingAdmissionPolicyBinding, ValidatingAdmissionPolicyBinding,
 };
-use api::typed::core_v1::{Node, Pod};
+use api::typed::apps_v1::{DaemonSet, StatefulSet};
+use api::typed::core_v1::{Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use controllers::framework::previews::suppose_replaced;
 use controllers::framework::writes::replace;
-use drain::{ACTOR, Drain};
+use copy::{ACTOR, ClusterCopy};
+use drain::Drain;
 use external::{External, Role};
 use observer::Observer;
 use reconciler::cluster_model::Model;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The change whose consequences are asked for.
@@ -60,6 +65,10 @@ pub struct Request<'a> {
     pub spec: &'a ForecastSpec,
     /// For `Apply`: the writes that its objects make on `Past::present`.
     pub writes: Vec<Write>,
+    /// For `Apply`: the objects that have no writes, each with the reason.
+    pub left_out: Vec<String>,
+    /// Whether the caller may create pods in the namespace, and so could try what fits.
+    pub may_create_pods: bool,
     /// Whether the caller's time is used up.
     pub is_late: &'a dyn Fn() -> bool,
 }
@@ -70,54 +79,103 @@ pub struct Request<'a> {
 /// 404 for an object that does not exist or that the caller may not read; 400 for one that cannot
 /// be scaled; 409 if a condition of the writes fails.
 pub fn forecast(past: Past<'_>, request: Request<'_>) -> Result<Forecast, Status> {
-    let Request { namespace, spec, writes, is_late } = request;
-    let mut model = Model::new(past.present, past.now);
-    let (writes, condition) = first_writes(past, namespace, spec, writes)?;
-    let changed = match spec {
-        ForecastSpec::Apply(_) | ForecastSpec::Delete(_) => {
-            let changes = writes.iter().filter(|write| write.change != Change::Check);
-            changes.map(|write| write.key.clone()).collect()
-        }
-        // These changes start all pods that they affect, so they leave no start to try.
-        ForecastSpec::Drain(_) | ForecastSpec::Lose(_) | ForecastSpec::Scale { .. } => {
-            BTreeSet::new()
-        }
-    };
-    if matches!(model.write(ACTOR, ACTOR, writes), Outcome::Refused { .. }) {
-        return Err(Status::new(409, Reason::Conflict, "the objects have changed; ask again"));
-    }
-    model.queue_terminating_pods();
+    let Request { namespace, spec, writes, left_out, may_create_pods, is_late } = request;
+    let (mut writes, condition) = first_writes(past, namespace, spec, writes)?;
+    let mut outlook = Outlook::new(past);
+    let sees_nodes =
+        [Node::RESOURCE, Pod::RESOURCE].iter().all(|resource| outlook.could_read_all(resource, ""));
+    let placement =
+        if may_create_pods || sees_nodes { Placement::Scheduled } else { Placement::Supposed };
 
-    let mut drain = match spec {
+    let mut model = placement.model(past);
+    if !may_create_pods {
+        let removals = hidden::without_limits(past, &writes);
+        writes.retain(|write| removals.iter().all(|removal| removal.key != write.key));
+        model.write(ACTOR, ACTOR, removals);
+    }
+    let mut needs_nodes = false;
+    if placement == Placement::Supposed && matches!(spec, ForecastSpec::Apply(_)) {
+        // Without its controller, a DaemonSet would seem to have no node.
+        needs_nodes = writes.iter().any(|write| &*write.key.resource == DaemonSet::RESOURCE);
+        writes.retain(|write| &*write.key.resource != DaemonSet::RESOURCE);
+    }
+    let mut copy = ClusterCopy::new(model, writes)?;
+    copy.model.queue_terminating_pods();
+
+    let drain = match spec {
         ForecastSpec::Drain(node) => Some(Drain::new(past.present, node)),
         _ => None,
     };
-    let mut observer = Observer::new(past, model.now());
-    let mut outlook = Outlook::new(past);
-    let complete = run(&mut model, drain.as_mut(), &mut observer, &mut outlook, is_late);
-    let problems = if complete {
-        let mut problems = outlook.compare(model.view(), &observer.namespaces, namespace);
-        problems.begin.extend(outlook.try_next_starts(model.view(), &changed, namespace, is_late));
-        problems
-    } else {
-        Problems::default()
-    };
+    let observer = Observer::new(past, copy.model.now(), placement);
+    let mut surroundings =
+        Surroundings { placement, drain, observer, outlook: &mut outlook, is_late };
+    let complete = copy.settle(is_late, |model, events| surroundings.step(model, events));
+    let Surroundings { drain, observer, .. } = surroundings;
+    copy.find_condemned(past.present);
 
-    let node = match spec {
-        ForecastSpec::Drain(node) | ForecastSpec::Lose(node) => Some(node.as_str()),
-        ForecastSpec::Scale { .. } | ForecastSpec::Apply(_) | ForecastSpec::Delete(_) => None,
+    let end = copy.model.view();
+    let mut problems = Problems::default();
+    if complete {
+        problems = outlook.compare(end, &observer.namespaces, namespace);
+        // The other changes start all pods that they affect, so they leave no start to try.
+        if matches!(spec, ForecastSpec::Apply(_) | ForecastSpec::Delete(_)) {
+            let failures =
+                outlook.try_next_starts(end, &copy.changed, namespace, placement, is_late);
+            problems.begin.extend(failures);
+        }
+    }
+
+    let (node, lost_node) = match spec {
+        ForecastSpec::Drain(node) => (Some(node.as_str()), None),
+        ForecastSpec::Lose(node) => (Some(node.as_str()), Some(node.as_str())),
+        ForecastSpec::Scale { .. } | ForecastSpec::Apply(_) | ForecastSpec::Delete(_) => {
+            (None, None)
+        }
     };
+    let mut data = data::of(past, &copy, lost_node);
+    let losses = data.iter().filter(|data| data.fate.is_loss());
+    problems.begin.splice(..0, losses.map(|data| sentences::placed(data, namespace)));
+    data.truncate(FORECAST_WORKLOADS_MAX);
+
+    let mut unknown = left_out;
+    if placement == Placement::Supposed && (needs_nodes || observer.needs_nodes) {
+        let text =
+            "whether new pods fit, and what DaemonSets do: you may not read all nodes and pods";
+        unknown.push(text.into());
+    }
+    unknown.extend(hidden_data(&outlook, &copy, spec));
+    unknown.extend(outlook.unknown);
+
     let mut forecast = Forecast {
         revision: past.present.revision(),
         complete,
+        data,
         skipped: skipped(past),
         new_problems: first(problems.begin),
         ended_problems: first(problems.end),
-        unknown: first(Vec::from_iter(outlook.unknown)),
-        ..observer.finish(model.view(), node, drain.as_ref())
+        unknown: first(unknown),
+        ..observer.finish(end, node, drain.as_ref())
     };
     forecast.sentences = sentences::of(&forecast, &condition, namespace, node);
     Ok(forecast)
+}
+
+/// Says if the change may affect data that the caller could not read about. Only the caller's
+/// rights decide, and not whether such data exists.
+fn hidden_data(outlook: &Outlook<'_>, copy: &ClusterCopy, spec: &ForecastSpec) -> Option<String> {
+    let is_deletion = matches!(spec, ForecastSpec::Delete(_) | ForecastSpec::Lose(_));
+    let hides_data = |key: &Key| match &*key.resource {
+        StatefulSet::RESOURCE => {
+            !outlook.could_read_all(PersistentVolumeClaim::RESOURCE, &key.namespace)
+        }
+        Namespace::RESOURCE if is_deletion => {
+            !outlook.could_read_all(PersistentVolumeClaim::RESOURCE, &key.name)
+        }
+        Node::RESOURCE if is_deletion => !outlook.could_read_all(PersistentVolume::RESOURCE, ""),
+        _ => false,
+    };
+    let text = "whether data would be lost in claims or volumes that you may not read";
+    copy.changed.iter().any(hides_data).then(|| text.to_owned())
 }
 
 /// Keeps the first lines, and counts the others in a last one.
@@ -211,61 +269,61 @@ fn scaled(past: Past<'_>, object: &Object, replicas: i32) -> Option<Value> {
     Some(value)
 }
 
-/// Runs the model until it comes to rest. Returns false if a limit is reached first.
-fn run(
-    model: &mut Model,
-    mut drain: Option<&mut Drain>,
-    observer: &mut Observer<'_>,
-    outlook: &mut Outlook<'_>,
-    is_late: &dyn Fn() -> bool,
-) -> bool {
-    let end = model.now() + FORECAST_HORIZON;
-    let mut bytes = 0;
-    for _ in 0..FORECAST_STEPS_MAX {
-        for event in model.take_written().iter().flat_map(|written| &written.events) {
-            bytes += event.object.bytes.len();
-            observer.note(event, model.view());
-        }
-        if bytes > FORECAST_BYTES_MAX || is_late() {
-            return false;
-        }
+/// What acts on the copy besides its controllers, and what watches it.
+struct Surroundings<'a, 'p> {
+    placement: Placement,
+    drain: Option<Drain>,
+    observer: Observer<'p>,
+    outlook: &'a mut Outlook<'p>,
+    is_late: &'a dyn Fn() -> bool,
+}
 
-        if let Some(pod) = starting_pod(model)
-            && let Some(reason) = outlook.missing_input(model.view(), pod)
+impl Surroundings<'_, '_> {
+    /// The step of `ClusterCopy::settle`.
+    fn step(&mut self, model: &mut Model, events: &[Arc<WatchEvent>]) -> bool {
+        for event in events {
+            self.observer.note(event, model.view());
+        }
+        if self.placement == Placement::Supposed {
+            let new_pods = Vec::from_iter(events.iter().filter(|event| hidden::is_new_pod(event)));
+            for event in &new_pods {
+                if !self.fail(model, &event.object) {
+                    hidden::start(model, event);
+                }
+            }
+            if !new_pods.is_empty() {
+                return true;
+            }
+        } else if let Some(pod) = starting_pod(model).cloned()
+            && self.fail(model, &pod)
         {
-            observer.unstarted.insert(pod.uid, reason);
             model.skip();
-            continue;
+            return true;
         }
-        if let Some(failure) = next_failure(model, outlook) {
-            model.skip();
-            model.write(ACTOR, ACTOR, vec![failure]);
-            continue;
-        }
-        if model.step() || drain.as_mut().is_some_and(|drain| drain.evict(model, is_late)) {
-            continue;
-        }
-        match model.next_timer().filter(|time| *time <= end) {
-            Some(time) => model.set_time(time),
-            None => return !is_late(),
-        }
+        model.step() || self.drain.as_mut().is_some_and(|drain| drain.evict(model, self.is_late))
     }
-    false
+
+    /// Returns whether the pod cannot start, or must fail. It then gets the status of the real pod
+    /// whose failure it repeats.
+    fn fail(&mut self, model: &mut Model, pod: &Arc<Object>) -> bool {
+        if let Some(reason) = self.outlook.missing_input(model.view(), pod) {
+            self.observer.unstarted.insert(pod.uid, reason);
+            return true;
+        }
+        let Some(real) = self.outlook.failure_of(model.view(), pod) else { return false };
+        let mut value = pod.value();
+        Pod::FIELD.status().set(&mut value, Pod::FIELD.status().decode(&real));
+        // A pod that is too large for that status starts.
+        let Ok(Some(write)) = suppose_replaced(pod, &value) else { return false };
+        model.write(ACTOR, ACTOR, vec![write]);
+        true
+    }
 }
 
 /// The pod that the next step of the model would start.
 fn starting_pod(model: &Model) -> Option<&Arc<Object>> {
     let (None, key) = model.queued().next()? else { return None };
     model.view().get_key(key).filter(|pod| pod.facet.deleting.is_none())
-}
-
-/// If the model would now start a pod that must fail, gives it the status of the real one.
-fn next_failure(model: &Model, outlook: &mut Outlook<'_>) -> Option<Write> {
-    let pod = starting_pod(model)?;
-    let real = outlook.failure_of(model.view(), pod)?;
-    let mut value = pod.value();
-    Pod::FIELD.status().set(&mut value, Pod::FIELD.status().decode(&real));
-    suppose_replaced(pod, &value).ok()?
 }
 
 fn skipped(past: Past<'_>) -> Vec<External> {

@@ -30,7 +30,9 @@ fn schema() -> Value {
         "type": "object", "x-kubernetes-preserve-unknown-fields": true,
         "description": "The consequences, as far as the caller may read them. `workloads` has the \
             pods that would start, stop, stay pending or block a drain, and the number of ready \
-            ones. `skipped` names the webhooks, policies and servers that were not asked.",
+            ones. `data` has the fate of each affected volume's data. `newProblems` is empty \
+            unless a problem would begin, such as a loss of data. `skipped` names the webhooks, \
+            policies and servers that were not asked.",
         "properties": {
             "revision": {"type": "integer", "description": "The revision that was copied."},
             "complete": {"type": "boolean", "description": "False if a limit ended the forecast."},

@@ -1,6 +1,6 @@
 //! `rutter forecast`: prints what a change would do. The server makes it on a copy of the cluster.
 use crate::escape::escape;
-use crate::failure::{Failure, Output};
+use crate::failure::{EXIT_DEGRADED, Failure, Output};
 use crate::flags::scope::ScopeFlags;
 use crate::manifests::ManifestFlags;
 use crate::output;
@@ -76,10 +76,13 @@ pub(crate) async fn run(flags: &ForecastFlags, output: Output) -> Result<(), Fai
     output::print(output, &json!(status), |_| {
         status.sentences.iter().map(|line| escape(line) + "\n").collect()
     });
-    if status.complete {
-        return Ok(());
+    if !status.new_problems.is_empty() {
+        return Err(Failure::new("", "").with_code(EXIT_DEGRADED));
     }
-    Err(Failure::incomplete("the forecast is incomplete", "try the change in a fork"))
+    if !status.complete {
+        return Err(Failure::incomplete("the forecast is incomplete", "try the change in a fork"));
+    }
+    Ok(())
 }
 
 impl NodeFlags {

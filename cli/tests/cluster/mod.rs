@@ -211,7 +211,7 @@ impl Cluster {
         json_output(arguments, &self.try_rutter(arguments))
     }
 
-    fn try_rutter(&self, arguments: &[&str]) -> Output {
+    pub(crate) fn try_rutter(&self, arguments: &[&str]) -> Output {
         let mut command = self.machines.client(&rutter(), &self.kubeconfig());
         self.machines.run(UP, command.args(arguments).arg("--output=json"))
     }

@@ -1,4 +1,5 @@
 //! The status of a Forecast, which the CLI and other clients read.
+use super::data::VolumeData;
 use super::external::External;
 use model::revision::Revision;
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,9 @@ pub struct Forecast {
     pub workloads: Vec<Workload>,
     /// The number of further workloads that would change.
     pub omitted: usize,
+    /// The volumes whose claims would be deleted, or whose nodes would be lost. Each loss of data
+    /// is in `new_problems` too.
+    pub data: Vec<VolumeData>,
     /// The Warning Events that controllers would record, each after the name of its object.
     pub warnings: Vec<String>,
     /// What `rutter why` would find afterwards or at the next start of a pod, and not now; and the
@@ -38,7 +42,8 @@ pub struct Workload {
     pub name: String,
     pub ready: ReadyPods,
     /// The number of pods that would be deleted, by node. Here and in `started`, the nodes that
-    /// the caller may not read share one key, such as `2 nodes`.
+    /// the caller may not read share one key, such as `2 nodes`. Pods that the copy has
+    /// started without a node are under `some node`.
     pub stopped: BTreeMap<String, usize>,
     /// How many of them would be preempted by pods of a higher priority.
     pub preempted: usize,

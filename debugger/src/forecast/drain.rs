@@ -1,4 +1,5 @@
 //! Evicts the pods of a node in the model, as `kubectl drain --ignore-daemonsets --force` does.
+use super::copy::ACTOR;
 use api::kinds::core::pod::eviction::{
     consume_budget, is_ready, matching_budgets, set_disruption_target,
 };
@@ -15,9 +16,6 @@ use reconciler::cluster_model::Model;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::view::View;
-
-/// The author of the change in the model.
-pub(super) const ACTOR: &str = "system:rutter:forecast";
 
 pub(super) struct Drain {
     /// The pods that are not evicted yet.

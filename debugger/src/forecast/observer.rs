@@ -1,6 +1,7 @@
 //! Follows the pods of the model, and sums up their changes for each workload.
 use super::answer::{Forecast, ReadyPods, WaitingPods, Workload};
 use super::drain::Drain;
+use super::hidden::{Placement, is_new_pod};
 use crate::describe::short_name;
 use crate::limits::{FORECAST_WARNINGS_MAX, FORECAST_WORKLOADS_MAX};
 use crate::past::Past;
@@ -8,7 +9,7 @@ use api::kinds::conditions;
 use api::kinds::core::pod::conditions::POD_SCHEDULED;
 use api::kinds::core::pod::eviction::is_ready;
 use api::kinds::core::pod::references::volume_claims;
-use api::typed::apps_v1::ReplicaSet;
+use api::typed::apps_v1::{DaemonSet, ReplicaSet};
 use api::typed::core_v1::{Event, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use api::volume_binding::local_path;
 use model::object::facet::Owner;
@@ -21,10 +22,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::view::View;
 
+/// Stands for the node of a pod that `Placement::Supposed` has started.
+const SOME_NODE: &str = "some node";
+
 /// It sees only the objects that the caller may read.
 pub(super) struct Observer<'a> {
     past: Past<'a>,
     start: Millis,
+    placement: Placement,
+    /// Whether a pod was created, or one of a DaemonSet was written.
+    pub(super) needs_nodes: bool,
     /// The namespaces in which something has changed.
     pub(super) namespaces: BTreeSet<Arc<str>>,
     /// The pods that their nodes could not start, each with the input that it lacks.
@@ -46,10 +53,12 @@ struct Observed {
 }
 
 impl<'a> Observer<'a> {
-    pub(super) fn new(past: Past<'a>, start: Millis) -> Self {
+    pub(super) fn new(past: Past<'a>, start: Millis, placement: Placement) -> Self {
         Self {
             past,
             start,
+            placement,
+            needs_nodes: false,
             namespaces: BTreeSet::new(),
             unstarted: BTreeMap::new(),
             workloads: BTreeMap::new(),
@@ -121,6 +130,8 @@ impl<'a> Observer<'a> {
 
     fn note_pod(&mut self, event: &WatchEvent, view: &View) {
         let pod = &event.object;
+        let is_daemon = pod.facet.controller().is_some_and(|owner| &*owner.kind == DaemonSet::KIND);
+        self.needs_nodes |= is_new_pod(event) || is_daemon;
         let before = event.before.as_deref();
         let after = (event.event_type != EventType::Deleted).then_some(&**pod);
         let observed = self.workload_of(pod, view);
@@ -212,6 +223,9 @@ impl<'a> Observer<'a> {
             return add_waiting(&mut workload.pending, key, || reason.clone());
         }
         match new.map(|pod| (pod, node_of(pod))) {
+            Some(_) if !is_same && self.placement == Placement::Supposed => {
+                *workload.started.entry(SOME_NODE.to_owned()).or_default() += 1;
+            }
             Some((_, Some(node))) if !is_same || old_node.is_none() => {
                 *workload.started.entry(node.to_owned()).or_default() += 1;
             }
@@ -226,7 +240,8 @@ impl<'a> Observer<'a> {
     fn hide_nodes(&self, pods: &mut BTreeMap<String, usize>) {
         let Past { present, access, .. } = self.past;
         let is_readable = |name: &str| {
-            access.may_read_all()
+            name == SOME_NODE
+                || access.may_read_all()
                 || present.get(Node::RESOURCE, "", name).is_some_and(|node| access.may_read(node))
         };
         let nodes = pods.len();

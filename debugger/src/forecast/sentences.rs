@@ -1,5 +1,6 @@
 //! Puts a forecast into words.
 use super::answer::{Forecast, ReadyPods, WaitingPods, Workload};
+use super::data::VolumeData;
 use crate::limits::{FORECAST_HORIZON, FORECAST_NAMES_MAX};
 use std::collections::BTreeMap;
 
@@ -25,6 +26,9 @@ pub(super) fn of(
         let minutes = FORECAST_HORIZON.as_secs() / 60;
         lines.push(format!("  no pod that you may read would start or stop within {minutes} min"));
     }
+    // The losses are among the problems.
+    let retained = forecast.data.iter().filter(|data| !data.fate.is_loss());
+    lines.extend(retained.map(|data| format!("  {}", placed(data, namespace))));
     lines.extend(forecast.warnings.iter().map(|warning| format!("  {warning}")));
 
     for (title, all) in [
@@ -44,6 +48,14 @@ pub(super) fn of(
         ));
     }
     lines
+}
+
+/// The message about a volume's data, with its namespace unless that is `home`.
+pub(super) fn placed(data: &VolumeData, home: &str) -> String {
+    if ["", home].contains(&&*data.namespace) {
+        return data.message.clone();
+    }
+    format!("in {}, {}", data.namespace, data.message)
 }
 
 fn clauses(workload: &Workload, node: Option<&str>) -> Vec<String> {
@@ -110,7 +122,7 @@ fn pods(count: usize) -> String {
 }
 
 /// Joins the first few names, and counts the others.
-fn names(names: impl ExactSizeIterator<Item = String>) -> String {
+pub(super) fn names(names: impl ExactSizeIterator<Item = String>) -> String {
     let more = names.len().saturating_sub(FORECAST_NAMES_MAX);
     let first = names.take(FORECAST_NAMES_MAX).collect::<Vec<_>>().join(", ");
     if more == 0 { first } else { format!("{first} and {more} more") }

@@ -1,4 +1,6 @@
 //! Forecasts on a `TestCluster`. The simulator compares them with real agents.
+mod data;
+mod hidden;
 mod next_start;
 
 use super::*;
@@ -6,8 +8,19 @@ use crate::past::ReadAccess;
 use crate::testing::{TestCluster, objects};
 use serde_json::json;
 
+fn request(spec: &ForecastSpec, writes: Vec<Write>) -> Request<'_> {
+    Request {
+        namespace: "default",
+        spec,
+        writes,
+        left_out: Vec::new(),
+        may_create_pods: true,
+        is_late: &|| false,
+    }
+}
+
 fn ask(past: Past<'_>, spec: &ForecastSpec) -> Result<Forecast, Status> {
-    forecast(past, Request { namespace: "default", spec, writes: Vec::new(), is_late: &|| false })
+    forecast(past, request(spec, Vec::new()))
 }
 
 fn text(cluster: &TestCluster, spec: &ForecastSpec) -> String {
@@ -46,6 +59,8 @@ fn cluster() -> TestCluster {
             "resources": {"requests": {"storage": "1Gi"}},
         },
     }]);
+    db["spec"]["template"]["spec"]["containers"][0]["volumeMounts"] =
+        json!([{"name": "data", "mountPath": "/data"}]);
     let class = json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "local"},
         "provisioner": api::kinds::storage::storage_class::LOCAL_PATH_PROVISIONER,
@@ -92,7 +107,9 @@ fn the_pods_of_a_lost_node_are_replaced_after_their_toleration_except_stateful_o
         "Nothing is changed. If n1 were lost now:\n  statefulset/db: 1 pod would stop on n1 after \
          5 min; 1 would not be replaced; 0 would be ready instead of 1\n  deployment/web: 5 pods \
          would move to n2 after 5 min; 0 of 5 would be ready meanwhile\nA problem would begin: \
-         statefulset/db fails: node/n1 has Ready=Unknown: The node is lost."
+         the data of persistentvolumeclaim/data-db-0, which pod/db-0 mounts, would be lost with \
+         node/n1.\nA problem would begin: statefulset/db fails: node/n1 has Ready=Unknown: The \
+         node is lost."
     );
 }
 
@@ -133,7 +150,7 @@ fn a_forecast_lists_the_problems_that_begin_and_end() {
         let writes =
             Vec::from_iter(controllers::framework::writes::replace(old, &new).expect("it fits"));
         let spec = &ForecastSpec::Apply(vec![new]);
-        let request = Request { namespace: "default", spec, writes, is_late: &|| false };
+        let request = request(spec, writes);
         let text = forecast(cluster.past(), request).expect("it is answered").sentences.concat();
         assert!(text.contains(&format!("A problem would {verb}: service/web")), "{text}");
     }
@@ -238,7 +255,7 @@ fn a_forecast_ends_when_its_time_is_used_up() {
     let calls = std::cell::Cell::new(0);
     let is_late = || calls.replace(calls.get() + 1) > 10;
     let spec = &scale("deployment/web", i32::MAX);
-    let request = Request { namespace: "default", spec, writes: Vec::new(), is_late: &is_late };
+    let request = Request { is_late: &is_late, ..request(spec, Vec::new()) };
     let forecast = forecast(cluster.past(), request).expect("it is answered");
     assert!(!forecast.complete && forecast.sentences.concat().contains("reached its limit"));
 }

@@ -6,6 +6,7 @@ mod next_start;
 mod required;
 mod unknown;
 
+use crate::forecast::Placement;
 use crate::limits::{WHY_SIBLINGS_MAX, WHY_SUMMARY_BYTES_MAX};
 use crate::moment;
 use crate::past::Past;
@@ -98,6 +99,12 @@ impl<'a> Outlook<'a> {
         }
     }
 
+    /// Whether the caller could read any object of the resource in the namespace, or in the whole
+    /// cluster if that is empty.
+    pub(crate) fn could_read_all(&self, resource: &str, namespace: &str) -> bool {
+        Inquiry::new(self.past, &self.account).could_read(&Key::new(resource, namespace, ""))
+    }
+
     /// Says which ConfigMap, Secret or key keeps the node from starting `pod` in `view`.
     pub(crate) fn missing_input(&mut self, view: &View, pod: &Arc<Object>) -> Option<String> {
         let owner = pod.facet.controller().map_or(pod.uid.0, |owner| owner.uid);
@@ -179,6 +186,7 @@ impl<'a> Outlook<'a> {
         view: &View,
         changed: &BTreeSet<Key>,
         home: &str,
+        placement: Placement,
         is_late: &dyn Fn() -> bool,
     ) -> Vec<String> {
         let real = Inquiry::new(self.past, &self.account);
@@ -187,7 +195,8 @@ impl<'a> Outlook<'a> {
         self.unknown.extend(changed.iter().filter_map(|key| unknown::of_object(both, key, home)));
         self.unknown.extend(unknown::of_rights(both, changed, home));
 
-        let [mut before, mut after] = both.map(|inquiry| Replacer::new(inquiry, is_late));
+        let [mut before, mut after] =
+            both.map(|inquiry| Replacer::new(inquiry, placement, is_late));
         let mut failures = Vec::new();
         let mut untried = Vec::new();
         for key in affected::workloads(copy, changed).difference(&self.reported) {

@@ -1,11 +1,14 @@
 //! Serves Forecasts: what would happen after a change.
 use super::reading::with_past;
 use super::transactions::{draft_for_forecast, read, respond};
+use crate::authorization::evaluate;
 use crate::http::request::Response;
 use crate::resource::ResourceRequest;
+use api::authorization::AuthorizationAttributes;
 use api::kinds::apiregistration::api_service::is_builtin_group;
 use api::status::Status;
 use api::typed::AnyObject;
+use api::typed::core_v1::Pod;
 use debugger::forecast::{ForecastSpec, Request, forecast};
 use debugger::limits::FORECAST_TIME_MAX;
 use debugger::past::Past;
@@ -17,14 +20,19 @@ use serde_json::Value;
 /// 400 for the spec, 404 for its object, or the refusal of an object to apply.
 pub async fn create(request: &ResourceRequest) -> Result<Response, Status> {
     let (name, spec): (_, ForecastSpec) = read(request).await?;
-    let (draft, custom) = match &spec {
+    let (draft, left_out) = match &spec {
         ForecastSpec::Apply(objects) => {
-            // A custom object may need a conversion webhook, and its operator does not run.
-            let (builtin, custom): (Vec<_>, Vec<_>) = objects.iter().cloned().partition(is_builtin);
-            (Some(Box::pin(draft_for_forecast(request, builtin)).await?), custom.len())
+            let (kept, left_out) = select(request, objects).await?;
+            (Some(Box::pin(draft_for_forecast(request, kept)).await?), left_out)
         }
-        _ => (None, 0),
+        _ => (None, Vec::new()),
     };
+    let pods = AuthorizationAttributes {
+        resource: Pod::RESOURCE,
+        namespace: &request.target.namespace,
+        ..AuthorizationAttributes::default()
+    };
+    let may_create_pods = is_allowed(request, "create", pods).await?;
 
     let namespace = request.target.namespace.clone();
     // The member has two threads for the past, and forecasts must leave one to the other readers.
@@ -35,14 +43,77 @@ pub async fn create(request: &ResourceRequest) -> Result<Response, Status> {
         let is_late = &|| rt::now().since(began) > FORECAST_TIME_MAX;
         let present = draft.as_ref().map_or(past.present, |draft| &*draft.base);
         let writes = draft.as_ref().map(|draft| draft.writes()).unwrap_or_default();
-        let request = Request { namespace: &namespace, spec: &spec, writes, is_late };
+        let request = Request {
+            namespace: &namespace,
+            spec: &spec,
+            writes,
+            left_out,
+            may_create_pods,
+            is_late,
+        };
         forecast(Past { present, ..past }, request)
     });
-    let mut status = answered.await?;
+    respond(request, &name, &answered.await?)
+}
+
+/// Returns the objects that the copy can take, and a text for each reason to leave one out.
+///
+/// An object that the caller may neither read nor apply is left out without a look at the cluster.
+/// So the answer shows neither whether it exists, nor whether the caller has guessed its values.
+async fn select(
+    request: &ResourceRequest,
+    objects: &[Value],
+) -> Result<(Vec<Value>, Vec<String>), Status> {
+    let kinds = request.state.kinds(&request.view());
+    let mut kept = Vec::new();
+    let mut left_out = Vec::new();
+    // A custom object may need a conversion webhook, and its operator does not run.
+    let custom = objects.iter().filter(|object| !is_builtin(object)).count();
     if custom > 0 {
-        status.sentences.push(format!("Objects of custom kinds are left out: {custom}."));
+        left_out.push(format!(
+            "the effect of the objects of custom kinds, which are left out: {custom}"
+        ));
     }
-    respond(request, &name, &status)
+
+    for value in objects.iter().filter(|object| is_builtin(object)) {
+        let object = AnyObject::new(value);
+        // The staging refuses an unknown kind.
+        let Some(kind) = kinds.by_api_version(object.api_version(), object.kind()) else {
+            kept.push(value.clone());
+            continue;
+        };
+        let namespace = match object.metadata().namespace() {
+            _ if !kind.namespaced => "",
+            "" => &request.target.namespace,
+            namespace => namespace,
+        };
+        let name = object.metadata().name();
+        let attributes = AuthorizationAttributes {
+            group: &kind.group,
+            resource: &kind.plural,
+            namespace,
+            name,
+            ..AuthorizationAttributes::default()
+        };
+        if is_allowed(request, "get", attributes).await?
+            || is_allowed(request, "patch", attributes).await?
+        {
+            kept.push(value.clone());
+        } else {
+            left_out
+                .push(format!("the effect of {}/{name}, which you may not read", kind.singular));
+        }
+    }
+    Ok((kept, left_out))
+}
+
+async fn is_allowed(
+    request: &ResourceRequest,
+    verb: &str,
+    object: AuthorizationAttributes<'_>,
+) -> Result<bool, Status> {
+    let attributes = AuthorizationAttributes { verb, ..object };
+    Ok(evaluate(&request.state, &request.user, &attributes).await?.is_ok())
 }
 
 fn is_builtin(object: &Value) -> bool {

@@ -59,7 +59,7 @@ fn edited(cluster: &TestCluster, object: &str, path: &str, field: Value) -> Stri
     api::unstructured::set(&mut new, &path.split('.').collect::<Vec<_>>(), field);
     let writes = Vec::from_iter(suppose_replaced(&old, &new).expect("the object fits"));
     let spec = &ForecastSpec::Apply(vec![new]);
-    let request = Request { namespace: "default", spec, writes, is_late: &|| false };
+    let request = request(spec, writes);
     forecast(cluster.past(), request).expect("it is answered").sentences.join("\n")
 }
 

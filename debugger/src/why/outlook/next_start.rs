@@ -1,6 +1,7 @@
 //! Tries the next start of a workload. Many changes leave the running pods alone, and do their harm
 //! only when a pod is replaced.
 use super::{affected, required};
+use crate::forecast::Placement;
 use crate::limits::{FORECAST_REPLACEMENT_STEPS_MAX, FORECAST_REPLACEMENT_WAIT};
 use crate::why::inquiry::Inquiry;
 use crate::why::rules;
@@ -34,6 +35,7 @@ pub(super) struct Replacer<'a> {
     inquiry: Inquiry<'a>,
     /// It serves one workload after the other, because a new scheduler must read all pods.
     model: Model,
+    placement: Placement,
     is_late: &'a dyn Fn() -> bool,
 }
 
@@ -50,8 +52,17 @@ pub(super) fn lost_input([real, copy]: [Inquiry<'_>; 2], key: &Key) -> Option<St
 }
 
 impl<'a> Replacer<'a> {
-    pub(super) fn new(inquiry: Inquiry<'a>, is_late: &'a dyn Fn() -> bool) -> Self {
-        Self { inquiry, model: Model::new(inquiry.past.present, inquiry.past.now), is_late }
+    pub(super) fn new(
+        inquiry: Inquiry<'a>,
+        placement: Placement,
+        is_late: &'a dyn Fn() -> bool,
+    ) -> Self {
+        Self {
+            inquiry,
+            model: Model::new(inquiry.past.present, inquiry.past.now),
+            placement,
+            is_late,
+        }
     }
 
     /// Whether admission, the quotas and the scheduler would accept the workload's next pod.
@@ -62,14 +73,14 @@ impl<'a> Replacer<'a> {
         // A Job would count a removed pod as a failure.
         let is_batch = [Job::RESOURCE, CronJob::RESOURCE].contains(&&*key.resource);
         let pod = match affected::newest_pod(self.copy(), &workload) {
-            Some(pod) if !is_batch => pod,
+            Some(pod) if !is_batch && self.placement == Placement::Scheduled => pod,
             _ => return self.admit_template(&workload),
         };
 
         let result = self.replace(&workload, &pod);
         if matches!(result, NextStart::Fails(_) | NextStart::Untried) {
             // The next workload must not get the resources of the pod that is now missing.
-            *self = Self::new(self.inquiry, self.is_late);
+            *self = Self::new(self.inquiry, self.placement, self.is_late);
         }
         if self.inquiry.is_exhausted() { NextStart::Untried } else { result }
     }
@@ -78,7 +89,7 @@ impl<'a> Replacer<'a> {
         self.inquiry.on(self.model.view(), self.model.now())
     }
 
-    /// Asks only admission, for a workload that has no pod to replace.
+    /// Asks only admission, for a workload that has no pod to replace, or whose nodes are hidden.
     fn admit_template(&self, workload: &Object) -> NextStart {
         let past = self.inquiry.past;
         let kind = past.kinds.by_resource(Pod::RESOURCE).expect("Pod is a built-in kind");

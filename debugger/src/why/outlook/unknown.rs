@@ -12,7 +12,7 @@ use crate::why::{inputs, rules};
 use api::admission::configuration::RESOURCES as ADMISSION;
 use api::rbac::rule::{Rule, missing};
 use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES};
-use api::typed::core_v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service, ServiceAccount};
+use api::typed::core_v1::{ConfigMap, Pod, Secret, Service, ServiceAccount};
 use api::typed::networking_v1::Ingress;
 use api::typed::rbac_v1::{ClusterRole, RoleBinding};
 use model::object::Object;
@@ -68,9 +68,6 @@ pub(super) fn of_object([real, copy]: [Inquiry<'_>; 2], key: &Key, home: &str) -
             Some(format!("which clients call {name} without naming it in their configuration"))
         }
         Service::RESOURCE => of_target_ports([real, copy], key, home),
-        PersistentVolumeClaim::RESOURCE if is_deleted => {
-            Some(format!("whether a pod still needs the data of {name}"))
-        }
         Ingress::RESOURCE if real.get(key).is_some() => {
             Some(format!("which clients rely on the present hosts and paths of {name}"))
         }

@@ -97,6 +97,8 @@ pub(super) fn forecast(pods: u32) -> Result<Value, Failure> {
     for node in 1..=ROUNDS {
         let spec = &ForecastSpec::Drain(format!("n{node}"));
         let request = forecast::Request {
+            left_out: Vec::new(),
+            may_create_pods: true,
             namespace: "default",
             spec,
             writes: Vec::new(),
