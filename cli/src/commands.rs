@@ -12,6 +12,7 @@ pub(crate) mod kubeconfig;
 pub(crate) mod log;
 pub(crate) mod manual;
 pub(crate) mod mark;
+pub(crate) mod mcp;
 pub(crate) mod record;
 pub(crate) mod replay;
 pub(crate) mod secrets;

@@ -9,7 +9,7 @@ const COMMANDS: &[(&str, &[&str])] = &[
     ("Use it beside Kubernetes", &["record", "test", "check"]),
     ("Manage machines", &["control", "node", "token", "member", "cloud", "purge"]),
     ("Protect the data", &["backup", "recover", "secrets", "authority"]),
-    ("Other commands", &["ingress", "completion", "manual"]),
+    ("Other commands", &["mcp", "ingress", "completion", "manual"]),
 ];
 
 /// A flag belongs to the first group that has a part of its name.

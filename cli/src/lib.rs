@@ -98,6 +98,8 @@ enum Command {
     /// version would make differently.
     Verify(commands::verify::Verify),
     /// Says what a drain, a lost node, a scaling or a manifest would do, and changes nothing.
+    ///
+    /// If a problem would begin, such as a loss of data, it exits with 5.
     Forecast(commands::forecast::ForecastFlags),
     /// Applies the objects of files as one change: all of them, or none.
     Apply(commands::transaction::Apply),
@@ -111,9 +113,17 @@ enum Command {
     AsOf(asof::AsOf),
     /// Prints the administrator's kubeconfig, or merges it into your own.
     ///
+    /// With --user, it prints a short-lived kubeconfig with one role instead:
+    /// `rutter kubeconfig --user assistant -n shop --for 1h`.
+    ///
     /// Only root can read the kubeconfig of the systemd service. To merge it into that of another
     /// user: `sudo rutter kubeconfig | rutter kubeconfig --merge --kubeconfig /dev/stdin`.
     Kubeconfig(commands::kubeconfig::Export),
+    /// Gives an AI assistant tools that only read, through the Model Context Protocol.
+    ///
+    /// The assistant's program starts this command, and talks to it on standard input and output.
+    /// The tools have the rights of the kubeconfig. With --dir, they also read a recording.
+    Mcp(scope::ScopeFlags),
     /// Copies the cluster's log and keys into a directory, once or continuously.
     ///
     /// The copy has all objects with their values, so keep it private. `rutter export` makes a file
@@ -208,6 +218,8 @@ pub fn main() -> ExitCode {
         // Their clusters would flood the output.
         Command::Simulate(_) | Command::Test(_) | Command::Check(_) => "off",
         Command::Record(_) => "warn,openraft=off",
+        // The library's warnings repeat the client's messages, which may have a Secret's manifest.
+        Command::Mcp(_) => "warn,rmcp=off",
         _ => program::DEFAULT_LOG_FILTER,
     });
     program::run("rutter", cli.output, Box::pin(run(&cli)))
@@ -240,7 +252,8 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Undo(undo) => commands::transaction::undo(undo, cli.output).await,
         Command::Restore(restore) => commands::transaction::restore(restore, cli.output).await,
         Command::AsOf(asof) => asof::run(asof).await,
-        Command::Kubeconfig(export) => commands::kubeconfig::run(export, cli.output),
+        Command::Kubeconfig(export) => commands::kubeconfig::run(export, cli.output).await,
+        Command::Mcp(scope) => commands::mcp::run(scope).await,
         Command::Completion { shell } => {
             manual::completion(definition(), *shell, cli.output);
             Ok(())

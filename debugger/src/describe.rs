@@ -7,7 +7,7 @@ use api::kinds::registry::KindRegistry;
 use api::server_side_apply::difference::{FieldChange, FieldPath, difference};
 use api::server_side_apply::schema_path::SchemaPath;
 use api::typed::coordination_v1::Lease;
-use api::typed::core_v1::{Event, Secret};
+use api::typed::core_v1::{ConfigMap, Event, Secret};
 use model::note::Note;
 use model::object::Object;
 use model::object::key::Key;
@@ -160,10 +160,15 @@ pub fn masked(key: &Key, mut object: Value) -> Value {
     object
 }
 
-/// Tools copy the values of a Secret into its annotations.
+/// Tools copy the values of a Secret into its annotations. Helm's record of a release has all its
+/// manifests, also those of Secrets, and Helm can be set to keep it in a ConfigMap.
 fn secret_maps(key: &Key) -> impl Iterator<Item = FieldPath> {
     const MAPS: &[&[&str]] = &[&["data"], &["stringData"], &["metadata", "annotations"]];
-    let maps = if &*key.resource == Secret::RESOURCE { MAPS } else { &[] };
+    let maps = match &*key.resource {
+        Secret::RESOURCE => MAPS,
+        ConfigMap::RESOURCE if key.name.starts_with("sh.helm.release.") => MAPS,
+        _ => &[],
+    };
     maps.iter().map(|names| FieldPath::of(names))
 }
 

@@ -117,7 +117,7 @@ fn cluster_role(name: &str, relations: &[&str]) -> Value {
             Some(("to", to)) => role["metadata"]["labels"][label(to)] = "true".into(),
             Some(("of", of)) => {
                 let selector = json!({"matchLabels": {label(of): "true"}});
-                role["aggregationRule"] = json!({"clusterRoleSelectors": [selector]});
+                append(&mut role["aggregationRule"]["clusterRoleSelectors"], vec![selector]);
             }
             _ => {}
         }
@@ -253,7 +253,8 @@ mod tests {
                 .filter(|(known, value)| *known == resource && of_controller(value) == controllers)
                 .count()
         };
-        assert_eq!((count(CLUSTER_ROLES, false), count(CLUSTER_ROLE_BINDINGS, false)), (31, 12));
+        // Four roles are Rutter's own.
+        assert_eq!((count(CLUSTER_ROLES, false), count(CLUSTER_ROLE_BINDINGS, false)), (35, 12));
         assert_eq!((count(CLUSTER_ROLES, true), count(CLUSTER_ROLE_BINDINGS, true)), (37, 37));
         let namespaced =
             |resource: &str| objects().iter().filter(|(known, _)| *known == resource).count();
@@ -304,6 +305,23 @@ mod tests {
             ("admin", "update", "", "resourcequotas", false),
         ] {
             assert_eq!(allows(role, verb, group, resource), may, "{role} {verb} {resource}");
+        }
+    }
+
+    #[test]
+    fn the_observers_only_read_and_ask() {
+        let [admin, observer, rules] = ["admin", "rutter:observer", "rutter:cluster-observer"]
+            .map(|role| Rule::all_of(named(CLUSTER_ROLES, role)));
+        assert_eq!(missing(&admin, &observer), Some(Vec::new()), "an admin may bind it");
+        assert_eq!(missing(&rules, &observer), Some(Vec::new()));
+        assert!(rules.iter().any(|rule| rule.allows("list", "apps", "deployments", "", "")));
+        for rule in rules {
+            let only_reads = rule.verbs.iter().all(|verb| READ.contains(&&**verb));
+            let only_asks = rule.resources == ["explanations".into(), "forecasts".into()];
+            assert!(only_reads || only_asks, "{rule:?}");
+            for closed in ["*", "secrets", "/exec", "/attach", "/portforward", "/proxy"] {
+                assert!(!rule.resources.iter().any(|name| name.ends_with(closed)), "{rule:?}");
+            }
         }
     }
 

@@ -1,4 +1,6 @@
 //! `rutter kubeconfig`: prints the administrator's kubeconfig, or merges it into the user's own.
+mod user;
+
 use crate::failure::{Failure, Output};
 use crate::flags::cluster::{self, ClusterFlags};
 use crate::{kubeconfig, output};
@@ -11,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("kubeconfig", |flag| flag.help("Kubeconfig to read. Default: that of the cluster \
-    on this machine")))]
+    on this machine, or with --user $KUBECONFIG first")))]
 pub(crate) struct Export {
     #[command(flatten)]
     cluster: ClusterFlags,
@@ -19,15 +21,21 @@ pub(crate) struct Export {
     /// contexts are kept.
     #[arg(long)]
     merge: bool,
+    #[command(flatten)]
+    other: user::UserFlags,
 }
 
-pub(crate) fn run(flags: &Export, output: Output) -> Result<(), Failure> {
+pub(crate) async fn run(flags: &Export, output: Output) -> Result<(), Failure> {
     if is_in_past() {
         return Err(Failure::new(
             "under `rutter asof`, no command gets a kubeconfig for the present",
             "use $KUBECONFIG for the past, or run this command without `rutter asof`",
         ));
     }
+    if let Some(name) = &flags.other.user {
+        return user::run(name, &flags.other, &flags.cluster, output).await;
+    }
+
     let files = match flags.cluster.context {
         Some(_) => flags.cluster.files()?,
         None => KubeconfigFiles::named(
@@ -73,7 +81,7 @@ fn is_in_past() -> bool {
 
 fn yaml(config: &Value) -> String {
     // JSON is YAML too.
-    serde_saphyr::to_string(config).unwrap_or_else(|_| format!("{config:#}\n"))
+    api::codec::yaml::print(config).unwrap_or_else(|_| format!("{config:#}\n"))
 }
 
 /// The user's own kubeconfig, with symbolic links resolved.
@@ -93,9 +101,7 @@ fn merge_into(path: &Path, config: Value) -> io::Result<Value> {
     let mut own: Value = match std::fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Value::Null,
         Ok(found) if !found.is_file() => return Err(io::Error::other("it is not a regular file")),
-        // The parser's message would quote lines, which may hold keys.
-        _ => serde_saphyr::from_str(&std::fs::read_to_string(path)?)
-            .map_err(|_| io::Error::other("it is not YAML"))?,
+        _ => read_only_document(path)?,
     };
     let previous = own["current-context"].clone();
     merge(&mut own, config).ok_or_else(|| io::Error::other("it is not a kubeconfig"))?;
@@ -104,6 +110,20 @@ fn merge_into(path: &Path, config: Value) -> io::Result<Value> {
         "file": path.display().to_string(), "context": own["current-context"],
         "previous": previous,
     }))
+}
+
+/// kubectl ignores a second document, as after `cat other >> config`. But writing the file back
+/// would delete it, with its keys.
+fn read_only_document(path: &Path) -> io::Result<Value> {
+    use api::codec::yaml::{documents, parse_file};
+    let text = rt::input::read_text(path)?;
+    let value = parse_file(&text).map_err(io::Error::other)?.value;
+    let is_empty = |document: &str| parse_file(document).is_ok_and(|parsed| parsed.value.is_null());
+    let filled = documents(&text).filter(|document| !is_empty(document)).count();
+    if filled > usize::from(!value.is_null()) {
+        return Err(io::Error::other("it has a further document after `---`, which would be lost"));
+    }
+    Ok(value)
 }
 
 /// Adds or updates the entries of `config` in `own`; `None` if `own` is not a kubeconfig.
