@@ -376,6 +376,19 @@ pub(crate) const RARE_END_AGE_MIN: Duration = Duration::from_secs(3);
 
 /// How often a member lists its manifests. A file must be unchanged for this long to be applied.
 pub const MANIFEST_POLL: Duration = Duration::from_secs(1);
+/// The bytes of one manifest.
+pub const MANIFEST_FILE_BYTES_MAX: usize = 16 << 20;
+/// The memory of the decoded objects of one manifest, usually 10 to 30 times its bytes.
+pub const MANIFEST_MEMORY_BYTES_MAX: usize = 256 << 20;
+/// The manifests and directories below one directory, all of which each poll looks at.
+pub const MANIFEST_PATHS_MAX: usize = 50_000;
+/// The objects in one part of a manifest that is too large for one command. That leaves four writes
+/// for each, as for a Service with its addresses and ports.
+pub const MANIFEST_PART_OBJECTS_MAX: usize = 1_000;
+/// The bytes of a request that are kept for the record of a manifest: about 100 for each member.
+pub const MANIFEST_RECORD_BYTES_MAX: usize = 16 << 10;
+/// The warnings of one manifest that `rutter status` shows. The member logs all of them.
+pub const MANIFEST_WARNINGS_SHOWN_MAX: usize = 3;
 /// How often a manifest may lose a race before that is a problem. Each race has a winner.
 pub const MANIFEST_CONFLICTS_UNREPORTED: u32 = 4;
 /// An edit that is applied later than this may be older than a change with kubectl.

@@ -3,6 +3,7 @@ use crate::format::go;
 use crate::server_side_apply::field_set::{Difference, FieldSet, PathElement};
 use crate::server_side_apply::list_order::{self, Origin};
 use crate::server_side_apply::schema_path::{ListType, NO_KEY, SchemaPath};
+use crate::unstructured::elements;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,21 +21,27 @@ fn form<'v>(schema: SchemaPath<'_>, value: &'v Value) -> TypedValue<'v> {
         Value::Object(fields) if !matches!(schema, SchemaPath::Atomic) => {
             TypedValue::Members(fields)
         }
-        Value::Array(items) => {
-            let list_type = schema.items();
-            let step = |item: &Value| match &list_type {
-                ListType::Atomic => None,
-                ListType::Values => Some(PathElement::Value(item.to_string())),
-                ListType::Keys(keys) => Some(PathElement::Key(schema.key(keys, item))),
-            };
-            if matches!(list_type, ListType::Atomic) {
-                return TypedValue::Leaf;
-            }
-            TypedValue::Items(deduplicate(
-                items.iter().filter_map(|item| Some((step(item)?, item))).collect(),
-            ))
-        }
+        Value::Array(items) => match identified_items(schema, items) {
+            Some(items) => TypedValue::Items(deduplicate(items)),
+            None => TypedValue::Leaf,
+        },
         _ => TypedValue::Leaf,
+    }
+}
+
+/// Returns all items of a list with their path elements, or `None` if it is atomic.
+fn identified_items<'v>(
+    schema: SchemaPath<'_>,
+    items: &'v [Value],
+) -> Option<Vec<(PathElement, &'v Value)>> {
+    let with_value = |item: &'v Value| (PathElement::Value(item.to_string()), item);
+    match schema.items() {
+        ListType::Atomic => None,
+        ListType::Values => Some(items.iter().map(with_value).collect()),
+        ListType::Keys(keys) => {
+            let with_key = |item: &'v Value| (PathElement::Key(schema.key(&keys, item)), item);
+            Some(items.iter().map(with_key).collect())
+        }
     }
 }
 
@@ -140,6 +147,9 @@ pub(super) fn collect_fields(schema: SchemaPath<'_>, value: &Value, set: &mut Fi
 
 /// Returns `live` with `config` merged into it.
 pub(super) fn merge(schema: SchemaPath<'_>, live: &Value, config: &Value) -> Value {
+    if live.is_array() && config.is_array() && schema.items() != ListType::Atomic {
+        return merge_lists(schema, live, config);
+    }
     match (form(schema, live), form(schema, config)) {
         (TypedValue::Members(live), TypedValue::Members(config)) => {
             let both = live.iter().map(|(name, live)| {
@@ -152,15 +162,6 @@ pub(super) fn merge(schema: SchemaPath<'_>, live: &Value, config: &Value) -> Val
             merged.extend(fresh.map(|(name, value)| (name.clone(), value.clone())));
             Value::Object(merged)
         }
-        (TypedValue::Items(live), TypedValue::Items(config)) => {
-            let order = list_order::merge_order(&steps(&live), &steps(&config));
-            let items = order.into_iter().map(|from| match from {
-                Origin::Left(at) => live[at].1.clone(),
-                Origin::Right(at) => config[at].1.clone(),
-                Origin::Both(left, right) => merge(schema.item(), live[left].1, config[right].1),
-            });
-            Value::Array(items.collect())
-        }
         // Null has no fields or items to merge, so those of other managers stay.
         (TypedValue::Members(fields), _) if config.is_null() && !fields.is_empty() => live.clone(),
         (TypedValue::Items(items), _) if config.is_null() && !items.is_empty() => live.clone(),
@@ -168,8 +169,41 @@ pub(super) fn merge(schema: SchemaPath<'_>, live: &Value, config: &Value) -> Val
     }
 }
 
-fn steps<'i>(items: &'i [(PathElement, &Value)]) -> Vec<&'i PathElement> {
-    items.iter().map(|(step, _)| step).collect()
+/// Merges two lists with keys. Only a lenient apply can repeat a key in `config`, and its items
+/// then all stay, in their order. The repetitions in `live` stay unless `config` has their key.
+fn merge_lists(schema: SchemaPath<'_>, live: &Value, config: &Value) -> Value {
+    let (config_steps, config): (Vec<_>, Vec<_>) = numbered_items(schema, config).unzip();
+    let applied: BTreeSet<&PathElement> = config_steps.iter().map(|(step, _)| step).collect();
+    let (live_steps, live): (Vec<_>, Vec<_>) = numbered_items(schema, live)
+        .filter(|((step, repetition), _)| *repetition == 0 || !applied.contains(step))
+        .unzip();
+
+    let order = list_order::merge_order(&live_steps, &config_steps);
+    let items = order.into_iter().map(|from| match from {
+        Origin::Left(at) => live[at].clone(),
+        Origin::Right(at) => config[at].clone(),
+        Origin::Both(left, right) => merge(schema.item(), live[left], config[right]),
+    });
+    Value::Array(items.collect())
+}
+
+/// Returns the items of a list that is not atomic. Each has its path element, and the number of
+/// earlier items with the same. A set has each value once.
+fn numbered_items<'v>(
+    schema: SchemaPath<'_>,
+    list: &'v Value,
+) -> std::vec::IntoIter<((PathElement, usize), &'v Value)> {
+    let items = identified_items(schema, elements(list)).unwrap_or_default();
+    let mut counts = BTreeMap::new();
+    let mut repetitions = Vec::with_capacity(items.len());
+    for (step, _) in &items {
+        repetitions.push(*counts.entry(step).and_modify(|count| *count += 1).or_insert(0));
+    }
+
+    let numbered = items.into_iter().zip(repetitions);
+    let kept =
+        numbered.filter(|((step, _), count)| *count == 0 || matches!(step, PathElement::Key(_)));
+    Vec::from_iter(kept.map(|((step, item), count)| ((step, count), item))).into_iter()
 }
 
 /// Returns the fields in which `new` differs from `old`.
@@ -282,8 +316,13 @@ pub(super) fn remove(
         }
         TypedValue::Items(present) if !present.is_empty() => {
             let applied = items(config.map(|config| form(schema, config)));
-            let kept = present.iter().filter_map(|(step, item)| {
-                left(schema.item(), step, item, applied.get(step).copied())
+            let kept = numbered_items(schema, value).filter_map(|((step, repetition), item)| {
+                // Only the fields of a key's first item have owners.
+                let is_removed = removed.below.get(&step).is_some_and(|below| below.member);
+                if repetition > 0 && !is_removed {
+                    return Some(item.clone());
+                }
+                left(schema.item(), &step, item, applied.get(&step).copied())
             });
             Value::Array(kept.collect())
         }

@@ -272,6 +272,30 @@ fn a_long_set_keeps_its_order_and_the_first_duplicate() {
 }
 
 #[test]
+fn the_items_that_repeat_a_key_stay_until_an_apply_names_that_key() {
+    let schema = SchemaPath::of(kind("pods"));
+    let pod = |variables: &str| {
+        let variable = |text: &str| json!({"name": &text[..1], "value": &text[1..]});
+        let env = Vec::from_iter(variables.split(' ').map(variable));
+        json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "env": env}]}})
+    };
+    let mut live = None;
+    for (manager, applied, stored) in [
+        ("folder", "A1 B1 A2 C1", "A1 B1 A2 C1"),
+        ("folder", "A1 B1 A3", "A1 B1 A3"),
+        ("other", "D1", "A1 B1 A3 D1"),
+        ("folder", "A4 B1", "A4 B1 D1"),
+        ("folder", "A1 A2 B1", "A1 A2 B1 D1"),
+        ("folder", "B1", "B1 D1"),
+    ] {
+        let new = apply(schema, live.as_ref(), &pod(applied), writer(manager, "v1"));
+        let new = new.expect("no field has two values");
+        assert_eq!(new["spec"], pod(stored)["spec"], "{applied}");
+        live = Some(new);
+    }
+}
+
+#[test]
 fn removing_the_last_label_keeps_the_metadata() {
     let schema = SchemaPath::of(kind("configmaps"));
     let config = |meta: Value| {

@@ -101,7 +101,7 @@ impl PatchRequest {
     }
 
     /// Checks the configuration of a server-side apply and completes its name and namespace.
-    /// Returns warnings about duplicate keys.
+    /// Returns warnings about duplicate keys, and about the fields that a lenient apply drops.
     pub(super) fn check_configuration(
         &mut self,
         request: &ResourceRequest,
@@ -122,13 +122,55 @@ impl PatchRequest {
         meta.entry("name").or_insert_with(|| request.target.name.as_str().into());
         metadata::check_name(request, configuration)?;
         // The check normalizes its argument, but the applier also owns its zeros and nulls.
-        let unknown = schema::unknown_fields(&request.kind, &mut configuration.clone())?;
+        let mut normalized = configuration.clone();
+        let unknown = schema::unknown_fields(&request.kind, &mut normalized)?;
+
+        // Kubernetes' apply ignores `fieldValidation` here. A lenient Transaction uses it to accept
+        // what a create does, which includes two variables or ports of one name.
+        if request.draft.is_some() && self.options.validation == FieldValidation::Warn {
+            if !unknown.is_empty() {
+                drop_unknown_fields(configuration, &normalized);
+            }
+            let warning = |path| format!("unknown field \"{path}\" is dropped");
+            return Ok(unknown.into_iter().map(warning).collect());
+        }
         if !unknown.is_empty() {
             return Err(undeclared_fields(request, &unknown));
         }
         api::server_side_apply::check(SchemaPath::of(&request.kind), configuration)
             .map_err(|error| schema_mismatch(request, &error))?;
         report_duplicates(&self.options, &self.duplicates, &request.http.body)
+    }
+}
+
+/// Removes the fields that `normalized` lacks, apart from the zeros, which may be known ones. The
+/// result of the apply is normalized again, so an unknown zero is not stored either.
+fn drop_unknown_fields(configuration: &mut Value, normalized: &Value) {
+    match configuration {
+        Value::Object(fields) => fields.retain(|name, value| match normalized.get(name) {
+            Some(known) => {
+                drop_unknown_fields(value, known);
+                true
+            }
+            None => is_zero(value),
+        }),
+        Value::Array(items) => {
+            for (item, known) in items.iter_mut().zip(api::unstructured::elements(normalized)) {
+                drop_unknown_fields(item, known);
+            }
+        }
+        _ => {}
+    }
+}
+
+fn is_zero(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(flag) => !flag,
+        Value::Number(number) => number.as_i64() == Some(0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
     }
 }
 
@@ -288,9 +330,7 @@ fn report_duplicates(
     if duplicates.is_empty() || options.validation == FieldValidation::Ignore {
         return Ok(Vec::new());
     }
-    let plain = |detail: &String| detail.split('"').nth(1).unwrap_or(detail).to_owned();
-    let duplicates: Vec<String> = duplicates.iter().map(plain).collect();
-    let lines: Vec<String> = api::codec::yaml::duplicate_lines(document, &duplicates)
+    let lines: Vec<String> = api::codec::yaml::duplicate_keys(document)
         .into_iter()
         .map(|(line, key)| format!("  line {line}: key {key:?} already set in map"))
         .collect();

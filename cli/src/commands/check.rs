@@ -2,17 +2,26 @@
 use crate::escape::escape;
 use crate::failure::{EXIT_DEGRADED, EXIT_USAGE, Failure, Output};
 use crate::flags::scope::valid_name;
-use crate::manifests::{self, Depth, is_standard_input};
+use crate::manifests::{self, Depth, KustomizeFlag, is_standard_input};
 use crate::{local_time, origin, output};
 use serde_json::json;
 use std::path::PathBuf;
-use testbed::check::{CheckOptions, CheckReport, Problem, Severity};
+use testbed::check::{CheckOptions, CheckReport, Checked, Problem, Severity};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CheckFlags {
     /// Files, directories with .yaml, .yml and .json files at any depth, or - for standard input.
-    #[arg(required = true, value_name = "FILES")]
+    #[arg(required_unless_present_any = ["manifests_dir", "kustomizations"], value_name = "FILES")]
     files: Vec<PathBuf>,
+    #[command(flatten)]
+    kustomize: KustomizeFlag,
+    /// Instead of files: say what a new cluster does with this directory of manifests.
+    #[arg(
+        long,
+        value_name = "DIR",
+        conflicts_with_all = ["files", "kustomizations", "namespace", "ignore_unknown_kinds"]
+    )]
+    manifests_dir: Option<PathBuf>,
     /// What exists already: earlier manifests, definitions or policies, or else one recording.
     /// The name of an export must end with .gz.
     #[arg(long, value_name = "PATH")]
@@ -40,10 +49,7 @@ pub(crate) async fn run(flags: &CheckFlags, output: Output) -> Result<(), Failur
         [path] => Some(origin::read(path, output).await?),
         _ => return Err(usage("--from names several logs", "name one of them")),
     };
-    let manifests = manifests::read(&flags.files, Depth::Visible)?;
-    if manifests.objects.is_empty() && manifests.malformed.is_empty() {
-        return Err(Failure::new("the files have no objects", "name a manifest"));
-    }
+    let checked = read_checked(flags)?;
     let mut earlier_objects = Vec::new();
     for path in earlier {
         let objects = manifests::read_objects(std::slice::from_ref(&path), Depth::Visible)?;
@@ -59,7 +65,7 @@ pub(crate) async fn run(flags: &CheckFlags, output: Output) -> Result<(), Failur
         namespace: flags.namespace.clone(),
         ignores_unknown_kinds: flags.ignore_unknown_kinds,
     };
-    let report = testbed::check::run(options, earlier_objects, manifests).await?;
+    let report = testbed::check::run(options, earlier_objects, checked).await?;
 
     output::print(output, &json!(report), |_| report_text(&report));
     if report.errors > 0 || (flags.warnings_as_errors && report.warnings > 0) {
@@ -72,6 +78,17 @@ pub(crate) async fn run(flags: &CheckFlags, output: Output) -> Result<(), Failur
         ));
     }
     Ok(())
+}
+
+fn read_checked(flags: &CheckFlags) -> Result<Checked, Failure> {
+    if let Some(directory) = &flags.manifests_dir {
+        return Ok(Checked::Directory(directory.clone()));
+    }
+    let manifests = manifests::read(&flags.files, &flags.kustomize, Depth::Visible)?;
+    if manifests.objects.is_empty() && manifests.malformed.is_empty() {
+        return Err(Failure::new("the files have no objects", "name a manifest"));
+    }
+    Ok(Checked::Manifests(manifests))
 }
 
 /// Each problem has one line, in the form that compilers use and editors understand.

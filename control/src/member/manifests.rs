@@ -2,33 +2,35 @@
 //! auto-deploying manifests).
 //!
 //! Each file becomes one Transaction of the user `system:manifest:FILE`. So it passes admission
-//! like any request, it is written whole or not at all, and the history names the file.
+//! like any request, it is written whole or not at all, and the history names the file. `client`
+//! divides only a file that is too large for that.
 //!
 //! Every member applies its own directory, because people often put a file on only one machine. A
 //! member acts when its file changes, and never because an object has changed, so two members
 //! cannot overwrite each other in turns. `record` decides which edit is the last, and keeps a
 //! restart from applying a file again. An edit that is not applied at once overwrites no field that
 //! a client has set, because that change may be the later one, and undoes no later deletion.
+mod client;
+pub mod content;
 mod deletions;
 pub(crate) mod files;
 mod identity;
 mod record;
 pub mod source;
+pub mod trial;
+pub mod walk;
 
 use crate::error::Cause;
 use crate::limits::{
     MANIFEST_CONFLICTS_UNREPORTED, MANIFEST_POLL, MANIFEST_PROMPT_WITHIN, MANIFEST_RETRY_PAUSE_MAX,
+    MANIFEST_WARNINGS_SHOWN_MAX,
 };
 use api::typed::core_v1::Namespace;
-use api::user::{MASTERS, UserInfo};
-use apiserver::http::request::{Content, Request};
 use apiserver::server::ApiServer;
+use client::{Conflicts, FileClient, Refusal};
 use consensus::Member;
-use debugger::describe::MANIFEST_USER_PREFIX;
+use content::FileContent;
 use debugger::quoted_values;
-use debugger::undo::messages::{TransactionSpec, TransactionStatus};
-use hyper::header::{CONTENT_TYPE, HeaderValue, USER_AGENT};
-use hyper::{HeaderMap, Method};
 use identity::identity_of;
 use model::backoff::doubling;
 use model::injected_bugs::{Bug, injected};
@@ -36,17 +38,9 @@ use model::revision::{Millis, Revision};
 use record::{ManifestEdit, ManifestRecord, Occasion};
 use rt::IgnoreError as _;
 use rt::monitor::Registration;
-use serde::Deserialize;
-use serde_json::{Value, json};
-use source::{FileContent, Listing, ManifestSource, Stamp};
+use source::{Listing, ManifestSource, Stamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// All files share one field manager, so that an object can move from one file to another.
-const FIELD_MANAGER: &str = "rutter-manifests";
-const JSON: HeaderValue = HeaderValue::from_static("application/json");
-/// An object without a namespace goes to that of the Transaction.
-const TRANSACTIONS: &str = "/apis/history.rutter.dev/v1/namespaces/default/transactions";
 
 /// The directory of manifests of one member.
 pub struct ManifestDirectory {
@@ -73,26 +67,14 @@ struct File {
     due: Option<rt::Instant>,
     failures: u32,
     error: Option<String>,
+    /// The digest of the content that the member has last written, and the warnings about it.
+    warnings: Option<(String, Vec<String>)>,
     /// The kind, namespace and name of each object.
     objects: BTreeSet<String>,
     /// The revision of the record from which `superseded_by` was read.
     record_revision: Option<Revision>,
     /// The member that has applied another version of the file.
     superseded_by: Option<String>,
-}
-
-/// The API server's answer to a Transaction.
-#[derive(Deserialize)]
-struct Applied {
-    status: TransactionStatus,
-}
-
-/// The API server's answer to a request that has failed.
-#[derive(Debug, Deserialize, thiserror::Error)]
-#[error("{message}")]
-struct Refusal {
-    code: u16,
-    message: String,
 }
 
 impl ManifestDirectory {
@@ -167,12 +149,16 @@ impl ManifestDirectory {
         let source = self.source.clone();
         let owned_name = name.to_owned();
         let stamp = file.stamp;
+        let kinds = self.api.kinds();
         let content = rt::blocking("read manifest", move || {
-            source.read(&owned_name, stamp).map(|text| FileContent::parse(&owned_name, &text))
+            let bytes = source.read(&owned_name, stamp);
+            bytes.map(|bytes| FileContent::parse(&owned_name, &bytes, &kinds))
         });
-        let FileContent { objects, digest } =
+        let FileContent { objects, errors, warnings, digest } =
             content.await.map_err(|_| "reading it was aborted")??;
-        file.objects = objects.iter().flatten().filter_map(identity_of).collect();
+        let mut objects = Vec::from_iter(objects.into_iter().map(|manifest| manifest.value));
+        file.objects = objects.iter().filter_map(identity_of).collect();
+        file.warnings.take_if(|(written, _)| *written != digest);
         if let Some((_, occasion, written)) = file.waiting.take().filter(|old| old.0 == digest) {
             file.occasion = occasion;
             file.written = written;
@@ -180,19 +166,17 @@ impl ManifestDirectory {
         file.waiting = Some((digest.clone(), file.occasion, file.written));
 
         // This read needs a majority, so the member knows the cluster's time afterwards.
-        let before = self.read_record(name).await?;
+        let client = self.client(name);
+        let mut before = client.read_record().await?;
         let now = self.member.now();
         let time = *file.edited.get_or_insert_with(|| now - rt::wall().since(file.written));
         let is_from_start = file.occasion == Occasion::Start;
         let earliest = if is_from_start { time.min(self.down_since) } else { time };
         let edit = ManifestEdit { digest, time, earliest };
-        let objects = match objects {
-            Ok(objects) => objects,
-            Err(error) => {
-                self.record_failure(name, before, &edit, file.occasion).await;
-                return Err(error);
-            }
-        };
+        if let Some(error) = errors.first() {
+            self.record_failure(name, before, &edit, file.occasion).await;
+            return Err(error.to_string().into());
+        }
         let is_late = before.has_failed(&self.member_name, &edit)
             || (file.failures > 0 && file.error.is_some())
             || if is_from_start {
@@ -204,29 +188,34 @@ impl ManifestDirectory {
         let mut record = before.clone();
         if !record.note(&self.member_name, &edit, file.occasion, now) {
             if record != before {
-                self.write(name, Vec::new(), &record, true).await?;
+                client.write_record(&record).await?;
             }
             return Ok(());
         }
         let writing = async {
             if is_late && !injected(Bug::ManifestAppliedAtEachStart) {
                 let edited = before.first_seen(&self.member_name, &edit).earliest;
-                deletions::refuse_later(&self.member, &self.api.kinds(), &objects, edited).await?;
+                let kinds = self.api.kinds();
+                deletions::refuse_later(&self.member, &kinds, &mut objects, edited).await?;
             }
-            self.write(name, objects, &record, !is_late).await
+            let conflicts = if is_late { Conflicts::Refuse } else { Conflicts::Overwrite };
+            client.write(objects, &mut before, record, conflicts).await
         };
-        let status = match writing.await {
-            Ok(status) => status,
+        let written = match writing.await {
+            Ok(written) => written,
             Err(error) => {
                 self.record_failure(name, before, &edit, file.occasion).await;
                 return Err(explain_overwriting(error));
             }
         };
 
-        for remark in status.remarks {
-            tracing::warn!(file = name, warning = remark.message, "a manifest has a warning");
+        let warnings = warnings.iter().map(ToString::to_string).chain(written.warnings);
+        let warnings = Vec::from_iter(warnings.map(|warning| quoted_values::redact(&warning)));
+        for warning in &warnings {
+            tracing::warn!(file = name, warning, "a manifest has a warning");
         }
-        if let Some([revision, _]) = status.revisions {
+        file.warnings = Some((edit.digest, warnings));
+        if let Some(revision) = written.revision {
             tracing::info!(file = name, revision, "applied a manifest");
         }
         Ok(())
@@ -242,30 +231,13 @@ impl ManifestDirectory {
         let mut record = before.clone();
         record.note_failure(&self.member_name, edit, occasion);
         if record != before {
-            let written = self.write(name, Vec::new(), &record, true).await;
+            let written = self.client(name).write_record(&record).await;
             written.ignore_error("the next attempt to apply the file repeats this");
         }
     }
 
-    /// Writes `objects` and the record in one Transaction. With `force`, it overwrites the fields
-    /// that clients have set.
-    async fn write(
-        &self,
-        name: &str,
-        mut objects: Vec<Value>,
-        record: &ManifestRecord,
-        force: bool,
-    ) -> Result<TransactionStatus, Cause> {
-        objects.push(record.to_secret(name));
-        let spec = TransactionSpec {
-            apply: objects,
-            field_manager: Some(FIELD_MANAGER.into()),
-            force,
-            ..TransactionSpec::default()
-        };
-        let answer = self.call(name, Method::POST, TRANSACTIONS, json!({"spec": spec})).await?;
-        let Applied { status } = serde_json::from_value(answer)?;
-        Ok(status)
+    fn client<'a>(&'a self, file: &'a str) -> FileClient<'a> {
+        FileClient { api: &self.api, member: &self.member_name, file }
     }
 
     /// Finds out whether another member has applied a different version since the last call.
@@ -274,7 +246,7 @@ impl ManifestDirectory {
         if file.due.is_some() || revision == file.record_revision {
             return;
         }
-        match self.read_record(name).await {
+        match self.client(name).read_record().await {
             Ok(record) => {
                 file.superseded_by = record.superseded_by(&self.member_name).map(Into::into);
                 file.record_revision = revision;
@@ -284,51 +256,9 @@ impl ManifestDirectory {
         }
     }
 
-    async fn read_record(&self, file: &str) -> Result<ManifestRecord, Cause> {
-        let key = record::key(file);
-        let path = format!("/api/v1/namespaces/{}/secrets/{}", key.namespace, key.name);
-        match self.call(file, Method::GET, &path, Value::Null).await {
-            Ok(secret) => ManifestRecord::of_secret(&secret).ok_or_else(|| {
-                format!("the Secret {}/{} is malformed; delete it", key.namespace, key.name).into()
-            }),
-            Err(refusal) if refusal.code == 404 => Ok(ManifestRecord::default()),
-            Err(refusal) => Err(refusal.into()),
-        }
-    }
-
-    /// Sends a request with all rights, in the name of `file`.
-    async fn call(
-        &self,
-        file: &str,
-        method: Method,
-        path: &str,
-        body: Value,
-    ) -> Result<Value, Refusal> {
-        let agent = HeaderValue::from_static(FIELD_MANAGER);
-        let request = Request {
-            method,
-            uri: path.parse().expect("the path has only names of objects"),
-            headers: HeaderMap::from_iter([(CONTENT_TYPE, JSON), (USER_AGENT, agent)]),
-            body: body.to_string().into(),
-            user: Some(UserInfo::new(&format!("{MANIFEST_USER_PREFIX}{file}"), &[MASTERS])),
-            from: None,
-        };
-        let response = self.api.handle(request).await;
-
-        let Content::Whole(bytes) = response.content else {
-            unreachable!("only lists, watches and streams are sent in pieces")
-        };
-        let malformed =
-            |error: serde_json::Error| Refusal { code: 500, message: error.to_string() };
-        if response.code.is_success() {
-            return serde_json::from_slice(&bytes).map_err(malformed);
-        }
-        Err(serde_json::from_slice(&bytes).unwrap_or_else(malformed))
-    }
-
-    /// Lets `rutter status` name the failed and the superseded files, until the result is dropped.
+    /// Lets `rutter status` name the files with problems or warnings, until the result is dropped.
     fn report(&self, files: &BTreeMap<String, File>, mut problems: Vec<String>) -> Registration {
-        let mut notices = shared_objects(files);
+        let mut notices = shared_objects(files.iter().map(|(name, file)| (name, &file.objects)));
         for (name, file) in files {
             if let Some(error) = &file.error {
                 problems.push(format!("the manifest {name} has failed: {error}"));
@@ -339,6 +269,8 @@ impl ManifestDirectory {
                      applied a different version. Give both the same file.",
                     self.member_name
                 ));
+            } else if let Some((_, warnings)) = &file.warnings {
+                notices.extend(warning_notices(name, warnings));
             }
         }
 
@@ -367,19 +299,36 @@ impl File {
     }
 }
 
+/// Returns the first warnings of a file, and says how many others there are.
+fn warning_notices(name: &str, warnings: &[String]) -> Vec<String> {
+    let (shown, others) = warnings.split_at(warnings.len().min(MANIFEST_WARNINGS_SHOWN_MAX));
+    let notice = |warning| format!("The manifest {name} is applied with a warning: {warning}");
+    let mut notices = Vec::from_iter(shown.iter().map(notice));
+    if !others.is_empty() {
+        notices.push(format!(
+            "The manifest {name} has further warnings, which `rutter check --manifests-dir` \
+             lists: {}.",
+            others.len()
+        ));
+    }
+    notices
+}
+
 /// Returns a notice for each file that has an object of an earlier file.
-fn shared_objects(files: &BTreeMap<String, File>) -> Vec<String> {
+fn shared_objects<'a>(
+    files: impl Iterator<Item = (&'a String, &'a BTreeSet<String>)>,
+) -> Vec<String> {
     let mut owners = BTreeMap::new();
     let mut notices = Vec::new();
-    for (name, file) in files {
-        let shared = file.objects.iter().find_map(|object| Some((object, owners.get(object)?)));
+    for (name, objects) in files {
+        let shared = objects.iter().find_map(|object| Some((object, owners.get(object)?)));
         if let Some((object, other)) = shared {
             notices.push(format!(
                 "The manifests {other} and {name} both have {object}, so each removes the fields \
                  that only the other sets. Keep it in one file."
             ));
         }
-        owners.extend(file.objects.iter().map(|object| (object, name)));
+        owners.extend(objects.iter().map(|object| (object, name)));
     }
     notices
 }
@@ -431,6 +380,7 @@ fn note_changes(
             failures: 0,
             // A problem ends only when the file has been applied.
             error: known.and_then(|file| file.error.clone()),
+            warnings: known.and_then(|file| file.warnings.clone()),
             objects: BTreeSet::new(),
             record_revision: None,
             superseded_by: None,

@@ -79,9 +79,9 @@ pub struct TestConfig {
     pub serves_nodes: bool,
     /// The objects to start with. Its ranges replace `network`.
     pub origin: Option<Arc<TestOrigin>>,
-    /// Whether the cluster only judges objects for Kubernetes. It then calls no other server, and
-    /// lacks the stricter rules of Rutter.
+    /// Whether the cluster only judges objects. It then calls no other server.
     pub only_checks: bool,
+    pub rules: RuleSet,
 }
 
 /// A server on a free port of the loopback interface, without controllers and nodes, that admits
@@ -97,6 +97,7 @@ impl Default for TestConfig {
             serves_nodes: false,
             origin: None,
             only_checks: false,
+            rules: RuleSet::Rutter,
         }
     }
 }
@@ -183,7 +184,7 @@ impl TestCluster {
                 keys: secret_keys.clone(),
                 // A new namespace starts with its service account only if that controller runs.
                 fills_namespaces: config.controllers.iter().any(|name| name == "service_account"),
-                rules: if config.only_checks { RuleSet::Kubernetes } else { RuleSet::Rutter },
+                rules: config.rules,
                 ..ServerConfig::new(member.clone())
             });
             api.set_keys(keys);
@@ -283,6 +284,12 @@ impl TestCluster {
             user,
             &identity,
         ))
+    }
+
+    /// The API server, for requests within this process.
+    #[must_use]
+    pub fn api(&self) -> ApiServer {
+        self.api.clone()
     }
 
     /// The kinds that the cluster serves at present.

@@ -3,18 +3,21 @@
 //!
 //! The check has no rules of its own. Its work is to send the objects as a deployment would, so
 //! that the server refuses nothing that a real one would accept: `order` puts each object after
-//! those that it needs, and `checker` supplies what every cluster has.
+//! those that it needs, and `checker` supplies what every cluster has. For a member's directory of
+//! manifests, `folder` runs the member's own code instead.
 mod checker;
 mod concealed;
+mod definitions;
+mod folder;
 mod order;
 mod report;
 mod requests;
 
-pub use checker::CheckOptions;
+pub use checker::{CheckOptions, Checked};
 pub use report::{CheckReport, Problem, Severity};
 
 use crate::error::TestError;
-use api::codec::manifests::{Manifest, Manifests};
+use api::codec::manifests::Manifest;
 use checker::Checker;
 
 /// Deploys `earlier` and then `checked` in a new cluster, which ends with the runtime. The
@@ -25,11 +28,11 @@ use checker::Checker;
 pub async fn run(
     options: CheckOptions,
     earlier: Vec<Manifest>,
-    checked: Manifests,
+    checked: Checked,
 ) -> Result<CheckReport, TestError> {
     // Expressions need the stack of the runtime's threads.
     let checking = rt::spawn("check", async move {
-        Checker::start(options).await?.check(&earlier, &checked).await
+        Checker::start(options, &checked).await?.check(&earlier, &checked).await
     });
     let ended =
         |_| TestError::failed("the check has ended early", "report this, with the manifests");

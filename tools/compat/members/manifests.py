@@ -198,7 +198,7 @@ def check_bad_files():
         "type.yaml": good + SECRET + f"stringData: {{a: {PASSWORD}}}\n",
         "encoding.yaml": good + SECRET + f"data: {{a: '{PASSWORD}!'}}\n",
         "name.yaml": good + config_map("Not_Valid", 1),
-        "field.yaml": good + config_map("typo", 1) + "dta: {}\n",
+        "field.yaml": good + config_map("typo", 1) + "immutable: {}\n",
         "kind.yaml": good + "{apiVersion: helm.cattle.io/v1, kind: HelmChart, metadata: {name: a}}",
         "separator.yaml": config_map("first", 1) + config_map("never", 1),
     }
@@ -207,7 +207,7 @@ def check_bad_files():
             write("m2", file, text)
         os.mkfifo(path("m2", "pipe.yaml"))
         path("m2", "link.yaml").symlink_to("missing")
-        path("m2", "binary.yaml").write_bytes(b"\xff\xfe")
+        path("m2", "binary.yaml").write_bytes(b"\x89PNG\x00")
         for ignored in (".hidden.yaml", "notes.txt", "off.yaml.skip", "off.yaml"):
             write("m2", ignored, good)
         names = [*bad, "pipe.yaml", "link.yaml", "binary.yaml"]

@@ -227,6 +227,8 @@ fn align_data_sources(old: &Value, spec: &mut Value) {
         unset(spec, &["dataSource"]);
     } else if source.is_object() && text(&source, "namespace").is_empty() {
         set(spec, "dataSource", source.clone());
+        // Only the newer field has a namespace, which may be there and empty.
+        unset(spec, &["dataSource", "namespace"]);
         set(spec, "dataSourceRef", source);
     }
 }

@@ -3,8 +3,10 @@
 //! Its files are applied with all rights, so it refuses each file that any local user could write
 //! or replace. A group may have that right, because an operator chooses its members.
 use super::source::{Listing, ManifestSource, Stamp};
+use super::walk::{self, Walk};
 use crate::error::Cause;
-use model::limits::REQUEST_BYTES_MAX;
+use crate::limits::MANIFEST_FILE_BYTES_MAX;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,71 +24,55 @@ impl ManifestSource for ManifestFiles {
     }
 
     fn list(&self) -> Listing {
-        let mut listing = Listing::default();
-        match check_parents(&self.0).and_then(|()| add_directory(&mut listing, &self.0, "")) {
-            Ok(()) => listing.is_readable = true,
+        let walk =
+            check_parents(&self.0).and_then(|()| walk::manifests_if(&self.0, check_directory));
+        let Walk { files, mut errors } = match walk {
+            Ok(walk) => walk,
             Err(error) => {
-                listing.errors.push(format!("the directory of manifests cannot be used: {error}"));
+                let errors = vec![format!("the directory of manifests cannot be used: {error}")];
+                return Listing { errors, ..Listing::default() };
+            }
+        };
+        let mut stamps = BTreeMap::new();
+        for (name, path) in files {
+            match stamp_of(&path) {
+                Ok(stamp) => {
+                    stamps.insert(name, stamp);
+                }
+                Err(error) => errors.push((name, error)),
             }
         }
-        listing.errors.sort();
-        listing
+
+        let sentence = |(name, error)| format!("the manifest {name} cannot be used: {error}");
+        let mut errors = Vec::from_iter(errors.into_iter().map(sentence));
+        errors.sort();
+        Listing { stamps, errors, is_readable: true }
     }
 
-    fn read(&self, name: &str, stamp: Stamp) -> Result<String, Cause> {
-        // The indentation and comments of YAML are not part of the request.
-        if stamp.bytes > 4 * REQUEST_BYTES_MAX as u64 {
-            return Err("it is too large for one change; divide it into several files".into());
-        }
+    fn read(&self, name: &str, stamp: Stamp) -> Result<Vec<u8>, Cause> {
         let path = self.0.join(name);
-        let text = fs::read_to_string(&path)?;
+        let bytes = rt::input::read_within(fs::File::open(&path)?, MANIFEST_FILE_BYTES_MAX)?;
+        let bytes = bytes.ok_or_else(|| {
+            let limit = MANIFEST_FILE_BYTES_MAX >> 20;
+            format!("it is larger than the limit of {limit} MiB; divide it into several files")
+        })?;
         if stamp_of(&path)? != stamp {
             return Err("it is still being written".into());
         }
-        Ok(text)
+        Ok(bytes)
     }
 }
 
-fn add_directory(listing: &mut Listing, directory: &Path, prefix: &str) -> io::Result<()> {
+/// Fails if any user could put a file into `directory`, or something else in its place.
+fn check_directory(directory: &Path) -> io::Result<()> {
     if fs::metadata(directory)?.mode() & WRITABLE_BY_OTHERS != 0 {
         return Err(writable_by_all(directory));
     }
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        // Editors, rsync and git keep their own files under such names.
-        if entry.file_name().as_encoded_bytes().starts_with(b".") {
-            continue;
-        }
-        let name = format!("{prefix}{}", entry.file_name().display());
-        if let Err(error) = add_entry(listing, &entry.path(), &name) {
-            listing.errors.push(format!("the manifest {name} cannot be used: {error}"));
-        }
-    }
-    Ok(())
-}
-
-fn add_entry(listing: &mut Listing, path: &Path, name: &str) -> io::Result<()> {
-    if path.is_dir() {
-        // A link may lead to a directory that contains it.
-        if path.is_symlink() {
-            return Err(io::Error::other("links to directories are not followed"));
-        }
-        return add_directory(listing, path, &format!("{name}/"));
-    }
-    let lowercase = name.to_ascii_lowercase();
-    let is_manifest = [".yaml", ".yml", ".json"].iter().any(|end| lowercase.ends_with(end));
-    if is_manifest && !path.with_added_extension("skip").try_exists()? {
-        listing.stamps.insert(name.into(), stamp_of(path)?);
-    }
-    Ok(())
+    if directory.is_symlink() { check_parents(directory) } else { Ok(()) }
 }
 
 fn stamp_of(path: &Path) -> io::Result<Stamp> {
     let metadata = fs::metadata(path)?;
-    // Reading a pipe or a device might never end.
-    if !metadata.is_file() {
-        return Err(io::Error::other("it is no regular file"));
-    }
     if metadata.mode() & WRITABLE_BY_OTHERS != 0 {
         return Err(writable_by_all(path));
     }
@@ -105,12 +91,22 @@ fn change_time(metadata: &fs::Metadata) -> Duration {
     Duration::from_secs(part(metadata.ctime())) + Duration::from_nanos(part(metadata.ctime_nsec()))
 }
 
-/// Fails if any user could put something else in the place of `path`, or of a link's target.
+/// Fails if any user could put something else in the place of `path`, or of a link to it.
 fn check_parents(path: &Path) -> io::Result<()> {
-    for path in [std::path::absolute(path)?, path.canonicalize()?] {
-        for parent in path.ancestors().skip(1) {
-            if fs::metadata(parent)?.mode() & (WRITABLE_BY_OTHERS | STICKY) == WRITABLE_BY_OTHERS {
-                return Err(writable_by_all(parent));
+    let mut pending = vec![std::path::absolute(path)?];
+    let mut followed = BTreeSet::new();
+    while let Some(path) = pending.pop() {
+        for entry in path.ancestors() {
+            let Some((parent, name)) = entry.parent().zip(entry.file_name()) else { continue };
+            let real_parent = parent.canonicalize()?;
+            let mode = fs::metadata(&real_parent)?.mode();
+            if mode & (WRITABLE_BY_OTHERS | STICKY) == WRITABLE_BY_OTHERS {
+                return Err(writable_by_all(&real_parent));
+            }
+            // A link may lead to another, and a user who replaces that one decides the target.
+            let link = real_parent.join(name);
+            if link.is_symlink() && followed.insert(link.clone()) {
+                pending.push(real_parent.join(fs::read_link(link)?));
             }
         }
     }
@@ -137,25 +133,34 @@ mod tests {
         let set_mode = |name, mode| {
             fs::set_permissions(path(name), fs::Permissions::from_mode(mode)).expect("it exists");
         };
-        for folder in ["above/dir/sub", "elsewhere"] {
+        for folder in ["above/dir/sub", "elsewhere", "between", "far/linked"] {
             fs::create_dir_all(path(folder)).expect("creates");
         }
-        for file in ["above/dir/a.yaml", "above/dir/sub/b.yaml", "elsewhere/c.yaml"] {
+        for file in
+            ["above/dir/a.yaml", "above/dir/sub/b.yaml", "elsewhere/c.yaml", "far/linked/d.yaml"]
+        {
             fs::write(path(file), "").expect("writes");
         }
         symlink(path("elsewhere/c.yaml"), path("above/dir/c.yaml")).expect("links");
+        symlink("../far/linked", path("between/hop")).expect("links");
+        symlink(path("between/hop"), path("above/dir/to")).expect("links");
 
-        let all = "a.yaml c.yaml sub/b.yaml";
+        let all = "a.yaml c.yaml sub/b.yaml to/d.yaml";
+        let unlinked = "a.yaml c.yaml sub/b.yaml";
         for (name, mode, listed) in [
             ("above/dir", 0o775, all),
             ("above/dir", 0o777, ""),
             ("above/dir", 0o1777, ""),
             ("above", 0o777, ""),
             ("above", 0o1777, all),
-            ("above/dir/sub", 0o777, "a.yaml c.yaml"),
-            ("above/dir/a.yaml", 0o666, "c.yaml sub/b.yaml"),
-            ("elsewhere", 0o777, "a.yaml sub/b.yaml"),
-            ("elsewhere/c.yaml", 0o666, "a.yaml sub/b.yaml"),
+            ("above/dir/sub", 0o777, "a.yaml c.yaml to/d.yaml"),
+            ("above/dir/a.yaml", 0o666, "c.yaml sub/b.yaml to/d.yaml"),
+            ("elsewhere", 0o777, "a.yaml sub/b.yaml to/d.yaml"),
+            ("elsewhere/c.yaml", 0o666, "a.yaml sub/b.yaml to/d.yaml"),
+            ("between", 0o777, unlinked),
+            ("far", 0o777, unlinked),
+            ("far/linked", 0o1777, unlinked),
+            ("far/linked/d.yaml", 0o666, unlinked),
         ] {
             set_mode(name, mode);
             let Listing { stamps, errors, .. } = ManifestFiles(path("above/dir")).list();

@@ -9,7 +9,8 @@ use serde_json::Value;
 pub(super) fn identity_of(object: &Value) -> Option<String> {
     let ManifestHead { api_version, kind, metadata } = ManifestHead::deserialize(object).ok()?;
     let group = api_version.split_once('/').map(|(group, _)| format!(".{group}"));
-    let namespace = metadata.namespace.filter(|name| name != "default").map(|name| name + "/");
+    let namespace = metadata.namespace.filter(|name| !matches!(&**name, "" | "default"));
+    let namespace = namespace.map(|name| name + "/");
     let group = group.unwrap_or_default();
     let namespace = namespace.unwrap_or_default();
     Some(format!("{kind}{group} {namespace}{}", metadata.name))
@@ -19,7 +20,8 @@ pub(super) fn identity_of(object: &Value) -> Option<String> {
 pub(super) fn key_of(kinds: &KindRegistry, object: &Value) -> Option<Key> {
     let ManifestHead { api_version, kind, metadata } = ManifestHead::deserialize(object).ok()?;
     let kind = kinds.by_api_version(&api_version, &kind)?;
-    let namespace = metadata.namespace.as_deref().unwrap_or("default");
+    let namespace =
+        metadata.namespace.as_deref().filter(|name| !name.is_empty()).unwrap_or("default");
     Some(Key::new(&kind.resource, if kind.namespaced { namespace } else { "" }, &metadata.name))
 }
 

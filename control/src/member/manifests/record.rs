@@ -50,6 +50,10 @@ pub(super) struct ManifestRecord {
     /// gives the file a newer one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     failed: BTreeMap<String, ManifestEdit>,
+    /// The member that has written only the first parts of a large version. The objects are then
+    /// those of no version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unfinished: Option<String>,
     /// With this, the Transaction fails if another member has written the record meanwhile.
     #[serde(skip)]
     resource_version: Option<String>,
@@ -95,7 +99,8 @@ impl ManifestRecord {
         let failed = self.failed.remove(member);
         let same = failed.as_ref().filter(|failed| failed.digest == edit.digest);
         let &ManifestEdit { time, earliest, .. } = same.unwrap_or(edit);
-        let is_in_effect = self.digest_in_effect() == Some(&edit.digest);
+        let is_in_effect =
+            self.unfinished.is_none() && self.digest_in_effect() == Some(&edit.digest);
         let is_edited = match self.digests.insert(member.into(), edit.digest.clone()) {
             // After a failed version, going back to the one before it is an edit too.
             Some(earlier) => earlier != edit.digest || (failed.is_some() && same.is_none()),
@@ -116,6 +121,7 @@ impl ManifestRecord {
         };
         if takes_effect {
             self.applied_by = Some(member.into());
+            self.unfinished = None;
             self.edited = time.max(self.edited).min(now);
         }
 
@@ -125,6 +131,20 @@ impl ManifestRecord {
             return is_put_back || injected(Bug::ManifestAppliedAtEachStart);
         }
         takes_effect
+    }
+
+    /// Returns the record that accompanies each part of a large version but the last.
+    pub(super) fn unfinished_by(self, member: &str) -> Self {
+        Self { unfinished: Some(member.into()), ..self }
+    }
+
+    /// Returns the same record, to be written over `stored`.
+    pub(super) fn replacing(self, stored: &Self) -> Self {
+        Self { resource_version: stored.resource_version.clone(), ..self }
+    }
+
+    pub(super) fn has_content_of(&self, other: &Self) -> bool {
+        *self == other.clone().replacing(self)
     }
 
     /// Records that the objects of `edit` could not be written.
@@ -238,6 +258,19 @@ mod tests {
         record.note_failure("m2", &edit("broken", 2), Change);
         assert!(record.note("m1", &edit("b", 3), Change, now));
         assert!(record.note("m2", &edit("a", 4), Change, now));
+    }
+
+    #[test]
+    fn going_back_from_a_version_that_is_written_in_part_writes_the_objects_again() {
+        let now = Millis(99);
+        let mut record = ManifestRecord::default();
+        record.note("m1", &edit("a", 1), Start, now);
+        record.note_failure("m1", &edit("large", 2), Change);
+        assert!(!record.clone().note("m1", &edit("a", 3), Change, now));
+
+        let mut record = record.unfinished_by("m1");
+        assert!(record.note("m1", &edit("a", 3), Change, now));
+        assert!(!record.note("m1", &edit("a", 4), Start, now));
     }
 
     #[test]

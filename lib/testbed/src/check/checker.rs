@@ -5,24 +5,27 @@
 //!
 //! A new object is created with strict validation of its fields, and an existing one is updated by
 //! server-side apply. If only server-side apply would refuse the update, as with two variables of
-//! one name, that is a warning. An earlier object that is refused is left out. In a directory,
-//! files and subdirectories whose names begin with a dot are skipped.
-use super::concealed;
+//! one name, that is a warning. An earlier object that is refused is left out.
+//!
+//! A file that a member's directory refuses for its form is an error too, even if kubectl takes it.
 use super::order::Stage;
 use super::report::{CheckReport, FieldMessage, Severity};
 use super::requests::Collection;
+use super::{concealed, definitions, folder};
 use crate::error::TestError;
 use api::admission::persistent_volume_claim_resize;
 use api::codec::manifests::{Manifest, Manifests};
 use api::kind::Kind;
 use api::kinds::apiextensions::custom_resource_definition::outline::{self, DEFINITIONS};
-use api::kinds::conditions;
 use api::typed::AnyObject;
 use api::typed::apiregistration_v1::APIService;
 use api::typed::apps_v1::StatefulSet;
 use api::typed::core_v1::{Namespace, PersistentVolumeClaim, Pod, Secret};
 use api::unstructured::{at, items, set, text, unset};
-use api::validation::errors::TOO_COSTLY;
+use api::validation::errors::{RuleSet, TOO_COSTLY};
+use control::member::manifests::content::{
+    MISSING_SEPARATOR, duplicate_warning, lacks_separator, remove_server_fields,
+};
 use control::single::origin::TestOrigin;
 use control::single::test_cluster::{Reply, TestCluster, TestConfig};
 use debugger::forecast::external::{self, External, Role};
@@ -31,15 +34,17 @@ use model::object::key::Key;
 use model::recording::{CONCEALED, Recording};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 use store::view::View;
 
-/// How long the server may take to accept the names of new definitions, and how often it is asked.
-const DEFINITIONS_WAIT_MAX: Duration = Duration::from_secs(60);
-const DEFINITIONS_POLL: Duration = Duration::from_millis(1);
-/// The fields of a saved object that belong to the cluster from which it was saved.
-const SERVER_FIELDS: [&str; 3] = ["resourceVersion", "uid", "managedFields"];
+/// The subject of a check.
+pub enum Checked {
+    /// Manifests for any cluster, which are judged by the rules of Kubernetes.
+    Manifests(Manifests),
+    /// A member's directory of manifests, which is judged by Rutter's rules.
+    Directory(PathBuf),
+}
 
 /// What the checked manifests are deployed into.
 pub struct CheckOptions {
@@ -63,7 +68,7 @@ pub(super) struct Checker {
 }
 
 impl Checker {
-    pub(super) async fn start(options: CheckOptions) -> Result<Self, TestError> {
+    pub(super) async fn start(options: CheckOptions, checked: &Checked) -> Result<Self, TestError> {
         let mut config = TestConfig {
             // They give a namespace its service account, and keep the usage of quotas.
             controllers: vec!["service_account".into(), "resource_quota".into()],
@@ -71,6 +76,10 @@ impl Checker {
             only_checks: true,
             ..TestConfig::default()
         };
+        match checked {
+            Checked::Manifests(_) => config.rules = RuleSet::Kubernetes,
+            Checked::Directory(_) => config.disabled_plugins.clear(),
+        }
         if options.origin.is_none() {
             // Only the real cluster knows whether its storage classes can expand a volume.
             config.disabled_plugins.push(persistent_volume_claim_resize::PLUGIN.name.into());
@@ -89,15 +98,22 @@ impl Checker {
     pub(super) async fn check(
         mut self,
         earlier: &[Manifest],
-        checked: &Manifests,
+        checked: &Checked,
     ) -> Result<CheckReport, TestError> {
         self.deploy(earlier).await?;
         self.is_earlier = false;
-        self.deploy(&checked.objects).await?;
-
-        for malformed in &checked.malformed {
-            self.report.add_malformed(malformed);
+        match checked {
+            Checked::Manifests(manifests) => {
+                self.deploy(&manifests.objects).await?;
+                for malformed in &manifests.malformed {
+                    self.report.add_malformed(malformed);
+                }
+            }
+            Checked::Directory(directory) => {
+                Box::pin(folder::apply(&self.cluster, directory, &mut self.report)).await?;
+            }
         }
+
         let view = self.cluster.member.view();
         let servers = external::servers(&view).into_iter().map(|(_, server)| server);
         for server in servers.filter(|server| server.role != Role::Cloud) {
@@ -134,6 +150,14 @@ impl Checker {
     async fn deploy_object(&mut self, manifest: &Manifest) {
         let Some(kind) = self.kind_of(manifest) else { return };
         self.report.objects += usize::from(!self.is_earlier);
+        if !self.is_earlier && lacks_separator(manifest) {
+            return self.refuse(manifest, FieldMessage::new("kind", MISSING_SEPARATOR));
+        }
+        if !kind.stored() {
+            let message = "a cluster stores no objects of this kind, so they cannot be applied; \
+                           leave it out, and use kubectl create";
+            return self.refuse(manifest, FieldMessage::new("kind", message));
+        }
         let (mut object, undecodable) = self.decode(manifest, &kind);
         let Some(namespace) = self.provide_namespace(manifest, &kind, &object).await else {
             return;
@@ -224,17 +248,17 @@ impl Checker {
     fn decode(&mut self, manifest: &Manifest, kind: &Kind) -> (Value, Vec<String>) {
         let mut object = manifest.value.clone();
         let (unknown, mismatches) = api::schema::read_all_fields(kind, &mut object);
-        for field in SERVER_FIELDS {
-            unset(&mut object, &["metadata", field]);
-        }
+        remove_server_fields(&mut object);
 
         for field in &manifest.duplicates {
-            let message = format!("duplicate field {field:?}; its last value counts");
-            self.warn(manifest, FieldMessage::new(field, message));
+            self.warn(manifest, FieldMessage::new(field, duplicate_warning(field)));
         }
         if !self.is_earlier {
             for field in &unknown {
-                self.refuse(manifest, FieldMessage::new(field, format!("unknown field {field:?}")));
+                let message = format!(
+                    "unknown field {field:?}; kubectl refuses it, and --manifests-dir drops it"
+                );
+                self.refuse(manifest, FieldMessage::new(field, message));
             }
             for mismatch in &mismatches {
                 self.refuse(manifest, FieldMessage::new(&mismatch.path, &*mismatch.message));
@@ -335,24 +359,7 @@ impl Checker {
     /// Waits until the kind of a new definition is served, or reports why it never will be.
     async fn await_definition(&mut self, manifest: &Manifest) -> Result<(), TestError> {
         let name = AnyObject::new(&manifest.value).metadata().name();
-        let deciding = async {
-            loop {
-                let view = self.cluster.member.view();
-                let definition = outline::names_and_status(view.get(DEFINITIONS, "", name)?);
-                let accepted = conditions::find(&definition, "NamesAccepted");
-                if let Some(refused) = accepted.filter(|accepted| accepted["status"] == "False") {
-                    return Some(text(refused, "message").to_owned());
-                }
-                if conditions::is_true(&definition, "Established") {
-                    return None;
-                }
-                rt::sleep(DEFINITIONS_POLL).await;
-            }
-        };
-        let conflict = rt::timeout(DEFINITIONS_WAIT_MAX, deciding).await.ok_or_else(|| {
-            TestError::failed(format!("the definition {name} was not established"), "try again")
-        })?;
-        if let Some(conflict) = conflict {
+        if let Some(conflict) = definitions::await_names(&self.cluster, name).await? {
             let message = format!("its kind would not be served: {conflict}");
             self.warn(manifest, FieldMessage::new("spec.names", message));
         }

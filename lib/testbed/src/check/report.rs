@@ -2,9 +2,11 @@
 use api::codec::manifests::{Malformed, Manifest};
 use api::typed::AnyObject;
 use api::unstructured::{items, text};
+use control::member::manifests::content::Finding;
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
+use std::path::Path;
 
 #[derive(Default, Serialize)]
 pub struct CheckReport {
@@ -101,6 +103,19 @@ impl CheckReport {
             name: None,
             field: None,
             message: malformed.message.clone(),
+        });
+    }
+
+    pub(super) fn add_finding(&mut self, file: &Path, severity: Severity, finding: Finding) {
+        self.push(Problem {
+            file: file.display().to_string(),
+            line: finding.line.unwrap_or(1),
+            template: None,
+            severity,
+            kind: None,
+            name: None,
+            field: None,
+            message: finding.message,
         });
     }
 
