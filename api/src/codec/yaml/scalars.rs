@@ -113,7 +113,7 @@ impl<'t> Scalar<'t> {
             Self::Bool(value) => return Ok(value.into()),
             Self::Int(value) => return Ok(value.into()),
             Self::Text(text) => return Ok(text.into_owned().into()),
-            // Kubernetes' integers are signed.
+            // Kubernetes' integers are signed, so this one is rounded.
             Self::Unsigned(value) => value as f64,
             Self::Float(value) => value,
         };
@@ -152,14 +152,16 @@ pub fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// Returns a finite float as Go reads it back from its own JSON. Go writes the shortest digits that
+/// Returns a finite float as the server reads it from kubectl. Go writes the shortest digits that
 /// identify the float, without a point or an exponent if it is whole, so `1e+09` is an integer.
 pub(super) fn number(float: f64) -> Option<Number> {
+    // 64 bits have at most 20 digits.
     if float.fract() == 0.0
-        && float.abs() < 1e19
-        && let Ok(whole) = float.to_string().parse::<i64>()
+        && float.abs() < 1e20
+        && let Ok(whole) = float.to_string().parse::<i128>()
+        && let Some(number) = Number::from_i128(whole)
     {
-        return Some(whole.into());
+        return Some(number);
     }
     Number::from_f64(float)
 }
