@@ -104,8 +104,8 @@ impl Policy {
     ///
     /// # Errors
     /// A message that names the invalid part.
-    pub fn parse(text: &[u8]) -> Result<Self, String> {
-        let value = yaml::parse(text).map_err(|status| status.message.clone())?.value;
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let value = yaml::parse_file(text).map_err(|error| error.to_string())?.value;
         if value["apiVersion"] != "audit.k8s.io/v1" || value["kind"] != "Policy" {
             return Err("the policy must have apiVersion: audit.k8s.io/v1 and kind: Policy".into());
         }
@@ -326,7 +326,7 @@ rules:
 
     #[test]
     fn the_first_rule_that_matches_decides() {
-        let policy = Policy::parse(POLICY.as_bytes()).expect("a policy");
+        let policy = Policy::parse(POLICY).expect("a policy");
         let table = [
             ("system:kube-proxy watch - pods - - -", Level::None),
             ("system:kube-proxy list - pods - - -", Level::RequestResponse),
@@ -386,9 +386,7 @@ rules:
             ("{", ""),
         ];
         for (text, want) in table {
-            let error = Policy::parse(text.as_bytes())
-                .err()
-                .unwrap_or_else(|| panic!("{text} is a policy"));
+            let error = Policy::parse(text).err().unwrap_or_else(|| panic!("{text} is a policy"));
             assert!(error.contains(want), "{text}: {error}");
         }
     }

@@ -55,7 +55,7 @@ pub(crate) async fn server(policy: &str) -> (ApiServer, Arc<RecordingSink>) {
     let recorded = Arc::new(RecordingSink::default());
     let policy = format!("apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: {policy}");
     let audit = AuditConfig {
-        policy: Arc::new(Policy::parse(policy.as_bytes()).expect("a policy")),
+        policy: Arc::new(Policy::parse(&policy).expect("a policy")),
         sink: recorded.clone(),
     };
     let server = ApiServer::new(ServerConfig {
@@ -216,7 +216,7 @@ async fn a_full_sink_delays_audited_requests() {
     let full = Arc::new(FullSink::default());
     let policy =
         "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata, verbs: [create]}]";
-    let policy = Arc::new(Policy::parse(policy.as_bytes()).expect("a policy"));
+    let policy = Arc::new(Policy::parse(policy).expect("a policy"));
     let audit = AuditConfig { policy, sink: full.clone() };
     let server = ApiServer::new(ServerConfig {
         audit: Some(audit),

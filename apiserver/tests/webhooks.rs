@@ -80,7 +80,7 @@ impl Cluster {
         let outside = Arc::new(Outside::default());
         let policy = "apiVersion: audit.k8s.io/v1\nkind: Policy\n\
             rules: [{level: Request, verbs: [create]}, {level: Metadata}]";
-        let policy = Arc::new(Policy::parse(policy.as_bytes()).expect("a policy"));
+        let policy = Arc::new(Policy::parse(policy).expect("a policy"));
         let keys = apiserver::encryption::Keys::default();
         let api = ApiServer::new(ServerConfig {
             keys: keys.clone(),

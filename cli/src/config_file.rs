@@ -147,7 +147,7 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn file(&self, path: &Path) -> Result<Settings, Failure> {
-        let text = std::fs::read_to_string(path)
+        let text = rt::input::read_text(path)
             .map_err(|error| Failure::new(error, "give --config a readable file"))?;
         let mut top = as_map(parse(&text)?, "the file")?;
         let has_section = top.contains_key(self.command);
@@ -260,18 +260,23 @@ impl Reader<'_> {
 /// Parses the file's only document. A file with nothing but comments is null.
 fn parse(text: &str) -> Result<Value, Failure> {
     let mut found = Value::Null;
+    let mut lines_before = 0;
     for document in yaml::documents(text) {
-        let parsed =
-            yaml::parse_file(document).map_err(|error| Failure::new(error, "correct the YAML"))?;
+        let at = |line: usize, problem: &str| format!("line {}: {problem}", lines_before + line);
+        let parsed = yaml::parse_file(document)
+            .map_err(|error| Failure::new(at(error.line, &error.message), "correct the YAML"))?;
         if let Some(key) = parsed.duplicates.first() {
-            let error = format!("`{}` is set twice", shown(key));
+            let line = yaml::FieldLines::new(document).line(key);
+            let error = at(line, &format!("`{}` is set twice", shown(key)));
             return Err(Failure::new(error, "keep one, or write a list"));
         }
         if found.is_null() {
             found = parsed.value;
         } else if !parsed.value.is_null() {
-            return Err(Failure::new("the file has several documents", "remove the line `---`"));
+            let error = at(1, "the file has several documents");
+            return Err(Failure::new(error, "remove the line `---`"));
         }
+        lines_before += document.matches('\n').count();
     }
     Ok(found)
 }

@@ -2,7 +2,7 @@
 use crate::failure::Failure;
 use client::{ConfigError, PluginError};
 pub use client::{Kubeconfig, KubeconfigFiles};
-use std::io::ErrorKind::PermissionDenied;
+use std::io::ErrorKind::{FileTooLarge, InvalidData, PermissionDenied};
 use std::path::{Path, PathBuf};
 
 /// The files of `$KUBECONFIG`.
@@ -47,6 +47,12 @@ impl From<ConfigError> for Failure {
             ConfigError::Unreadable { source, .. } if source.kind() == PermissionDenied => {
                 "run the command with sudo, or see `rutter help kubeconfig`"
             }
+            ConfigError::Unreadable { source, .. }
+                if matches!(source.kind(), InvalidData | FileTooLarge) =>
+            {
+                "or select another kubeconfig with --kubeconfig"
+            }
+            ConfigError::Malformed { .. } => "correct the file",
             ConfigError::Unreadable { .. } => {
                 "start a cluster with `rutter up`, or select one with --dir or --kubeconfig"
             }

@@ -1,29 +1,43 @@
-//! Reads the manifests in the files and directories that a command line names.
-use crate::directory;
+//! Reads the manifests that a command line names: files, directories, standard input and
+//! kustomizations.
+//!
+//! Decoded objects need many times the memory of their text. So `sources` first counts the bytes of
+//! all inputs, and only then is each decoded, within a budget for what its aliases expand to.
+mod kustomize;
+mod limits;
+mod sources;
+
+pub(crate) use kustomize::KustomizeFlag;
+pub(crate) use sources::{Depth, is_standard_input};
+
 use crate::failure::Failure;
-use api::codec::manifests::{Manifest, Manifests};
+use api::codec::manifests::{Budget, Exceeded, Limit, Manifest, Manifests};
+use limits::{
+    CHANGE_TEXT_BYTES_MAX, MEMORY_BYTES_MIN, MEMORY_PER_TEXT_BYTE_MAX, NAMED_PROBLEMS_MAX,
+    TEXT_BYTES_MAX,
+};
+use model::limits::{DECODED_DOCUMENT_BYTES_MAX, REQUEST_BYTES_MAX};
 use serde_json::Value;
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use sources::{Source, Sources, TextLimit};
+use std::path::PathBuf;
+
+const DIVIDE_THE_CHANGE: &str = "divide the files among several commands";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ManifestFlags {
     /// A file, a directory of .yaml, .yml and .json files, or - for standard input.
-    #[arg(short = 'f', long = "filename", required = true, value_name = "FILE")]
+    #[arg(
+        short = 'f',
+        long = "filename",
+        required_unless_present = "kustomizations",
+        value_name = "FILE"
+    )]
     files: Vec<PathBuf>,
     /// Also read the subdirectories.
-    #[arg(short = 'R', long)]
+    #[arg(short = 'R', long, requires = "files")]
     recursive: bool,
-}
-
-/// Which files of a directory are read.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Depth {
-    /// Those in the directory itself.
-    Top,
-    /// Also those of its subdirectories, but none whose name begins with a dot, such as `.github`.
-    Visible,
-    All,
+    #[command(flatten)]
+    kustomize: KustomizeFlag,
 }
 
 impl ManifestFlags {
@@ -31,100 +45,133 @@ impl ManifestFlags {
         self.files.iter().any(|file| is_standard_input(file))
     }
 
-    /// Returns at least one object.
+    /// Returns at least one object, and no more than fit into one request.
     pub(crate) fn read(&self) -> Result<Vec<Value>, Failure> {
         let depth = if self.recursive { Depth::All } else { Depth::Top };
-        let objects = read_objects(&self.files, depth)?;
+        let limit = TextLimit { bytes_max: CHANGE_TEXT_BYTES_MAX, remedy: DIVIDE_THE_CHANGE };
+        let mut sources = Sources::gather(&self.files, &self.kustomize, depth, limit)?;
+
+        // The objects that fit would take most of the memory of a refusal, so none is built yet.
+        let mut counted = Manifests::counting(Budget {
+            json_bytes: REQUEST_BYTES_MAX,
+            memory_bytes: DECODED_DOCUMENT_BYTES_MAX,
+        });
+        let mut fitting = Vec::new();
+        while let Some(source) = sources.read_next()? {
+            add(&mut counted, &source);
+            if let Some(exceeded) = &counted.exceeded {
+                return Err(too_large_for_one_change(exceeded));
+            }
+            fitting.push(source);
+        }
+
+        let mut manifests = Manifests::default();
+        for source in fitting {
+            add(&mut manifests, &source);
+        }
+        let objects = only_objects(manifests)?;
         if objects.is_empty() {
             let next = "name a manifest, or add -R for the subdirectories";
             return Err(Failure::new("the files have no objects", next));
         }
+        require_room_in_one_request(&objects)?;
         Ok(objects.into_iter().map(|manifest| manifest.value).collect())
     }
 }
 
-/// Reads files and directories. `-` is standard input. Links are followed, and a directory that
-/// several of them lead to is read once for each of `paths`.
+/// Reads files, directories and kustomizations. `-` is standard input. A file that cannot be read
+/// or decoded is an item of `malformed`, so that it hides no other.
 ///
 /// # Errors
-/// If a file cannot be read, or is no text in UTF-8, or if a link that may hide manifests is
-/// broken. A syntax error is part of the result.
-pub(crate) fn read(paths: &[PathBuf], depth: Depth) -> Result<Manifests, Failure> {
-    let mut manifests = Manifests::default();
-    for path in paths {
-        add_path(&mut manifests, path, depth, &mut BTreeSet::new())?;
+/// If the input is too large, a kustomization cannot be built, or no file at all can be read.
+pub(crate) fn read(
+    paths: &[PathBuf],
+    kustomize: &KustomizeFlag,
+    depth: Depth,
+) -> Result<Manifests, Failure> {
+    let remedy = "name fewer files, or a subdirectory";
+    let limit = TextLimit { bytes_max: TEXT_BYTES_MAX, remedy };
+    let mut sources = Sources::gather(paths, kustomize, depth, limit)?;
+    let memory_bytes = MEMORY_BYTES_MIN + MEMORY_PER_TEXT_BYTE_MAX * sources.bytes();
+
+    let mut manifests = Manifests::within(Budget { json_bytes: usize::MAX, memory_bytes });
+    let mut has_read_any = false;
+    while let Some(source) = sources.read_next()? {
+        has_read_any |= source.content.is_ok();
+        add(&mut manifests, &source);
+        if let Some(Exceeded { file, line, .. }) = manifests.exceeded.take() {
+            let message = format!(
+                "with their aliases expanded, the objects up to here need more memory than the \
+                 limit of {} MiB; use fewer aliases, or name fewer files",
+                memory_bytes >> 20
+            );
+            manifests.add_unreadable(&file, line, message);
+        }
+    }
+    if !has_read_any {
+        require_well_formed(&manifests)?;
     }
     Ok(manifests)
 }
 
-/// Like `read`, but the first document that is no object is an error too.
+/// Like `read`, but each file or document that is no object is an error too.
 pub(crate) fn read_objects(paths: &[PathBuf], depth: Depth) -> Result<Vec<Manifest>, Failure> {
-    let manifests = read(paths, depth)?;
-    match manifests.malformed.first() {
-        Some(malformed) => Err(Failure::new(malformed, "correct the file")),
-        None => Ok(manifests.objects),
+    only_objects(read(paths, &KustomizeFlag::default(), depth)?)
+}
+
+fn add(manifests: &mut Manifests, Source { name, content }: &Source) {
+    match content {
+        Ok(bytes) => manifests.add_bytes(name, bytes),
+        Err(error) => manifests.add_unreadable(name, 1, error.to_string()),
     }
 }
 
-pub(crate) fn is_standard_input(path: &Path) -> bool {
-    path == Path::new("-")
+fn only_objects(manifests: Manifests) -> Result<Vec<Manifest>, Failure> {
+    require_well_formed(&manifests)?;
+    Ok(manifests.objects)
 }
 
-/// `visited` has the canonical paths of the directories that were read.
-fn add_path(
-    manifests: &mut Manifests,
-    path: &Path,
-    depth: Depth,
-    visited: &mut BTreeSet<PathBuf>,
-) -> Result<(), Failure> {
-    let unreadable = |error: std::io::Error| {
-        let next = match error.kind() {
-            std::io::ErrorKind::InvalidData => "name a file of YAML or JSON",
-            _ => "check the path",
-        };
-        Failure::new(format!("{}: {error}", path.display()), next)
-    };
-    if is_standard_input(path) {
-        manifests.add_text("-", &std::io::read_to_string(std::io::stdin()).map_err(unreadable)?);
-        return Ok(());
+/// Fails with the first problem of each file that has one.
+fn require_well_formed(manifests: &Manifests) -> Result<(), Failure> {
+    let files = manifests.malformed.chunk_by(|one, next| one.document.file == next.document.file);
+    let problems = Vec::from_iter(files.map(|problems| &problems[0]));
+    let (named, others) = problems.split_at(problems.len().min(NAMED_PROBLEMS_MAX));
+    let mut what = Vec::from_iter(named.iter().map(ToString::to_string)).join("; ");
+    if !others.is_empty() {
+        what += &format!("; {} more files have problems, which `rutter check` lists", others.len());
     }
-    if !path.is_dir() {
-        let text = std::fs::read_to_string(path).map_err(unreadable)?;
-        manifests.add_text(&path.display().to_string(), &text);
-        return Ok(());
+    match problems.len() {
+        0 => Ok(()),
+        1 => Err(Failure::new(what, "correct the file")),
+        _ => Err(Failure::new(what, "correct the files")),
     }
+}
 
-    // A link may lead to a directory that contains it.
-    if !visited.insert(path.canonicalize().map_err(unreadable)?) {
-        return Ok(());
-    }
-    for entry in directory::entries(path)? {
-        if is_wanted(&entry, depth)? {
-            add_path(manifests, &entry, depth, visited)?;
+/// The reader's count leaves out some quotes and escapes, so that it never refuses too early.
+fn require_room_in_one_request(objects: &[Manifest]) -> Result<(), Failure> {
+    let mut bytes = 0;
+    for object in objects {
+        bytes += object.value.to_string().len() + ",".len();
+        if bytes > REQUEST_BYTES_MAX {
+            let file = object.document.file.clone();
+            let exceeded = Exceeded { file, line: object.line("kind"), limit: Limit::JsonBytes };
+            return Err(too_large_for_one_change(&exceeded));
         }
     }
     Ok(())
 }
 
-/// Whether an entry of a directory is a manifest, or a directory that `depth` includes.
-fn is_wanted(entry: &Path, depth: Depth) -> Result<bool, Failure> {
-    let name = entry.file_name().unwrap_or_default().as_encoded_bytes();
-    if depth == Depth::Visible && name.starts_with(b".") {
-        return Ok(false);
-    }
-    let extension = entry.extension().and_then(|extension| extension.to_str());
-    let is_manifest = matches!(extension, Some("yaml" | "yml" | "json"));
-    if depth == Depth::Top && !is_manifest {
-        return Ok(false);
-    }
-
-    // A broken link may have led to a directory, whatever its name is.
-    let target = entry.metadata().map_err(|error| {
-        let next =
-            if entry.is_symlink() { "correct or remove this link" } else { "check the path" };
-        Failure::new(format!("{}: {error}", entry.display()), next)
-    })?;
-    Ok(if target.is_dir() { depth != Depth::Top } else { is_manifest })
+fn too_large_for_one_change(Exceeded { file, line, limit }: &Exceeded) -> Failure {
+    let excess = match limit {
+        Limit::JsonBytes => {
+            format!("are larger than the limit of {} MiB as JSON", REQUEST_BYTES_MAX >> 20)
+        }
+        Limit::MemoryBytes => {
+            format!("need more memory than the limit of {} MiB", DECODED_DOCUMENT_BYTES_MAX >> 20)
+        }
+    };
+    let what = format!("{file}:{line}: with any aliases expanded, the objects up to here {excess}");
+    Failure::new(what, DIVIDE_THE_CHANGE)
 }
 
 #[cfg(test)]
@@ -133,7 +180,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     #[test]
-    fn a_linked_directory_is_read_once_and_a_broken_link_is_an_error() {
+    fn a_linked_directory_is_read_once_and_a_broken_link_hides_no_file() {
         let dir = tempfile::tempdir().expect("a directory");
         let [deploy, shared] = ["deploy", "shared"].map(|name| dir.path().join(name));
         let manifest = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n";
@@ -144,16 +191,17 @@ mod tests {
         symlink(&shared, deploy.join("first")).expect("links");
         symlink(&shared, deploy.join("second")).expect("links");
         symlink(&deploy, shared.join("loop")).expect("links");
-
-        let count = |depth| read(std::slice::from_ref(&deploy), depth).map(|all| all.objects.len());
-        assert_eq!(count(Depth::Visible).expect("reads"), 2);
-        assert_eq!(count(Depth::All).expect("reads"), 2);
-
         symlink(dir.path().join("missing"), deploy.join("broken")).expect("links");
+
+        let read = |depth| {
+            read(std::slice::from_ref(&deploy), &KustomizeFlag::default(), depth).expect("reads")
+        };
         for depth in [Depth::Visible, Depth::All] {
-            let failure = count(depth).expect_err("a link is broken");
-            assert!(failure.what.contains("deploy/broken"), "{failure}");
+            let Manifests { objects, malformed, .. } = read(depth);
+            assert_eq!((objects.len(), malformed.len()), (2, 1));
+            assert!(malformed[0].to_string().contains("deploy/broken"), "{}", malformed[0]);
         }
-        assert_eq!(count(Depth::Top).expect("it reads no subdirectory"), 1);
+        let Manifests { objects, malformed, .. } = read(Depth::Top);
+        assert_eq!((objects.len(), malformed.len()), (1, 0));
     }
 }

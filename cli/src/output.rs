@@ -44,7 +44,7 @@ pub fn print(output: Output, value: &Value, text: impl Fn(&Value) -> String) {
         Output::Json => write(output, &format!("{value}\n")),
         Output::Yaml => {
             // JSON is YAML too.
-            let yaml = serde_saphyr::to_string(value).unwrap_or_else(|_| format!("{value}\n"));
+            let yaml = api::codec::yaml::print(value).unwrap_or_else(|_| format!("{value}\n"));
             write(output, &format!("---\n{yaml}"));
         }
         Output::Text => write(output, &text(value)),

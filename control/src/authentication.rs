@@ -56,7 +56,7 @@ pub(crate) fn of(keys: &ClusterKeys, others: Vec<Arc<dyn Authenticator>>) -> Aut
 /// If a file is unreadable or invalid.
 pub(crate) fn others(config: &Config) -> Result<Vec<Arc<dyn Authenticator>>, ControlError> {
     let mut all = Vec::new();
-    let read = |path: &Path| std::fs::read_to_string(path);
+    let read = |path: &Path| rt::input::read_text(path);
     if let Some(path) = &config.issuers {
         let text = read(path).map_err(|error| wrong(path, error))?;
         all.extend(config::issuers(&text).map_err(|error| wrong(path, error))?);

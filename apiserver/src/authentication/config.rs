@@ -146,6 +146,6 @@ pub fn webhook<E: Into<Box<dyn std::error::Error + Send + Sync>>>(
 }
 
 fn yaml(text: &str) -> Result<Value, AuthenticatorError> {
-    let parsed = api::codec::yaml::parse(text.as_bytes()).map_err(AuthenticatorError::Yaml)?;
+    let parsed = api::codec::yaml::parse_file(text).map_err(AuthenticatorError::Yaml)?;
     Ok(parsed.value)
 }

@@ -6,8 +6,8 @@ pub enum AuthenticatorError {
     /// A field breaks a rule. The text names both.
     #[error("{0}")]
     Invalid(String),
-    #[error("invalid YAML: {0}")]
-    Yaml(#[source] api::status::Status),
+    #[error("{0}")]
+    Yaml(#[source] api::codec::yaml::YamlError),
     #[error("jwt[{number}]: {source}")]
     Issuer { number: usize, source: Box<Self> },
     #[error("{path}: compilation failed: {source}")]

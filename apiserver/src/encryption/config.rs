@@ -1,6 +1,7 @@
 //! Reads and prints Kubernetes' `EncryptionConfiguration`.
 use super::applies_to;
 use super::key::EncryptionKey;
+use api::codec::yaml::{self, YamlError};
 use model::redaction::REDACTED;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -13,8 +14,8 @@ const KIND: &str = "EncryptionConfiguration";
 pub enum ConfigError {
     #[error("it is not the YAML of an {KIND} of {API_VERSION}")]
     Malformed,
-    #[error("invalid YAML{}", .0.map(|line| format!(" at line {line}")).unwrap_or_default())]
-    Syntax(Option<usize>),
+    #[error("line {line}: {message}")]
+    Syntax { line: usize, message: String },
     #[error("it names the resource {0}, but only secrets can be encrypted; remove that resource")]
     Resource(String),
     #[error("the provider {0} is not supported; use aesgcm")]
@@ -36,8 +37,9 @@ pub enum ConfigError {
 /// # Errors
 /// If the file has no key, or asks for something that Rutter would not do.
 pub fn parse(text: &str) -> Result<Vec<Arc<EncryptionKey>>, ConfigError> {
-    let parsed = api::codec::yaml::parse_file(text);
-    let config = parsed.map_err(|error| ConfigError::Syntax(error.line))?.value;
+    let config = yaml::parse_file(text)
+        .map_err(|YamlError { line, message, .. }| ConfigError::Syntax { line, message })?
+        .value;
     if config["apiVersion"] != API_VERSION || config["kind"] != KIND {
         return Err(ConfigError::Malformed);
     }
@@ -76,7 +78,7 @@ pub fn print(keys: &[Arc<EncryptionKey>]) -> String {
         "apiVersion": API_VERSION, "kind": KIND,
         "resources": [{"resources": ["secrets"], "providers": [{"aesgcm": {"keys": keys}}]}],
     });
-    api::codec::yaml::print(&config).expect("maps, lists and strings have a YAML form")
+    yaml::print(&config).expect("maps, lists and strings have a YAML form")
 }
 
 /// Returns `name` if it has the form of a resource or a provider. The Base64 of a key has another.
@@ -108,7 +110,7 @@ mod tests {
         assert_eq!(read("secrets", "{identity: {}}"), Err(ConfigError::Identity));
         assert_eq!(read("secrets", "{kms: {}}"), Err(ConfigError::Provider("kms".into())));
         assert_eq!(read("secrets", ""), Err(ConfigError::NoKey));
-        assert_eq!(read("secrets", "{"), Err(ConfigError::Syntax(Some(3))));
+        assert!(matches!(read("secrets", "{"), Err(ConfigError::Syntax { line: 3, .. })));
         let short = "{aesgcm: {keys: [{name: b, secret: YQ==}]}}";
         assert_eq!(read("secrets", short), Err(ConfigError::Key(1)));
     }

@@ -85,7 +85,7 @@ fn failure(error: &BackupError) -> Failure {
 }
 
 pub(crate) async fn run(flags: &BackupFlags, output: Output) -> Result<(), Failure> {
-    let passphrase = (!flags.no_keys).then(|| flags.passphrase.read()).transpose()?;
+    let passphrase = (!flags.no_keys).then(|| flags.passphrase.read_for_sealing()).transpose()?;
     let mut client = Client::open(&flags.cluster, &flags.to, passphrase.as_deref())?;
     client.reporter = (!flags.no_keys).then(|| Reporter::new(flags.follow, flags.max_age));
     let mut printer = Printer { output, last: None };

@@ -8,6 +8,7 @@ use crate::log_directory::LogDirectory;
 use crate::{export, local_time, output, replay, stopped};
 use api::format::shell::Command;
 use control::single::export::{LogPeriod, PeriodEdits, PeriodEnd, RecoveryError};
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::read::MultiGzDecoder;
 use hyper::Method;
 use model::object::Object;
@@ -265,7 +266,10 @@ fn find_authors(period: &LogPeriod, files: &[PathBuf], dir: &Path) -> Result<Aut
             } else {
                 Box::new(file)
             };
-            attribution.add_audit_log(&mut BufReader::new(input))
+            // `rt::input` would need the whole log in memory.
+            let text =
+                DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input);
+            attribution.add_audit_log(&mut BufReader::new(text))
         });
         let next = "name a file that kube-apiserver has written with --audit-log-path, in JSON";
         let is_cut = read.map_err(|error| Failure::new(format!("{shown}: {error}"), next))?;

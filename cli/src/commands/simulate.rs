@@ -83,13 +83,17 @@ const THREADS_MAX: i64 = 1_024;
 
 /// A file takes precedence over a built-in scenario of the same name.
 fn read_scenario(path: &Path) -> Result<String, Failure> {
-    std::fs::read_to_string(path).or_else(|error| {
-        let built_in = lists::SCENARIOS.iter().find(|(name, _)| path == Path::new(name));
-        built_in.map(|(_, text)| (*text).to_owned()).ok_or_else(|| {
+    let error = match rt::input::read_text(path) {
+        Ok(text) => return Ok(text),
+        Err(error) => error,
+    };
+    match lists::SCENARIOS.iter().find(|(name, _)| path == Path::new(name)) {
+        Some((_, text)) if !path.is_file() => Ok((*text).to_owned()),
+        _ => {
             let next = "name a file, or a scenario of `rutter simulate --list`";
-            Failure::new(format!("{}: {error}", path.display()), next)
-        })
-    })
+            Err(Failure::new(format!("{}: {error}", path.display()), next))
+        }
+    }
 }
 
 /// Looks up an injected bug by its name.
@@ -142,7 +146,7 @@ impl Simulate {
                 Failure::new(format!("{shown}: {error}"), "give the directory of another member")
             };
             // Without the keys, the Secrets of the backup cannot be read.
-            let keys = std::fs::read_to_string(dir.join(control::encryption::key_store::KEY_FILE));
+            let keys = rt::input::read_text(dir.join(control::encryption::key_store::KEY_FILE));
             let backup = Backup::read(&log, keys.ok()).map_err(unusable)?;
             eprintln!("from {shown}: {backup}");
             settings = settings.from(backup);

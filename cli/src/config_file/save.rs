@@ -7,7 +7,7 @@
 //! It moves `FLAGS` out of VARIABLES, a unit's `EnvironmentFile`, into the section COMMAND of
 //! CONFIG, and then adds the given flags. Each flag replaces the key of the same setting. Other
 //! keys, comments and variables stay. If the service could read the result differently than the
-//! flags, the command fails and changes nothing.
+//! flags, the command fails and changes nothing. It writes UTF-8, whatever the files had.
 mod section;
 #[cfg(test)]
 mod tests;
@@ -136,7 +136,7 @@ fn scalar(word: String) -> Value {
 
 /// A missing file is empty.
 fn read(path: &Path) -> Result<String, Failure> {
-    match std::fs::read_to_string(path) {
+    match rt::input::read_text(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
         result => result.map_err(|error| in_file(path, &Failure::new(error, "make it readable"))),
     }

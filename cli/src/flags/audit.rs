@@ -65,7 +65,7 @@ impl AuditFlags {
             )
         };
         let absolute = std::fs::canonicalize(policy).map_err(|error| invalid(error.to_string()))?;
-        let text = std::fs::read(&absolute).map_err(|error| invalid(error.to_string()))?;
+        let text = rt::input::read_text(&absolute).map_err(|error| invalid(error.to_string()))?;
         api::audit::Policy::parse(&text).map_err(invalid)?;
         Ok(Self { audit_policy_file: Some(absolute), ..self.clone() })
     }

@@ -1,11 +1,13 @@
 //! The flags that set how a node pulls images.
 use crate::failure::{EXIT_USAGE, Failure};
+use crate::output;
 use node::agent::ImageSharing;
 use node_linux::agent::ImageSettings;
 use node_linux::image::endpoint::RegistryEndpoint;
 use node_linux::image::registries::Registries;
+use node_linux::image::registries::file::RegistriesFile;
 use node_linux::limits::IMAGE_GIBIBYTES_MAX;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ImageFlags {
@@ -36,10 +38,7 @@ pub(crate) struct ImageFlags {
 impl ImageFlags {
     pub(crate) fn settings(&self) -> Result<ImageSettings, Failure> {
         let mut registries = match &self.private_registry {
-            Some(path) => Registries::read(path).map_err(|error| {
-                let error = format!("--private-registry {}: {error}", path.display());
-                Failure::new(error, "correct the file").with_code(EXIT_USAGE)
-            })?,
+            Some(path) => read_registries(path)?,
             None => Registries::default(),
         };
         if self.disable_default_registry_endpoint {
@@ -82,4 +81,16 @@ impl ImageFlags {
         }
         arguments
     }
+}
+
+/// Prints the file's warnings.
+fn read_registries(path: &Path) -> Result<Registries, Failure> {
+    let flag = format!("--private-registry {}", path.display());
+    let file = RegistriesFile::read(path).map_err(|error| {
+        Failure::new(format!("{flag}: {error}"), "correct the file").with_code(EXIT_USAGE)
+    })?;
+    for warning in &file.warnings {
+        output::remark(&format!("warning: {flag}: {warning}"));
+    }
+    Ok(file.registries)
 }

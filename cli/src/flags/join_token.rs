@@ -23,7 +23,7 @@ impl TokenFlag {
         let Some(path) = &self.token_file else {
             return Ok(std::env::var(TOKEN_VARIABLE).ok().filter(|token| !token.is_empty()));
         };
-        match std::fs::read_to_string(path) {
+        match rt::input::read_text(path) {
             Ok(token) => Ok(Some(token.trim().to_owned())),
             Err(error)
                 if error.kind() == ErrorKind::NotFound

@@ -17,7 +17,7 @@ pub(crate) struct PassphraseFlag {
 
 /// Returns the passphrase in the environment, if there is one.
 pub(crate) fn from_environment() -> Option<String> {
-    // A missing or short one opens no backup.
+    // A missing one opens no backup.
     PassphraseFlag { passphrase_file: None }.read().ok()
 }
 
@@ -27,21 +27,39 @@ impl PassphraseFlag {
         if self.passphrase_file.is_some() { self.read().map(Some) } else { Ok(from_environment()) }
     }
 
-    /// A line break at the end is not part of the passphrase.
-    pub(crate) fn read(&self) -> Result<String, Failure> {
-        let next = format!("write it into a file for --passphrase-file, or into ${VARIABLE}");
-        let text = match &self.passphrase_file {
-            Some(path) => std::fs::read_to_string(path).map_err(|error| {
-                // The passphrase itself may stand in the place of the path.
-                Failure::new(format!("cannot read the file of --passphrase-file: {error}"), &next)
-            })?,
-            None => std::env::var(VARIABLE).unwrap_or_default(),
-        };
-        let passphrase = text.trim_end_matches(['\n', '\r']);
+    /// Like `read`, for a backup that is written.
+    pub(crate) fn read_for_sealing(&self) -> Result<String, Failure> {
+        let passphrase = self.read()?;
         if passphrase.chars().count() < CHARACTERS_MIN {
-            let what = format!("a passphrase of at least {CHARACTERS_MIN} characters is needed");
-            return Err(Failure::new(what, next));
+            return Err(too_short());
         }
-        Ok(passphrase.to_owned())
+        Ok(passphrase)
     }
+
+    /// Neither a byte order mark nor a line break at the end is part of the passphrase.
+    pub(crate) fn read(&self) -> Result<String, Failure> {
+        let text = match &self.passphrase_file {
+            // The passphrase itself may stand in the place of the path.
+            Some(path) => rt::input::read_text(path).map_err(|error| {
+                failure(format!("cannot read the file of --passphrase-file: {error}"))
+            }),
+            // `$(cat FILE)` keeps the file's mark, and must give the same passphrase as the file.
+            None => {
+                rt::input::decode(std::env::var_os(VARIABLE).unwrap_or_default().as_encoded_bytes())
+                    .map_err(|error| failure(format!("${VARIABLE}: {error}")))
+            }
+        }?;
+        match text.trim_end_matches(['\n', '\r']) {
+            "" => Err(too_short()),
+            passphrase => Ok(passphrase.to_owned()),
+        }
+    }
+}
+
+fn too_short() -> Failure {
+    failure(format!("a passphrase of at least {CHARACTERS_MIN} characters is needed"))
+}
+
+fn failure(what: String) -> Failure {
+    Failure::new(what, format!("write it into a file for --passphrase-file, or into ${VARIABLE}"))
 }

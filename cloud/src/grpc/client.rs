@@ -49,7 +49,7 @@ impl CloudEndpoint {
 impl TlsFiles {
     fn read(&self) -> Result<Tls, CloudError> {
         let read = |path: &Path| {
-            std::fs::read(path).map_err(|error| failed(&path.display().to_string(), &error))
+            rt::input::read_pem(path).map_err(|error| failed(&path.display().to_string(), &error))
         };
         let identity = Identity { certificate: &read(&self.certificate)?, key: &read(&self.key)? };
         let tls = Tls::new(Trust::Authorities(&read(&self.authority)?), Some(identity));

@@ -72,6 +72,12 @@ impl SealedKeys {
     /// Decrypts the files, and also returns the key that can seal them again. Returns `None` if the
     /// passphrase is wrong or a field was changed.
     pub(crate) fn open(&self, passphrase: &str) -> Option<(SealingKey, KeyFiles)> {
+        // A stored backup may be sealed with the byte order mark of the passphrase's file as the
+        // first character, and the same file must still open it.
+        self.open_with(passphrase).or_else(|| self.open_with(&format!("\u{feff}{passphrase}")))
+    }
+
+    fn open_with(&self, passphrase: &str) -> Option<(SealingKey, KeyFiles)> {
         if self.iterations.get() > PASSPHRASE_ITERATIONS_MAX {
             return None;
         }
@@ -99,6 +105,14 @@ fn random<const N: usize>() -> [u8; N] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keys_that_were_sealed_with_a_byte_order_mark_open_without_it() {
+        let key = SealingKey::derive("\u{feff}right", NonZeroU32::MIN, vec![1]);
+        let sealed = key.seal("c1", 7, &KeyFiles::new());
+        assert!(sealed.open("right").is_some());
+        assert!(sealed.open("wrong").is_none());
+    }
 
     #[test]
     fn keys_open_only_with_their_passphrase_and_unchanged_fields() {

@@ -137,7 +137,7 @@ impl KeyStore {
 
 fn read_provider_config(path: &Path) -> Result<Vec<Arc<EncryptionKey>>, ControlError> {
     let invalid = |cause: Cause| ControlError::ProviderConfig(PathError::new(path, cause));
-    let text = std::fs::read_to_string(path).map_err(|error| invalid(error.into()))?;
+    let text = rt::input::read_text(path).map_err(|error| invalid(error.into()))?;
     config::parse(&text).map_err(|error| invalid(error.into()))
 }
 

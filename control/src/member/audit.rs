@@ -35,7 +35,7 @@ pub(crate) fn open(config: &AuditFile) -> Result<AuditConfig, ControlError> {
 
 /// Reads and parses the file with the audit policy.
 fn read_policy(path: &Path) -> Result<Policy, ControlError> {
-    let text = std::fs::read(path).map_err(|why| broken(path, why.into()))?;
+    let text = rt::input::read_text(path).map_err(|why| broken(path, why.into()))?;
     Policy::parse(&text).map_err(|why| broken(path, why.into()))
 }
 

@@ -43,10 +43,10 @@ impl Source {
     /// Blocks while a plug-in runs.
     pub(crate) fn fetch(&self) -> Result<Credential, ConfigError> {
         match self {
-            Self::TokenFile(path) => Ok(Credential {
-                token: Some(String::from_utf8_lossy(&read_file("tokenFile", path)?).trim().into()),
-                ..Credential::default()
-            }),
+            Self::TokenFile(path) => {
+                let text = rt::input::read_text(path).map_err(unreadable("tokenFile", path))?;
+                Ok(Credential { token: Some(text.trim().into()), ..Credential::default() })
+            }
             Self::Plugin(plugin, cluster) => {
                 plugin.run(cluster).map_err(|error| plugin.fail(error))
             }
@@ -131,11 +131,11 @@ impl State {
     }
 }
 
-/// Reads the file that a field of a kubeconfig names.
-pub(crate) fn read_file(field: &'static str, path: &Path) -> Result<Vec<u8>, ConfigError> {
-    std::fs::read(path).map_err(|source| ConfigError::NamedFile {
-        field,
-        path: path.into(),
-        source,
-    })
+/// Reads the certificates or the key that a field of a kubeconfig names.
+pub(crate) fn read_pem(field: &'static str, path: &Path) -> Result<Vec<u8>, ConfigError> {
+    rt::input::read_pem(path).map_err(unreadable(field, path))
+}
+
+fn unreadable(field: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> ConfigError {
+    move |source| ConfigError::NamedFile { field, path: path.into(), source }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 pub enum ConfigError {
     #[error("{path}: {source}")]
     Unreadable { path: PathBuf, source: io::Error },
-    #[error("{path}: not a kubeconfig ({source})")]
+    #[error("{path} is not a valid kubeconfig: {source}")]
     Malformed { path: PathBuf, source: DocumentError },
     #[error("{files}: it has no current context")]
     NoCurrentContext { files: String },
@@ -36,15 +36,11 @@ pub enum ConfigError {
     Plugin { program: PathBuf, source: PluginError },
 }
 
-/// Why a file is no kubeconfig. The parsers' own messages would quote its lines and values.
+/// Why a file is no kubeconfig.
 #[derive(Debug, thiserror::Error)]
 pub enum DocumentError {
-    #[error("invalid YAML{}", .line.map(|line| format!(" at line {line}")).unwrap_or_default())]
-    Syntax { line: Option<u64> },
-    #[error("it has no fields such as clusters and users")]
-    NoMap,
-    #[error("{0} has a value of the wrong type")]
-    Field(String),
+    #[error(transparent)]
+    Yaml(#[from] api::codec::yaml::YamlError),
     #[error("its directory has no absolute path in UTF-8")]
     Directory,
 }
@@ -59,6 +55,8 @@ pub enum PluginError {
     Start { source: Arc<io::Error>, install_hint: Option<String> },
     #[error("failed with {0}")]
     Exit(std::process::ExitStatus),
+    #[error("printed more than the limit of {} MiB", rt::input::FILE_BYTES_MAX >> 20)]
+    TooLarge,
     /// The parser's message could quote a secret.
     #[error("printed text that is not an ExecCredential of its apiVersion")]
     Malformed,

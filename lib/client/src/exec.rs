@@ -1,8 +1,10 @@
 //! Runs the credential plug-in of a kubeconfig (client-go's `exec`, with the ExecCredential of
 //! `client.authentication.k8s.io`).
 use crate::error::{ConfigError, PluginError};
+use api::codec::yaml;
 use https::Identity;
 use model::redaction::REDACTED;
+use rt::input::FILE_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::io::IsTerminal as _;
@@ -93,23 +95,23 @@ impl Plugin {
         if self.provide_cluster_info {
             request["spec"]["cluster"] = cluster.clone();
         }
-        let install_hint = self.install_hint.clone();
-        let output = Command::new(&self.command)
+        let mut command = Command::new(&self.command);
+        command
             .args(self.args.iter().flatten())
             .envs(self.env.iter().flatten().map(|variable| (&variable.name, &variable.value)))
             .env("KUBERNETES_EXEC_INFO", request.to_string())
-            .stdin(if interactive { Stdio::inherit() } else { Stdio::null() })
-            .stderr(Stdio::inherit())
-            .output()
-            .map_err(|source| PluginError::Start { source: source.into(), install_hint })?;
-        if !output.status.success() {
-            return Err(PluginError::Exit(output.status));
+            .stdin(if interactive { Stdio::inherit() } else { Stdio::null() });
+        let install_hint = self.install_hint.clone();
+        let (status, output) = rt::input::read_output(&mut command, FILE_BYTES_MAX)
+            .map_err(|source| PluginError::Start { source: source.into(), install_hint })?
+            .ok_or(PluginError::TooLarge)?;
+        if !status.success() {
+            return Err(PluginError::Exit(status));
         }
 
-        // client-go takes YAML too. Its parser would refuse some JSON, such as a repeated key.
-        let mut answer: Value = serde_json::from_slice(&output.stdout)
-            .or_else(|_| serde_saphyr::from_slice(&output.stdout))
-            .or(Err(PluginError::Malformed))?;
+        // client-go takes YAML too.
+        let text = model::text::decode(&output).or(Err(PluginError::Malformed))?;
+        let mut answer = yaml::parse_file(&text).or(Err(PluginError::Malformed))?.value;
         if answer["kind"] != KIND || answer["apiVersion"] != version {
             return Err(PluginError::Malformed);
         }
@@ -126,9 +128,19 @@ pub(crate) fn remove_unset(document: &mut Value) {
     let mut pending = vec![document];
     while let Some(value) = pending.pop() {
         match value {
-            Value::Array(items) => pending.extend(items),
+            Value::Array(items) => {
+                // An item that was commented out except for its dash.
+                items.retain(|item| !item.is_null());
+                pending.extend(items);
+            }
             Value::Object(fields) => {
                 fields.retain(|_, value| !value.is_null() && value != "");
+                if let Some(Value::Array(words)) = fields.get_mut("args") {
+                    // Their positions count, so a null stays, as an empty word.
+                    for word in words.iter_mut().filter(|word| word.is_null()) {
+                        *word = "".into();
+                    }
+                }
                 let known = fields.iter_mut().filter(|(name, _)| *name != "extension");
                 pending.extend(known.map(|(_, value)| value));
             }

@@ -1,6 +1,7 @@
 //! Reads and merges kubeconfig files (client-go: `clientcmd/loader.go`).
 use crate::error::{ConfigError, DocumentError};
 use crate::exec::{Plugin, remove_unset};
+use api::codec::yaml;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::path::{Path, PathBuf};
@@ -30,17 +31,30 @@ pub struct SelectedContext {
 #[serde(default, rename_all = "kebab-case")]
 struct Document {
     current_context: Option<String>,
-    clusters: Vec<Named<Cluster>>,
-    users: Vec<Named<User>>,
-    contexts: Vec<Named<Context>>,
+    clusters: Vec<NamedCluster>,
+    users: Vec<NamedUser>,
+    contexts: Vec<NamedContext>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Named<T> {
+struct NamedCluster {
     name: String,
-    #[serde(alias = "cluster", alias = "user", alias = "context")]
-    entry: T,
+    cluster: Cluster,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NamedUser {
+    name: String,
+    user: User,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NamedContext {
+    name: String,
+    context: Context,
 }
 
 #[derive(Default, Deserialize, Serialize)]
@@ -83,8 +97,9 @@ pub(crate) struct User {
     #[serde(rename = "tokenFile")]
     pub token_file: Option<PathBuf>,
     pub exec: Option<Plugin>,
-    /// Kept for the clients that read an extracted context.
-    #[serde(flatten)]
+    /// Kept for the clients that read an extracted context. If serde filled it, an error could
+    /// not name the other fields.
+    #[serde(flatten, skip_deserializing)]
     pub unsupported: Map<String, Value>,
 }
 
@@ -135,18 +150,21 @@ impl KubeconfigFiles {
         let files = self.to_string();
         let chosen = chosen.or(self.context.as_deref());
         let name = chosen.map(str::to_owned).or(merged.current_context).unwrap_or_default();
-        let Some(context) = find(merged.contexts, &name) else {
+        let found = merged.contexts.into_iter().find(|entry| entry.name == name);
+        let Some(NamedContext { context, .. }) = found else {
             return Err(match chosen {
                 Some(_) => ConfigError::UnknownContext { files, name },
                 None => ConfigError::NoCurrentContext { files },
             });
         };
 
-        let cluster = find(merged.clusters, &context.cluster).unwrap_or_default();
+        let found = merged.clusters.into_iter().find(|entry| entry.name == context.cluster);
+        let cluster = found.unwrap_or_default().cluster;
         if cluster.server.is_empty() {
             return Err(ConfigError::NoServer { files });
         }
-        let user = find(merged.users, &context.user).unwrap_or_default();
+        let found = merged.users.into_iter().find(|entry| entry.name == context.user);
+        let user = found.unwrap_or_default().user;
         Ok(SelectedContext { name, context, cluster, user })
     }
 
@@ -154,10 +172,10 @@ impl KubeconfigFiles {
     /// files have none.
     #[must_use]
     pub fn external_credential(&self) -> Option<&'static str> {
-        self.merge().ok()?.users.iter().find_map(|Named { entry, .. }| match entry {
+        self.merge().ok()?.users.iter().find_map(|NamedUser { user, .. }| match user {
             User { exec: Some(_), .. } => Some("exec"),
             User { token_file: Some(_), .. } => Some("tokenFile"),
-            _ => entry.unsupported.contains_key("auth-provider").then_some("auth-provider"),
+            _ => user.unsupported.contains_key("auth-provider").then_some("auth-provider"),
         })
     }
 
@@ -170,7 +188,7 @@ impl KubeconfigFiles {
     fn merge(&self) -> Result<Document, ConfigError> {
         let mut merged = Document::default();
         for path in &self.paths {
-            let text = match std::fs::read_to_string(path) {
+            let text = match rt::input::read_text(path) {
                 Ok(text) => text,
                 Err(error) if error.kind() == io::ErrorKind::NotFound && path != self.first() => {
                     continue;
@@ -218,24 +236,23 @@ impl SelectedContext {
 
 impl Document {
     fn parse(text: &str, path: &Path) -> Result<Self, DocumentError> {
-        let mut value: Value = serde_saphyr::from_str(text).map_err(|error| {
-            DocumentError::Syntax { line: error.location().map(|place| place.line()) }
-        })?;
+        let mut value = yaml::parse_file(text)?.value;
         remove_unset(&mut value);
-        let mut document = match &value {
-            Value::Null => Self::default(),
-            Value::Object(_) => {
-                Self::deserialize(&value).map_err(|_| DocumentError::Field(wrong_field(&value)))?
-            }
-            _ => return Err(DocumentError::NoMap),
-        };
+        let mut document = yaml::decode::<Option<Self>>(text, &value)?.unwrap_or_default();
+
+        for (index, NamedUser { user, .. }) in document.users.iter_mut().enumerate() {
+            let supported = json!(user);
+            let fields = value["users"][index]["user"].as_object().into_iter().flatten();
+            let others = fields.filter(|(name, _)| supported.get(name).is_none());
+            user.unsupported = others.map(|(name, field)| (name.clone(), field.clone())).collect();
+        }
 
         // Paths are relative to the file that has them, so they are resolved before the merge.
         let mut paths = Vec::new();
-        for cluster in &mut document.clusters {
-            paths.extend(&mut cluster.entry.certificate_authority);
+        for NamedCluster { cluster, .. } in &mut document.clusters {
+            paths.extend(&mut cluster.certificate_authority);
         }
-        for Named { entry: user, .. } in &mut document.users {
+        for NamedUser { user, .. } in &mut document.users {
             paths.extend(&mut user.client_certificate);
             paths.extend(&mut user.client_key);
             paths.extend(&mut user.token_file);
@@ -251,34 +268,4 @@ impl Document {
         }
         Ok(document)
     }
-}
-
-/// Returns the path of a field because of which `value` is no [`Document`], such as
-/// `users[0].user.token`. serde names none. The path has only names that `Document` knows, because
-/// any other field is ignored, and so cannot be wrong.
-fn wrong_field(value: &Value) -> String {
-    path_below(value, &|document| document).trim_start_matches('.').to_owned()
-}
-
-/// Every field is optional, so each part of `value` can be tried alone. `embed` returns a document
-/// that has nothing but its argument, in the place of `value`.
-fn path_below(value: &Value, embed: &dyn Fn(Value) -> Value) -> String {
-    let is_wrong = |part: Value| Document::deserialize(embed(part)).is_err();
-    match value {
-        Value::Object(fields) if !is_wrong(json!({})) => {
-            let wrong = fields.iter().find(|(name, field)| is_wrong(json!({name.as_str(): field})));
-            let Some((name, field)) = wrong else { return String::new() };
-            format!(".{name}{}", path_below(field, &|part| embed(json!({name.as_str(): part}))))
-        }
-        Value::Array(items) if !is_wrong(json!([])) => {
-            let wrong = items.iter().position(|item| is_wrong(json!([item])));
-            let Some(index) = wrong else { return String::new() };
-            format!("[{index}]{}", path_below(&items[index], &|part| embed(json!([part]))))
-        }
-        _ => String::new(),
-    }
-}
-
-fn find<T>(entries: Vec<Named<T>>, name: &str) -> Option<T> {
-    entries.into_iter().find(|one| one.name == name).map(|one| one.entry)
 }

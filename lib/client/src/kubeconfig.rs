@@ -1,5 +1,5 @@
 //! The server and the credentials of a context or a pod (client-go: `rest.Config`).
-use crate::credentials::{Renewal, Source, read_file};
+use crate::credentials::{Renewal, Source, read_pem};
 use crate::error::ConfigError;
 use crate::files::{Cluster, KubeconfigFiles, SelectedContext};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -98,11 +98,11 @@ impl Kubeconfig {
     /// # Errors
     /// If the token or the CA cannot be read.
     pub fn in_pod(server: &str, account: &Path) -> Result<Self, ConfigError> {
-        let namespace = std::fs::read_to_string(account.join("namespace"));
+        let namespace = rt::input::read_text(account.join("namespace"));
         let mut config = Self {
             server: format!("https://{server}"),
             namespace: namespace.as_deref().map_or("default", str::trim).to_owned(),
-            authority: Some(read_file("certificate-authority", &account.join("ca.crt"))?),
+            authority: Some(read_pem("certificate-authority", &account.join("ca.crt"))?),
             ..Self::default()
         };
         config.renew_from(Source::TokenFile(account.join("token")))?;
@@ -122,7 +122,7 @@ impl Kubeconfig {
                 let decoded = BASE64_STANDARD.decode(data.replace(['\r', '\n'], ""));
                 decoded.map(Some).or(Err(ConfigError::NotBase64 { field }))
             }
-            None => path.as_ref().map(|path| read_file(field, path)).transpose(),
+            None => path.as_ref().map(|path| read_pem(field, path)).transpose(),
         };
         let extensions = cluster.extensions.clone().into_iter().flatten();
         Ok(Self {

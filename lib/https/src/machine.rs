@@ -40,7 +40,7 @@ fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
 pub(crate) fn roots(bundles: &[PathBuf]) -> Vec<CertificateDer<'static>> {
     let mut roots = Vec::new();
     for path in bundles {
-        match std::fs::read(path) {
+        match rt::input::read_pem(path) {
             Ok(pem) => {
                 // Skip old certificates in a bundle that cannot be parsed.
                 let found = CertificateDer::pem_reader_iter(&pem[..]).filter_map(Result::ok);

@@ -23,5 +23,6 @@ pub mod redaction;
 pub mod reserved_names;
 pub mod revision;
 pub mod splice;
+pub mod text;
 pub mod usage;
 pub mod watch_event;

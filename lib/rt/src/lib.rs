@@ -9,7 +9,7 @@
 //!
 //! - `fair` shares a limit between the tasks of different clients, and `turns` shares CPU time.
 //! - `monitor` holds metrics and problems, and `process` measures the process for them.
-//! - `durable` writes files that survive a power loss.
+//! - `durable` writes files that survive a power loss, and `input` reads those of a user.
 //! - `os` says whether the features of Linux are available.
 //!
 //! A change here rebuilds most of Rutter. So code that only one crate uses belongs to that crate.
@@ -18,6 +18,7 @@
 pub mod durable;
 pub mod fair;
 mod ignore_error;
+pub mod input;
 mod may_block;
 pub mod monitor;
 pub mod os;

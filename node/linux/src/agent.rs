@@ -213,7 +213,7 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<(Agent, Background), 
     }
     machine.allowed_unsafe_sysctls.clone_from(&config.allowed_unsafe_sysctls);
     if let Some(path) = &config.resolv_conf {
-        machine.resolver = host::parse_resolv_conf(&std::fs::read_to_string(path).at(path)?);
+        machine.resolver = host::parse_resolv_conf(&rt::input::read_text(path).at(path)?);
     }
 
     let mtu = kernel::pod_mtu(identity.families, &ips, config.pod_routes).await;

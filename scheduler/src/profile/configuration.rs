@@ -77,7 +77,7 @@ impl Configuration {
 fn profiles(config_map: ConfigMap<'_>) -> Result<Profiles, String> {
     let file = config_map.data().get(FILE).ok_or(format!("the key {FILE} is missing"))?;
     let file =
-        api::codec::yaml::parse(file.as_bytes()).map_err(|status| status.message.clone())?.value;
+        api::codec::yaml::parse_file(file).map_err(|error| format!("{FILE}: {error}"))?.value;
     if file["apiVersion"] != API_VERSION || file["kind"] != KIND {
         return Err(format!("{FILE} must have the apiVersion {API_VERSION} and the kind {KIND}"));
     }

@@ -25,7 +25,7 @@ pub(super) async fn renew(
     };
     let path = &path.canonicalize().map_err(|error| failure(&error))?;
     let config = kubeconfig::log_in(files)?;
-    let old = std::fs::read_to_string(path).map_err(|error| failure(&error))?;
+    let old = rt::input::read_text(path).map_err(|error| failure(&error))?;
     let embedded = |pem: Option<Vec<u8>>| {
         String::from_utf8(pem.filter(|pem| old.contains(&base64::encode(pem)))?).ok()
     };

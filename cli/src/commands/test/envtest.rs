@@ -179,7 +179,7 @@ impl ServerFlags<'_> {
     fn identity(&self) -> Result<ServerIdentity, Failure> {
         let folder: PathBuf = self.parsed("cert-dir")?.unwrap_or_default();
         let read = |path: PathBuf| {
-            std::fs::read(&path).map_err(|error| {
+            rt::input::read_pem(&path).map_err(|error| {
                 Failure::new(
                     format!("{}: {error}", path.display()),
                     "set --cert-dir and --client-ca-file",

@@ -20,8 +20,7 @@ pub(super) fn update(
     section.retain(|key, _| !is_replaced(key));
     section.extend(keys.clone());
 
-    let content = text.trim_start_matches('\u{feff}');
-    let lines = Vec::from_iter(content.lines());
+    let lines = Vec::from_iter(text.lines());
     let mut edited = edit_section(&lines, name, &section, keys, is_replaced);
     if !has_values(&edited, name, &section, &others) {
         // Braces around several lines, as in JSON, leave no line to edit.
@@ -32,9 +31,8 @@ pub(super) fn update(
         return Err(Failure::new(format!("cannot edit the section `{name}`"), next));
     }
 
-    let byte_order_mark = &text[..text.len() - content.len()];
     let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
-    Ok(format!("{byte_order_mark}{}", edited.replace('\n', line_end)))
+    Ok(edited.replace('\n', line_end))
 }
 
 /// Whether `text` has exactly this section, and exactly these other keys.

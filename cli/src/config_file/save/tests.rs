@@ -51,7 +51,7 @@ fn comments_and_line_ends_survive_in_every_layout() {
     for (config, expected) in [
         ("node:\n  max-pods: 1 # why\n", "node:\n  # why\n  max-pods: 2\n"),
         ("node: {name: \"a #b\"} # c\n", "# c\nnode:\n  max-pods: 2\n  name: \"a #b\"\n"),
-        ("\u{feff}node:\r\n  name: a\r\n", "\u{feff}node:\r\n  name: a\r\n  max-pods: 2\r\n"),
+        ("\u{feff}node:\r\n  name: a\r\n", "node:\r\n  name: a\r\n  max-pods: 2\r\n"),
         ("node: { # c\n  name: a\n}\n", "# c\nnode:\n  max-pods: 2\n  name: \"a\"\n"),
         ("{\"name\": \"a\", \"node\": {}}", "name: \"a\"\nnode:\n  max-pods: 2\n"),
     ] {

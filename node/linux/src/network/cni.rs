@@ -63,7 +63,8 @@ impl CniPaths {
         files.retain(|path| is_configuration(path));
         files.sort();
         Ok(files.into_iter().find(|path| {
-            let read = std::fs::read(path).ok().and_then(|text| serde_json::from_slice(&text).ok());
+            let read =
+                rt::input::read_text(path).ok().and_then(|text| serde_json::from_str(&text).ok());
             // An unreadable file counts too, because the runtime fails on it.
             read.is_none_or(|read: Value| !only_loopback(&read))
         }))
@@ -165,11 +166,8 @@ impl Cni {
         if let Some(file) = self.paths.foreign_configuration()? {
             remove(&ours)?;
             self.bridge.write_rules().await?;
-            return Ok(check_foreign(
-                &file,
-                &std::fs::read(&file).cannot_on("read", &file)?,
-                range,
-            ));
+            let text = rt::input::read_text(&file).cannot_on("read", &file)?;
+            return Ok(check_foreign(&file, text.as_bytes(), range));
         }
         if let Some(name) = self.paths.missing_plugin() {
             let dirs: Vec<String> =

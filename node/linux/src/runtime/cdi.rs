@@ -151,8 +151,7 @@ fn read_files(dirs: &[&str]) -> (Vec<CdiFile>, String) {
             .filter(|path| path.extension().is_some_and(|end| end == "json" || end == "yaml"))
         {
             let read = || -> Result<CdiFile, Box<dyn std::error::Error>> {
-                let parsed = api::codec::yaml::parse(&std::fs::read(path)?)
-                    .map_err(|status| status.message.clone())?;
+                let parsed = api::codec::yaml::parse_file(&rt::input::read_text(path)?)?;
                 Ok(serde_json::from_value(parsed.value)?)
             };
             match read() {

@@ -43,9 +43,9 @@ fn local_profile(name: &str) -> Result<Value, RuntimeError> {
         return Err(failed("it must be a relative path without '..'".into()));
     }
     let path = Path::new(LOCAL_PROFILES).join(name);
-    let text =
-        std::fs::read(&path).map_err(|error| failed(format!("{}: {error}", path.display())))?;
-    serde_json::from_slice(&text).map_err(|error| failed(error.to_string()))
+    let text = rt::input::read_text(&path)
+        .map_err(|error| failed(format!("{}: {error}", path.display())))?;
+    serde_json::from_str(&text).map_err(|error| failed(error.to_string()))
 }
 
 fn default_profile(capabilities: &[String]) -> Value {

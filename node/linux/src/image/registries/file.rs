@@ -1,207 +1,230 @@
-//! Reads `registries.yaml`, and the certificates that it names.
+//! Reads `registries.yaml`, and the certificates that it names (k3s: wharfie's `registries`).
 //!
-//! The file has passwords, and errors end up in logs. So an error names a line or a registry, and
-//! never repeats the parser's message, which may quote a value.
+//! A node starts with each file that k3s starts with, so only invalid YAML and a value of the wrong
+//! type are errors. Whatever else the node cannot act on is left out, with a warning.
+//!
+//! The file has passwords, and messages end up in logs. So they name a line and at most a host.
+mod section;
+
 use super::{Mirror, Registries, ServerAccess, WILDCARD};
-use crate::context::Context as _;
 use crate::image::endpoint::{RegistryEndpoint, has_tls, is_host, server_of};
+use api::codec::yaml::{self, Content, Node, YamlError};
 use base64::Engine as _;
 use https::{Identity, Tls, TlsError, Trust};
 use node::runtime::Credentials;
-use node::system_error::SystemError;
 use regex::Regex;
-use serde::Deserialize;
-use serde::de::{Deserializer, MapAccess, Visitor};
+use section::{Section, Warnings, WrongType, text_of};
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Why a `registries.yaml` cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum RegistriesError {
-    #[error(
-        "{}invalid YAML, an unknown key, or a value of the wrong type; an entry of `mirrors` has \
-         the list `endpoint`, the map `rewrite` and the switch `forward_pull_secrets`, and one of \
-         `configs` has `auth` (username, password, auth) and `tls` (ca_file, cert_file, key_file, \
-         insecure_skip_verify)",
-        .line.map(|line| format!("line {line}: ")).unwrap_or_default()
-    )]
-    Syntax { line: Option<u64> },
-    #[error("each key of `{0}` must be \"*\" or a host with an optional port, without https://")]
-    Host(&'static str),
-    #[error("{host}: {problem}")]
-    Entry { host: String, problem: &'static str },
-    #[error("{host}: invalid rewrite: {source}")]
-    Rewrite { host: String, source: regex::Error },
-    #[error("{host}: {source}")]
-    Tls { host: String, source: TlsError },
-    /// It leaves out the path, because somebody may have written a key itself there.
-    #[error("{host}: {field} must be the path of a file that the node can read: {source}")]
-    TlsFile { host: String, field: &'static str, source: std::io::Error },
     #[error(transparent)]
-    System(#[from] SystemError),
+    Unreadable(#[from] std::io::Error),
+    #[error(transparent)]
+    Syntax(#[from] YamlError),
+    #[error(transparent)]
+    Type(#[from] WrongType),
+    #[error("cannot prepare TLS: {0}")]
+    Tls(#[from] TlsError),
 }
 
-impl Registries {
+/// The content of a `registries.yaml`.
+#[derive(Debug)]
+pub struct RegistriesFile {
+    pub registries: Registries,
+    /// A sentence for each line that has no effect.
+    pub warnings: Vec<String>,
+}
+
+/// Why a section `tls` has no effect.
+#[derive(Debug, thiserror::Error)]
+enum TlsProblem {
+    /// It leaves out the path, because somebody may have written a key itself there.
+    #[error("{field} must be the path of a file that the node can read: {source}")]
+    File { field: &'static str, source: std::io::Error },
+    #[error("give both cert_file and key_file")]
+    HalfIdentity,
+    #[error("key_file must have a private key in PEM")]
+    Key,
+    #[error(transparent)]
+    Other(TlsError),
+}
+
+/// The values of a section `tls`.
+struct TlsEntry<'a> {
+    ca_file: Option<&'a str>,
+    cert_file: Option<&'a str>,
+    key_file: Option<&'a str>,
+    insecure_skip_verify: bool,
+}
+
+impl RegistriesFile {
     /// Reads a file in the format of k3s' `registries.yaml`.
     ///
     /// # Errors
-    /// If a file cannot be read, or has anything on which the node would not act.
+    /// If it cannot be read, is no YAML, or has a value of the wrong type.
     pub fn read(path: &Path) -> Result<Self, RegistriesError> {
-        Self::parse(&std::fs::read_to_string(path).cannot("read the file")?)
+        Self::parse(&rt::input::read_text(path)?)
     }
 
     pub(super) fn parse(text: &str) -> Result<Self, RegistriesError> {
-        let document: Option<Document> = serde_saphyr::from_str(text).map_err(|error| {
-            RegistriesError::Syntax { line: error.location().map(|location| location.line()) }
-        })?;
-        let document = document.unwrap_or_default();
+        let mut warnings = Warnings::default();
+        let root = yaml::parse_texts(text)?;
+        warn_of_later_documents(text, &root, &mut warnings);
+        let top = Section::of(&root, "the file")?;
+        top.expect_keys(&["mirrors", "configs"], &mut warnings);
 
-        let mut registries = Self::default();
-        for (host, entry) in document.mirrors.unwrap_or_default() {
-            check_host(&host, "mirrors")?;
-            let mirror = mirror(&host, entry.unwrap_or_default())?;
-            registries.mirrors.insert(host, mirror);
+        let mut registries = Registries::default();
+        for (host, entry) in hosts(&top, "mirrors", &mut warnings)? {
+            registries.mirrors.insert(host.into(), mirror(host, &entry, &mut warnings)?);
         }
-        for (host, entry) in document.configs.unwrap_or_default() {
-            check_host(&host, "configs")?;
-            let entry = entry.unwrap_or_default();
-            let server = ServerAccess {
-                credentials: credentials(&host, entry.auth.unwrap_or_default())?,
-                tls: entry.tls.map(|entry| tls(&host, &entry)).transpose()?,
-            };
-            // Docker Hub has three names. The one of its server sorts last, and wins as in k3s.
-            registries.servers.insert(server_of(&host).to_owned(), server);
+
+        // Docker Hub has three names. The one of its server sorts last, and wins as in k3s.
+        let mut lines = BTreeMap::new();
+        for (host, entry) in hosts(&top, "configs", &mut warnings)? {
+            let access = server_access(host, &entry, &mut warnings)?;
+            registries.servers.insert(server_of(host).into(), access);
+            if let Some(line) = lines.insert(server_of(host), entry.line) {
+                let text = format!("this entry has no effect, because {host} is the same server");
+                warnings.add(line, text + "; keep one");
+            }
         }
-        Ok(registries)
+        Ok(Self { registries, warnings: warnings.into_sentences() })
     }
 }
 
-/// Every value is optional, because a key without a value is common in these files.
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Document {
-    mirrors: Option<BTreeMap<String, Option<MirrorEntry>>>,
-    configs: Option<BTreeMap<String, Option<ConfigEntry>>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct MirrorEntry {
-    endpoint: Option<Vec<String>>,
-    rewrite: Option<Rewrites>,
-    forward_pull_secrets: Option<bool>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ConfigEntry {
-    auth: Option<AuthEntry>,
-    tls: Option<TlsEntry>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct AuthEntry {
-    username: Option<String>,
-    password: Option<String>,
-    /// `username:password` in Base64.
-    auth: Option<String>,
-    #[serde(alias = "identitytoken", alias = "token")]
-    identity_token: Option<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct TlsEntry {
-    ca_file: Option<PathBuf>,
-    cert_file: Option<PathBuf>,
-    key_file: Option<PathBuf>,
-    insecure_skip_verify: Option<bool>,
-}
-
-/// Patterns with their replacements, in the order of the file.
-#[derive(Default)]
-struct Rewrites(Vec<(String, String)>);
-
-impl<'de> Deserialize<'de> for Rewrites {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Self::default())
-    }
-}
-
-impl<'de> Visitor<'de> for Rewrites {
-    type Value = Self;
-
-    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("a map from patterns to replacements")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
-        while let Some(rewrite) = map.next_entry()? {
-            self.0.push(rewrite);
+/// k3s reads only the first document, which is `root`.
+fn warn_of_later_documents(text: &str, root: &Node, warnings: &mut Warnings) {
+    let is_empty = |node: &Node| matches!(node.content, Content::Null);
+    let mut is_after_root = is_empty(root);
+    let mut line = 1;
+    for document in yaml::documents(text) {
+        if !yaml::parse_texts(document).is_ok_and(|node| is_empty(&node)) {
+            if is_after_root {
+                warnings.add(line, "a further document has no effect; remove the line `---`");
+            }
+            is_after_root = true;
         }
-        Ok(self)
+        line += document.matches('\n').count();
     }
 }
 
-fn check_host(host: &str, section: &'static str) -> Result<(), RegistriesError> {
-    if host == WILDCARD || is_host(host) { Ok(()) } else { Err(RegistriesError::Host(section)) }
+/// Returns the entries of `mirrors` or of `configs`, by their hosts.
+fn hosts<'a>(
+    top: &Section<'a>,
+    key: &str,
+    warnings: &mut Warnings,
+) -> Result<BTreeMap<&'a str, Section<'a>>, RegistriesError> {
+    let mut entries = BTreeMap::new();
+    let Some(section) = top.section(key)? else { return Ok(entries) };
+    for (host, node) in section.distinct(warnings) {
+        if host == WILDCARD || is_host(host) {
+            entries.insert(host, Section::of(node, &format!("an entry of `{key}`"))?);
+            continue;
+        }
+        // It has none in k3s either. To give it one could switch off the check of a certificate.
+        let meant = host.split_once("://").map_or(host, |(_, rest)| rest).trim_end_matches('/');
+        let remedy = match is_host(meant) {
+            true => format!("write {meant} without a scheme or a slash"),
+            false => "write \"*\" or a host with an optional port".into(),
+        };
+        let text = format!("this entry of `{key}` has no effect, because its key is no host");
+        warnings.add(node.line, format!("{text}; {remedy}"));
+    }
+    Ok(entries)
 }
 
-fn invalid(host: &str, problem: &'static str) -> RegistriesError {
-    RegistriesError::Entry { host: host.to_owned(), problem }
-}
+fn mirror(
+    host: &str,
+    entry: &Section<'_>,
+    warnings: &mut Warnings,
+) -> Result<Mirror, RegistriesError> {
+    entry.expect_keys(&["endpoint", "rewrite", "forward_pull_secrets"], warnings);
 
-fn mirror(host: &str, entry: MirrorEntry) -> Result<Mirror, RegistriesError> {
     let mut endpoints = Vec::new();
-    for url in entry.endpoint.unwrap_or_default() {
-        let problem = "an endpoint must look like https://mirror.example:5000; credentials belong \
-            below `configs`";
-        let endpoint = RegistryEndpoint::of_mirror(host, &url);
-        endpoints.push(endpoint.ok_or_else(|| invalid(host, problem))?);
+    for node in entry.list("endpoint", warnings)? {
+        let remedy = "it must look like https://mirror.example:5000, and credentials belong below \
+            `configs`";
+        match RegistryEndpoint::of_mirror(host, text_of(node, "an endpoint")?) {
+            Some(endpoint) => endpoints.push(endpoint),
+            None => warnings.add(node.line, without_effect("an endpoint", host, remedy)),
+        }
     }
 
     let mut rewrites = Vec::new();
-    for (pattern, replacement) in entry.rewrite.unwrap_or_default().0 {
-        let pattern = Regex::new(&pattern)
-            .map_err(|source| RegistriesError::Rewrite { host: host.to_owned(), source })?;
-        rewrites.push((pattern, replacement));
-    }
-    if endpoints.is_empty() && !rewrites.is_empty() {
-        return Err(invalid(host, "a rewrite applies only to listed endpoints, so add one"));
+    let patterns = entry.section("rewrite")?.map(|section| section.distinct(warnings));
+    for (pattern, node) in patterns.unwrap_or_default() {
+        let replacement = text_of(node, "the replacement of a rewrite")?;
+        let remedy = match Regex::new(pattern) {
+            Ok(_) if endpoints.is_empty() => "it applies only to listed endpoints, so add one",
+            Ok(pattern) => {
+                rewrites.push((pattern, replacement.to_owned()));
+                continue;
+            }
+            Err(_) => "its key must be a regular expression",
+        };
+        warnings.add(node.line, without_effect("a rewrite", host, remedy));
     }
 
-    let gets_pull_secrets = entry.forward_pull_secrets == Some(true);
+    let mut gets_pull_secrets = entry.is_on("forward_pull_secrets", warnings)?;
     if gets_pull_secrets && !endpoints.iter().all(|endpoint| has_tls(&endpoint.origin)) {
-        let problem = "forward_pull_secrets would send passwords without TLS; use https:// for \
-            each endpoint";
-        return Err(invalid(host, problem));
+        let remedy = "it would send passwords without TLS, so use https:// for each endpoint";
+        warnings.add(entry.line, without_effect("`forward_pull_secrets`", host, remedy));
+        gets_pull_secrets = false;
     }
     Ok(Mirror { endpoints, rewrites, gets_pull_secrets })
 }
 
-fn credentials(host: &str, entry: AuthEntry) -> Result<Option<Credentials>, RegistriesError> {
-    // Tools that generate the file write an empty text for each field that is not set.
-    let fields = [entry.username, entry.password, entry.auth, entry.identity_token];
-    let [user, password, encoded, token] =
-        fields.map(|field| field.filter(|text| !text.is_empty()));
-    if token.is_some() {
-        return Err(invalid(host, "an identity token is not supported; use username and password"));
+fn server_access(
+    host: &str,
+    entry: &Section<'_>,
+    warnings: &mut Warnings,
+) -> Result<ServerAccess, RegistriesError> {
+    entry.expect_keys(&["auth", "tls"], warnings);
+    let mut access = ServerAccess { credentials: None, tls: None };
+    if let Some(auth) = entry.section("auth")? {
+        access.credentials = credentials(host, &auth, warnings)?;
+    }
+    if let Some(section) = entry.section("tls")? {
+        access.tls = Some(tls(host, &section, warnings)?);
+    }
+    Ok(access)
+}
+
+fn credentials(
+    host: &str,
+    auth: &Section<'_>,
+    warnings: &mut Warnings,
+) -> Result<Option<Credentials>, RegistriesError> {
+    auth.expect_keys(&["username", "password", "auth", "identity_token"], warnings);
+    if auth.text("identity_token", warnings)?.is_some() {
+        let remedy = "it is not supported, so use username and password";
+        warnings.add(auth.line, without_effect("`identity_token`", host, remedy));
     }
 
-    let credentials = match (user, password, encoded) {
+    let user = auth.text("username", warnings)?;
+    let password = auth.text("password", warnings)?;
+    let credentials = match (user, password, auth.text("auth", warnings)?) {
         (None, None, None) => return Ok(None),
-        (Some(user), Some(password), _) => Credentials { user, password },
-        (None, None, Some(encoded)) => decode(&encoded)
-            .ok_or_else(|| invalid(host, "`auth` must be username:password in Base64"))?,
-        _ => return Err(invalid(host, "give both username and password")),
+        _ if host == WILDCARD => Err("any pod could make the node send these credentials to a \
+            server of its choice, so name each registry instead"),
+        (Some(user), Some(password), _) => {
+            Ok(Credentials { user: user.into(), password: password.into() })
+        }
+        (_, _, Some(encoded)) => {
+            decode(encoded).ok_or("its key `auth` must be username:password in Base64")
+        }
+        _ => Err("give both username and password"),
     };
-    if host == WILDCARD {
-        let problem = "any pod could make the node send these credentials to a server of its \
-            choice; name each registry instead";
-        return Err(invalid(host, problem));
+    match credentials {
+        Ok(credentials) => Ok(Some(credentials)),
+        Err(remedy) => {
+            warnings.add(auth.line, without_effect("`auth`", host, remedy));
+            Ok(None)
+        }
     }
-    Ok(Some(credentials))
 }
 
 fn decode(encoded: &str) -> Option<Credentials> {
@@ -210,35 +233,50 @@ fn decode(encoded: &str) -> Option<Credentials> {
     Some(Credentials { user: user.into(), password: password.into() })
 }
 
-fn tls(host: &str, entry: &TlsEntry) -> Result<Tls, RegistriesError> {
-    let authority = read_pem(host, "ca_file", entry.ca_file.as_deref())?;
-    let trust = match &authority {
-        _ if entry.insecure_skip_verify == Some(true) => Trust::Anyone,
-        // A private registry may redirect to a public server that stores its blobs.
-        Some(pem) => Trust::MachineAnd(pem),
-        None => Trust::Machine,
+fn tls(host: &str, section: &Section<'_>, warnings: &mut Warnings) -> Result<Tls, RegistriesError> {
+    section.expect_keys(&["ca_file", "cert_file", "key_file", "insecure_skip_verify"], warnings);
+    let entry = TlsEntry {
+        ca_file: section.text("ca_file", warnings)?,
+        cert_file: section.text("cert_file", warnings)?,
+        key_file: section.text("key_file", warnings)?,
+        insecure_skip_verify: section.is_on("insecure_skip_verify", warnings)?,
     };
-
-    let certificate = read_pem(host, "cert_file", entry.cert_file.as_deref())?;
-    let key = read_pem(host, "key_file", entry.key_file.as_deref())?;
-    let identity = match (&certificate, &key) {
-        (Some(certificate), Some(key)) => Some(Identity { certificate, key }),
-        (None, None) => None,
-        _ => return Err(invalid(host, "give both cert_file and key_file")),
-    };
-    Tls::new(trust, identity).map_err(|error| match error {
-        TlsError::Key => invalid(host, "key_file must have a private key in PEM"),
-        source => RegistriesError::Tls { host: host.to_owned(), source },
+    entry.load().or_else(|problem| {
+        warnings.add(section.line, without_effect("`tls`", host, &problem.to_string()));
+        // The server must still be called with TLS, also on loopback.
+        Ok(Tls::new(Trust::Machine, None)?)
     })
 }
 
+impl TlsEntry<'_> {
+    fn load(&self) -> Result<Tls, TlsProblem> {
+        let authority = read_pem("ca_file", self.ca_file)?;
+        let trust = match &authority {
+            _ if self.insecure_skip_verify => Trust::Anyone,
+            // A private registry may redirect to a public server that stores its blobs.
+            Some(pem) => Trust::MachineAnd(pem),
+            None => Trust::Machine,
+        };
+
+        let certificate = read_pem("cert_file", self.cert_file)?;
+        let key = read_pem("key_file", self.key_file)?;
+        let identity = match (&certificate, &key) {
+            (Some(certificate), Some(key)) => Some(Identity { certificate, key }),
+            (None, None) => None,
+            _ => return Err(TlsProblem::HalfIdentity),
+        };
+        Tls::new(trust, identity).map_err(|error| match error {
+            TlsError::Key => TlsProblem::Key,
+            error => TlsProblem::Other(error),
+        })
+    }
+}
+
 /// Reads the file that `field` names.
-fn read_pem(
-    host: &str,
-    field: &'static str,
-    path: Option<&Path>,
-) -> Result<Option<Vec<u8>>, RegistriesError> {
-    let path = path.filter(|path| !path.as_os_str().is_empty());
-    let unreadable = |source| RegistriesError::TlsFile { host: host.to_owned(), field, source };
-    path.map(std::fs::read).transpose().map_err(unreadable)
+fn read_pem(field: &'static str, path: Option<&str>) -> Result<Option<Vec<u8>>, TlsProblem> {
+    path.map(rt::input::read_pem).transpose().map_err(|source| TlsProblem::File { field, source })
+}
+
+fn without_effect(subject: &str, host: &str, remedy: &str) -> String {
+    format!("{subject} of {host} has no effect; {remedy}")
 }

@@ -1,4 +1,5 @@
 //! Tables of settings, and of the requests that follow from them.
+use super::file::RegistriesFile;
 use super::*;
 
 const FILE: &str = r#"
@@ -19,6 +20,13 @@ configs:
   localhost:444:
     tls: {insecure_skip_verify: true}
 "#;
+
+/// Reads a file in which every line has an effect.
+fn parse(text: &str) -> Registries {
+    let file = RegistriesFile::parse(text).expect(text);
+    assert_eq!(file.warnings, [""; 0], "{text}");
+    file.registries
+}
 
 /// The URL of each attempt, with its credentials.
 fn attempts(registries: &Registries, image: &str, of_pod: Option<&Credentials>) -> Vec<String> {
@@ -52,7 +60,7 @@ fn the_mirrors_of_flags_come_before_the_registry_itself() {
 
 #[test]
 fn each_server_gets_its_own_credentials_and_only_mirrors_get_rewrites() {
-    let registries = Registries::parse(FILE).expect("parses");
+    let registries = parse(FILE);
     assert_eq!(
         attempts(&registries, "team/a", None),
         [
@@ -75,7 +83,7 @@ fn a_mirror_gets_a_pods_credentials_only_if_its_entry_asks() {
     let flag = "a.test=https://flag".parse().expect("an endpoint");
     for (entry, login) in [("", ""), ("forward_pull_secrets: true", " pod:p")] {
         let text = format!("mirrors: {{'*': {{endpoint: [m], {entry}}}}}");
-        let registries = Registries::parse(&text).expect("parses");
+        let registries = parse(&text);
         let registries = registries.with_endpoints(vec![RegistryEndpoint::clone(&flag)]);
         assert_eq!(
             attempts(&registries, "a.test/b", Some(&of_pod)),
@@ -90,7 +98,7 @@ fn a_mirror_gets_a_pods_credentials_only_if_its_entry_asks() {
 
 #[test]
 fn the_wildcard_covers_only_registries_without_an_entry() {
-    let registries = Registries::parse(FILE).expect("parses").without_default_endpoints();
+    let registries = parse(FILE).without_default_endpoints();
     for (image, only) in [
         ("quay.io/a", "http://localhost:5000/cache/v2/a/x?ns=quay.io"),
         ("ghcr.io/a", "https://ghcr.io/v2/a/x"),
@@ -102,7 +110,7 @@ fn the_wildcard_covers_only_registries_without_an_entry() {
 
 #[test]
 fn another_name_of_docker_hub_does_not_bypass_its_mirror() {
-    let registries = Registries::parse("mirrors: {docker.io: {endpoint: [m]}}").expect("parses");
+    let registries = parse("mirrors: {docker.io: {endpoint: [m]}}");
     let found = attempts(&registries.without_default_endpoints(), "index.docker.io/a/b", None);
     assert_eq!(found, ["https://m/v2/a/b/x?ns=docker.io"]);
 }
@@ -111,37 +119,85 @@ fn another_name_of_docker_hub_does_not_bypass_its_mirror() {
 fn a_wildcard_does_not_make_a_local_address_trusted() {
     let text = "configs: {'*': {tls: {insecure_skip_verify: true}}}";
     let image = Reference::parse("169.254.169.254/a").expect("a name");
-    let sources = Registries::parse(text).expect("parses").sources(&image, None);
+    let sources = parse(text).sources(&image, None);
     assert!(sources[0].tls.is_some() && !sources[0].endpoint.is_configured);
 }
 
 #[test]
-fn an_error_names_the_problem_but_no_password() {
-    assert!(Registries::parse("# nothing yet\n").expect("parses").is_default());
+fn a_repeated_section_is_merged_and_a_repeated_host_is_replaced() {
+    let text = "mirrors:\n  a.test: {endpoint: [one]}\n  b.test: {endpoint: [old]}\n\
+        configs: {one: {auth: {username: yes}, auth: {password: 1e3}}}\n\
+        mirrors:\n  b.test: {endpoint: [new]}\n";
+    let file = RegistriesFile::parse(text).expect("parses");
+    let first = |image| attempts(&file.registries, image, None).remove(0);
+    assert_eq!(first("a.test/i"), "https://one/v2/i/x?ns=a.test yes:1e3");
+    assert_eq!(first("b.test/i"), "https://new/v2/i/x?ns=b.test");
+    let replaced = "line 3: this entry has no effect, because line 6 has the same key; keep one";
+    assert_eq!(file.warnings, [replaced]);
+}
+
+#[test]
+fn an_unsafe_entry_sends_no_password() {
+    let text = "mirrors: {a.test: {endpoint: ['http://m'], forward_pull_secrets: true}}\n\
+        configs: {'*': {auth: {username: node, password: p}}, 'localhost:5000': {tls: {ca_file: /}}}";
+    let registries = RegistriesFile::parse(text).expect("parses").registries;
+    let of_pod = Credentials { user: "pod".into(), password: "p".into() };
+    assert_eq!(
+        attempts(&registries, "a.test/i", Some(&of_pod)),
+        ["http://m/v2/i/x?ns=a.test", "https://a.test/v2/i/x pod:p"]
+    );
+    assert_eq!(attempts(&registries, "localhost:5000/i", None), ["https://localhost:5000/v2/i/x"]);
+}
+
+#[test]
+fn what_k3s_refuses_is_an_error_with_its_line_but_no_password() {
+    assert!(parse("# nothing yet\n").is_default());
+    assert!(parse("# nothing yet\n---\nmirrors:\nconfigs:\n---\n").is_default());
     for (text, expected) in [
-        ("configs:\n  a:\n    auth: SECRET", "line 3"),
+        ("configs:\n  a:\n    auth: SECRET", "line 3: `auth` must be a map"),
+        ("configs: {a: {auth: {password: *SECRET}}}", "line 1: "),
+        ("configs: {a: {auth: {password: [SECRET]}}}", "line 1: `password` must be a text"),
+        ("configs: {a: {tls: {insecure_skip_verify: SECRET}}}", "must be true or false"),
+        ("mirrors:\n  a:\n    endpoint: https://a:SECRET@b", "line 3: `endpoint` must be a list"),
+        ("SECRET", "line 1: the file must be a map"),
+    ] {
+        let error = RegistriesFile::parse(text).expect_err(text).to_string();
+        assert!(error.contains(expected) && !error.contains("SECRET"), "{text}: {error}");
+    }
+}
+
+#[test]
+fn each_entry_without_effect_has_one_warning_without_its_password() {
+    for (text, expected) in [
         ("configs: {a: {auth: {password:SECRET}}}", "unknown key"),
-        ("configs: {a: {auth: {password: *SECRET}}}", "invalid YAML"),
         ("configs: {a: {auth: {password: SECRET}}}", "both username and password"),
         ("configs: {a: {auth: {auth: SECRET}}}", "Base64"),
         ("configs: {a: {auth: {identity_token: SECRET}}}", "not supported"),
         ("configs: {'*': {auth: {username: a, password: SECRET}}}", "name each registry"),
-        ("configs: {'a:SECRET@b': {}}", "each key of `configs`"),
+        ("configs: {'a:SECRET@b': {}}", "its key is no host"),
+        ("configs: {'https://a:SECRET@b': {}}", "a host with an optional port"),
+        ("configs:\n  https://a.test/: {}", "line 2: this entry of `configs` has no effect"),
+        ("mirrors: {'http://a.test:5000': {}}", "write a.test:5000 without"),
+        ("configs:\n  registry-1.docker.io:\n  docker.io:", "line 3: this entry has no effect"),
         ("configs: {a: {tls: {ca_file: /none}}}", "ca_file must be the path of a file"),
         ("configs: {a: {tls: {ca_file: /dev/null}}}", "no certificate authority"),
         ("configs: {a: {tls: {key_file: /dev/null}}}", "both cert_file and key_file"),
-        ("mirrors: {a: {endpoint: ['https://a:SECRET@b']}}", "belong below `configs`"),
-        ("mirrors: {a: {endpoint: ['https://a:SECRET/c@b']}}", "belong below `configs`"),
         ("configs: {a: {tls: {key_file: '-----BEGIN SECRET'}}}", "path of a file"),
         ("configs: {a: {tls: {cert_file: '-----BEGIN SECRET'}}}", "cert_file must be the path"),
         ("configs: {a: {tls: {ca_file: '-----BEGIN SECRET'}}}", "ca_file must be the path"),
+        ("mirrors: {a: {endpoint: ['https://a:SECRET@b']}}", "belong below `configs`"),
+        ("mirrors: {a: {endpoint: ['https://a:SECRET/c@b']}}", "belong below `configs`"),
         ("mirrors: {a: {endpoint: ['https://b:SECRET']}}", "must look like"),
-        ("mirrors: {a: {endpoints: [b]}}", "the list `endpoint`"),
+        ("mirrors: {a: {endpoints: [b]}}", "use one of: endpoint,"),
+        ("mirrors:\n  a:\n    endpoint: [b]\n    endpoint: [c]", "line 3: this entry has no"),
         ("mirrors: {a: {endpoint: [b, 'http://c'], forward_pull_secrets: true}}", "without TLS"),
         ("mirrors: {a: {rewrite: {b: c}}}", "so add one"),
-        ("mirrors: {a: {endpoint: [b], rewrite: {'(': c}}}", "invalid rewrite"),
+        ("mirrors: {a: {endpoint: [b], rewrite: {'(SECRET': c}}}", "a regular expression"),
+        ("auths: {a: {password: SECRET}}", "use one of: mirrors, configs"),
+        ("---\nmirrors: {}\n---\nconfigs: {a: {}}\n", "line 3: a further document"),
     ] {
-        let error = Registries::parse(text).expect_err(text).to_string();
-        assert!(error.contains(expected) && !error.contains("SECRET"), "{text}: {error}");
+        let warnings = RegistriesFile::parse(text).expect(text).warnings;
+        let [warning] = warnings.as_slice() else { panic!("{text}: {warnings:?}") };
+        assert!(warning.contains(expected) && !warning.contains("SECRET"), "{text}: {warning}");
     }
 }

@@ -105,8 +105,8 @@ impl CniNetwork {
     fn configuration(&self) -> Result<Configuration, CniError> {
         let none = || CniError::NoConfiguration { dir: self.paths.configurations.clone() };
         let file = self.paths.foreign_configuration()?.ok_or_else(none)?;
-        let text = std::fs::read(&file).cannot_on("read", &file)?;
-        let configuration = Configuration::parse(&text)
+        let text = rt::input::read_text(&file).cannot_on("read", &file)?;
+        let configuration = Configuration::parse(text.as_bytes())
             .map_err(|source| CniError::InvalidConfiguration { file, source })?;
         for plugin in &configuration.plugins {
             process::find(&plugin.program, &self.paths.plugins)?;
