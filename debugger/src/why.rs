@@ -15,6 +15,7 @@ mod case;
 mod chain;
 mod commands;
 mod comparison;
+mod concealment;
 mod decided;
 mod diagnosis;
 mod edit;
@@ -54,7 +55,6 @@ use crate::past::Past;
 use crate::{advice, moment, operation, reference};
 use answer::{Cause, Certainty, Explanation, Question, Repair, Verdict};
 use api::event_recorder::limit_event_keys;
-use api::format::shell::Command;
 use api::selector::LabelSelector;
 use api::status::Status;
 use api::typed::core_v1::{Event, Namespace, Node, PersistentVolumeClaim, Pod, Service};
@@ -101,10 +101,17 @@ pub fn explain(
 
 /// Makes all commands of an answer name the recorded cluster, and adds what the recording lacks.
 fn fit_to_recording(answer: &mut Explanation, recording: &Recording, dir: Option<&str>) {
-    let steps = answer.repair.iter_mut().chain(&mut answer.alternatives);
-    let of_suspects = answer.suspects.iter_mut().map(|suspect| &mut suspect.command);
+    let mut commands = Vec::new();
+    for step in answer.repair.iter_mut().chain(&mut answer.alternatives) {
+        commands.extend(&mut step.commands);
+        commands.extend(step.requests.iter_mut().map(|request| &mut request.command));
+    }
+    for suspect in &mut answer.suspects {
+        commands.push(&mut suspect.command);
+        commands.extend(suspect.request.iter_mut().map(|request| &mut request.command));
+    }
     let mut names_context = false;
-    for command in steps.flat_map(|step| &mut step.commands).chain(of_suspects) {
+    for command in commands {
         names_context |= command.starts_with("kubectl ") || command.starts_with("helm ");
         *command = advice::for_recording(command, recording, dir);
     }
@@ -467,8 +474,9 @@ fn take_back_unit(inquiry: Inquiry<'_>, root: &RecordedChange) -> Option<Repair>
     let revision = root.event.revision;
     let scope = Scope::object(&root.event.object.key);
     let edit = edit::between(inquiry, scope, Revision(revision.0 - 1), revision).pop()?;
-    let way = commands::take_back(inquiry, &edit, &unit::of(inquiry, &edit));
-    Some(Repair { text: format!("{} To take it back", way.remark?), commands: way.commands })
+    let mut way = commands::take_back(inquiry, &edit, &unit::of(inquiry, &edit));
+    let remark = way.remark.take()?;
+    Some(way.into_repair(format!("{remark} To take it back")))
 }
 
 fn take_back_root(inquiry: Inquiry<'_>, root: &RecordedChange) -> Repair {
@@ -483,14 +491,12 @@ fn take_back_root(inquiry: Inquiry<'_>, root: &RecordedChange) -> Repair {
         }
         return bring_back(inquiry, key);
     }
-    let undo = Command::new("rutter undo").namespace(&key.namespace).word(root.event.revision);
-    let commands = vec![undo.into()];
-    Repair { text: "To take it back".into(), commands }
+    commands::undo_revision(key, root.event.revision).into_repair("To take it back")
 }
 
 fn examine_owner(inquiry: Inquiry<'_>, owner: &Key) -> Repair {
     let commands = vec![inquiry.command("rutter why", owner).into()];
-    Repair { text: "Its owner replaces it if needed. To examine the owner".into(), commands }
+    Repair::advice("Its owner replaces it if needed. To examine the owner", commands)
 }
 
 fn bring_back(inquiry: Inquiry<'_>, key: &Key) -> Repair {
@@ -502,7 +508,7 @@ fn bring_back(inquiry: Inquiry<'_>, key: &Key) -> Repair {
         None => return commands::of_deletion(inquiry, key),
     };
     let commands = vec![inquiry.command("rutter why", key).into()];
-    Repair { text: text.into(), commands }
+    Repair::advice(text, commands)
 }
 
 #[cfg(test)]

@@ -154,13 +154,7 @@ fn suspects() -> Value {
     fields["reason"] = field("string", "How the change reaches the object.");
     fields["command"] = field("string", "The command that takes it back, if that would help.");
     fields["evidence"] = evidence("What speaks for and against the change.");
-    let request = json!({
-        "undo": field("integer", "The revision to undo. Without it, the object is restored."),
-        "operation": field("boolean", "Whether the undo covers the whole operation."),
-        "force": field("boolean", "Whether it also takes back later changes of the same fields."),
-        "restoreAt": field("integer", "The revision to restore. Default: before the deletion."),
-    });
-    fields["request"] = object("The request that the command makes.", request);
+    fields["request"] = object("The request that the command makes.", request());
     let release = json!({
         "namespace": field("string", "The namespace of the release."),
         "name": field("string", "The name of the release."),
@@ -169,6 +163,21 @@ fn suspects() -> Value {
     });
     fields["release"] = object("The run of Helm that made the change.", release);
     list("Clients' changes that are still in effect, and may have caused the problem.", fields)
+}
+
+fn request() -> Value {
+    let mut spec = field("object", "The spec of the object to create, to be sent as it is.");
+    spec["x-kubernetes-preserve-unknown-fields"] = true.into();
+    json!({
+        "command": field("string", "The command that makes this request."),
+        "kind": choice(&["Transaction", "Restore"], "The kind of the object to create."),
+        "namespace": field("string", "The namespace in which to create it. Default: any."),
+        "spec": spec,
+        "undo": field("integer", "The revision to undo. Without it, the object is restored."),
+        "operation": field("boolean", "Whether the undo covers the whole operation."),
+        "force": field("boolean", "Whether it also takes back later changes of the same fields."),
+        "restoreAt": field("integer", "The revision to restore. Default: before the deletion."),
+    })
 }
 
 fn evidence(description: &str) -> Value {
@@ -187,6 +196,7 @@ fn step() -> Value {
     json!({
         "text": field("string", "The words that introduce the commands."),
         "commands": texts("Commands for a POSIX shell, in order."),
+        "requests": list("The request of each command that is an undo or a restore.", request()),
     })
 }
 

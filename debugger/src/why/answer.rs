@@ -2,6 +2,7 @@
 use model::revision::{Millis, Revision};
 pub use scheduler::explanation::{Explanation as Placement, NodeExplanation};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// What to explain. Without an object and a revision, it is whatever is unhealthy.
@@ -241,7 +242,8 @@ pub struct Suspect {
     pub tied: bool,
     /// How the change reaches the object, unless its evidence says that.
     pub reason: String,
-    /// The command that takes it back. Empty if that would not help.
+    /// The command that brings back the last good values, which may undo an earlier change of the
+    /// same field. Empty if that would not help.
     pub command: String,
     /// The request that `command` makes, for a client that makes it itself.
     pub request: Option<TakeBack>,
@@ -273,10 +275,16 @@ pub enum Weight {
     RulesOut,
 }
 
-/// A request that takes a change back: an undo, or else a restore of the suspect's object.
+/// The request that a `rutter undo` or a `rutter restore` of the answer makes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TakeBack {
+    pub command: String,
+    /// A client creates an object of this kind in `namespace`, with exactly this `spec`.
+    pub kind: RequestKind,
+    /// `None` if any namespace will do.
+    pub namespace: Option<String>,
+    pub spec: Value,
     /// The revision to undo. `None` for a restore.
     pub undo: Option<Revision>,
     /// Whether the undo covers the whole operation around that revision.
@@ -285,6 +293,13 @@ pub struct TakeBack {
     pub force: bool,
     /// The revision to restore. `None` for the moment before the object's deletion.
     pub restore_at: Option<Revision>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RequestKind {
+    #[default]
+    Transaction,
+    Restore,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -305,6 +320,16 @@ pub struct Repair {
     pub text: String,
     /// For a POSIX shell, in order.
     pub commands: Vec<String>,
+    /// The request of each undo or restore among them, unless another program must run before it.
+    #[serde(default)]
+    pub requests: Vec<TakeBack>,
+}
+
+impl Repair {
+    /// A step without requests.
+    pub(super) fn advice(text: impl Into<String>, commands: Vec<String>) -> Self {
+        Self { text: text.into(), commands, requests: Vec::new() }
+    }
 }
 
 #[cfg(test)]

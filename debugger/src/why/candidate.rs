@@ -24,6 +24,8 @@ pub(super) struct Candidate {
     pub(super) follow_up: Option<String>,
     /// Why an undo would not help: for example, who would write it again.
     pub(super) rewriter: Option<String>,
+    /// The failed run has read `edit`, but somebody has taken that back since.
+    pub(super) is_undone: bool,
 }
 
 /// How a change reaches the failing object. A route makes it a candidate, but is no evidence.
@@ -113,6 +115,7 @@ impl Candidate {
             reversals: vec![edit.clone()],
             follow_up: None,
             rewriter: None,
+            is_undone: false,
             edit,
         }
     }

@@ -15,6 +15,7 @@ use model::object::Object;
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 pub(super) struct Case<'a> {
     pub(super) inquiry: Inquiry<'a>,
@@ -44,6 +45,8 @@ pub(super) struct Case<'a> {
     pub(super) outside: Vec<Evidence>,
     /// The problem of a dependency with which the search has continued, as a clause.
     pub(super) outage: Option<String>,
+    /// The names of the pods whose output was wanted, and is not known.
+    pub(super) unread: BTreeSet<String>,
 
     // The answer has these under the same names.
     pub(super) containers: Vec<Container>,
@@ -75,6 +78,7 @@ impl<'a> Case<'a> {
             candidates: Vec::new(),
             outside: Vec::new(),
             outage: None,
+            unread: BTreeSet::new(),
             containers: Vec::new(),
             quoted_output: Vec::new(),
             alternatives: Vec::new(),
@@ -109,6 +113,10 @@ impl<'a> Case<'a> {
         }
         let sent = text.map(|text| Cow::Borrowed(text.as_str()));
         let text = sent.or_else(|| self.recorded_output(&container).map(Cow::Owned));
+        let text = text.map(|text| super::concealment::conceal(self.inquiry, &container, text));
+        if text.is_none() {
+            self.unread.insert(container.pod.clone());
+        }
         self.containers.push(container);
         text
     }

@@ -1,22 +1,24 @@
 //! The commands that take back a change, or that start pods anew.
 use crate::describe::Author;
 use crate::limits::WHY_REFERENCES_MAX;
-use crate::why::answer::{HelmRelease, Repair, TakeBack};
+use crate::why::answer::{HelmRelease, Repair, RequestKind, TakeBack};
 use crate::why::candidate::Candidate;
 use crate::why::edit::Edit;
 use crate::why::effect::Effect;
-use crate::why::inquiry::Inquiry;
+use crate::why::inquiry::{Inquiry, WORKLOADS};
 use crate::why::text::{command, enumerate};
 use crate::why::unit::{self, Tool, Unit, must_stay};
 use api::format::shell::Command;
 use api::typed::apps_v1::{DaemonSet, Deployment, StatefulSet};
 use api::typed::batch_v1::CronJob;
-use api::typed::core_v1::{Node, PersistentVolumeClaim, Secret, Taint};
+use api::typed::core_v1::{Namespace, Node, PersistentVolumeClaim, Secret, Taint};
 use model::object::Object;
 use model::object::key::Key;
 use model::recording::CONCEALED;
+use model::revision::Revision;
 use reconciler::cluster_model::pods::phase;
-use serde_json::Value;
+use serde_json::{Value, json};
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -28,30 +30,75 @@ pub(super) const ROLLING: [&str; 3] =
 #[derive(Default)]
 pub(super) struct WayBack {
     pub(super) commands: Vec<String>,
-    /// The request of the command, if there is one command, and it is Rutter's.
-    pub(super) request: Option<TakeBack>,
+    /// The request of each command that is an undo or a restore.
+    pub(super) requests: Vec<TakeBack>,
     /// What it does besides, as a sentence.
     pub(super) remark: Option<String>,
+}
+
+impl WayBack {
+    fn of(request: TakeBack) -> Self {
+        Self { commands: vec![request.command.clone()], requests: vec![request], remark: None }
+    }
+
+    /// Appends the commands and the requests of `next`.
+    pub(super) fn extend(&mut self, next: Self) {
+        self.commands.extend(next.commands);
+        self.requests.extend(next.requests);
+    }
+
+    /// `text` introduces the commands.
+    pub(super) fn into_repair(self, text: impl Into<String>) -> Repair {
+        Repair { text: text.into(), commands: self.commands, requests: self.requests }
+    }
 }
 
 /// The repair for a deleted object. A restored Node would not admit its agent again.
 pub(super) fn of_deletion(inquiry: Inquiry<'_>, key: &Key) -> Repair {
     if &*key.resource == Node::RESOURCE && inquiry.is_recording() {
         let text = "Restart the kubelet on that machine, so that it registers its Node again";
-        return Repair { text: text.into(), commands: Vec::new() };
+        return Repair::advice(text, Vec::new());
     }
     if &*key.resource == Node::RESOURCE {
         let text = "The machine is shut out. To let it join again, give its agent a new token";
-        return Repair { text: text.into(), commands: vec!["rutter token --role node".into()] };
+        return Repair::advice(text, vec!["rutter token --role node".into()]);
     }
     if is_recorded_secret(inquiry, key) {
         let text = "A recording lacks the values of Secrets, so create it again from their source. \
             To see its history";
         let commands = vec![inquiry.command("rutter log", key).into()];
-        return Repair { text: text.into(), commands };
+        return Repair::advice(text, commands);
     }
-    let commands = vec![inquiry.command("rutter restore", key).into()];
-    Repair { text: "To bring it back".into(), commands }
+    restore(inquiry, key, None).into_repair("To bring it back")
+}
+
+/// Returns one way back for each unit, in the order in which they must run.
+pub(super) fn ways_back(inquiry: Inquiry<'_>, candidates: &[&Candidate]) -> Vec<WayBack> {
+    let mut edits: Vec<_> = candidates.iter().flat_map(|candidate| &candidate.reversals).collect();
+    edits.sort_by_key(|edit| edit.revision());
+    edits.dedup_by_key(|edit| edit.change.command.first);
+
+    let mut units = BTreeSet::new();
+    let mut releases = BTreeSet::new();
+    let mut ways = Vec::new();
+    for edit in edits {
+        let unit = unit::of(inquiry, edit);
+        // The way back from a release's oldest bad version passes its later ones.
+        let is_new = match &unit.tool {
+            Tool::Helm { release, .. } => {
+                releases.insert((release.namespace.clone(), release.name.clone()))
+            }
+            _ => units.insert(unit.first()),
+        };
+        if is_new {
+            ways.push((edit, take_back(inquiry, edit, &unit)));
+        }
+    }
+    // The pods that a workload then starts must find the other objects repaired.
+    ways.sort_by_key(|(edit, _)| {
+        (WORKLOADS.contains(&&*edit.key().resource), Reverse(edit.revision()))
+    });
+    ways.into_iter().map(|(_, way)| way).collect()
 }
 
 /// `unit` is the unit of `edit`.
@@ -74,7 +121,7 @@ pub(super) fn take_back(inquiry: Inquiry<'_>, edit: &Edit, unit: &Unit) -> WayBa
             ));
             let values = Command::new("helm get values").namespace(namespace).word(name);
             let values = values.flags(&["--revision"]).word(from);
-            WayBack { commands: vec![values.into()], request: None, remark }
+            WayBack { commands: vec![values.into()], requests: Vec::new(), remark }
         }
         Tool::Helm { release, is_newest } => {
             let way = take_back_with_helm(inquiry, release, &unit::endangered(inquiry, edit, unit));
@@ -96,7 +143,7 @@ pub(super) fn take_back(inquiry: Inquiry<'_>, edit: &Edit, unit: &Unit) -> WayBa
                  read. An undo would split the release, so roll it back to one of them."
             ));
             let history = Command::new("helm history").namespace(&release.namespace).word(name);
-            WayBack { commands: vec![history.into()], request: None, remark }
+            WayBack { commands: vec![history.into()], requests: Vec::new(), remark }
         }
     }
 }
@@ -107,10 +154,18 @@ pub(super) fn as_alternative(inquiry: Inquiry<'_>, candidate: &Candidate) -> Rep
     let author = Author::of(&edit.change.command);
     let change = format!("The change of {} by {author} fits too", inquiry.name(edit.key()));
     if let Some(rewriter) = &candidate.rewriter {
-        return Repair { text: format!("{change}. {rewriter}"), commands: Vec::new() };
+        return Repair::advice(format!("{change}. {rewriter}"), Vec::new());
     }
-    let commands = take_back(inquiry, edit, &unit::of(inquiry, edit)).commands;
-    Repair { text: format!("{change}. To find out, take it back"), commands }
+    let mut way = WayBack::default();
+    for step in ways_back(inquiry, &[candidate]) {
+        way.extend(step);
+    }
+    way.into_repair(format!("{change}. To find out, take it back"))
+}
+
+/// Takes back the request that has made a revision of this object, unless that conflicts.
+pub(super) fn undo_revision(key: &Key, revision: Revision) -> WayBack {
+    undo_request(key, revision, Extent::Request, Conflicts::Refuse)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -119,30 +174,69 @@ enum Extent {
     Operation,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Conflicts {
+    Refuse,
+    Overwrite,
+}
+
 fn undo(inquiry: Inquiry<'_>, edit: &Edit, extent: Extent) -> WayBack {
-    let request = TakeBack {
-        undo: Some(edit.revision()),
-        operation: extent == Extent::Operation,
-        force: edit.is_overwritten(inquiry),
-        restore_at: None,
-    };
-    let mut undo =
-        Command::new("rutter undo").namespace(&edit.key().namespace).word(edit.revision());
-    if request.operation {
+    let conflicts =
+        if edit.is_overwritten(inquiry) { Conflicts::Overwrite } else { Conflicts::Refuse };
+    undo_request(edit.key(), edit.revision(), extent, conflicts)
+}
+
+/// Each printed undo is made here together with its request, so that the two cannot differ.
+fn undo_request(key: &Key, revision: Revision, extent: Extent, conflicts: Conflicts) -> WayBack {
+    let operation = extent == Extent::Operation;
+    let force = conflicts == Conflicts::Overwrite;
+    let mut undo = Command::new("rutter undo").namespace(&key.namespace).word(revision);
+    if operation {
         undo = undo.flags(&["--operation"]);
     }
-    if request.force {
+    if force {
         undo = undo.flags(&["--force"]);
     }
-    WayBack { commands: vec![undo.into()], request: Some(request), remark: None }
+    WayBack::of(TakeBack {
+        command: undo.into(),
+        kind: RequestKind::Transaction,
+        namespace: namespace_of(key),
+        spec: json!({"undo": {"revision": revision, "operation": operation}, "force": force}),
+        undo: Some(revision),
+        operation,
+        force,
+        restore_at: None,
+    })
+}
+
+/// Without `at`, the object comes back as it was before its last deletion.
+fn restore(inquiry: Inquiry<'_>, key: &Key, at: Option<Revision>) -> WayBack {
+    let mut restore = inquiry.command("rutter restore", key);
+    let mut spec = json!({"object": inquiry.name(key)});
+    if let Some(at) = at {
+        restore = restore.flags(&["--at"]).word(at);
+        spec["at"] = at.to_string().into();
+    }
+    let is_namespace = &*key.resource == Namespace::RESOURCE;
+    WayBack::of(TakeBack {
+        command: restore.into(),
+        kind: RequestKind::Restore,
+        namespace: if is_namespace { Some(key.name.to_string()) } else { namespace_of(key) },
+        spec,
+        restore_at: at,
+        ..TakeBack::default()
+    })
+}
+
+fn namespace_of(key: &Key) -> Option<String> {
+    (!key.namespace.is_empty()).then(|| key.namespace.to_string())
 }
 
 fn take_back_alone(inquiry: Inquiry<'_>, edit: &Edit) -> WayBack {
     let key = edit.key();
     if edit.effect == Effect::Deletion {
-        let can_return = &*key.resource != Node::RESOURCE && !is_recorded_secret(inquiry, key);
-        let request = can_return.then(TakeBack::default);
-        return WayBack { commands: of_deletion(inquiry, key).commands, request, remark: None };
+        let Repair { commands, requests, .. } = of_deletion(inquiry, key);
+        return WayBack { commands, requests, remark: None };
     }
     if let Some(way) = take_back_by_hand(inquiry, edit) {
         return way;
@@ -150,9 +244,7 @@ fn take_back_alone(inquiry: Inquiry<'_>, edit: &Edit) -> WayBack {
     if let Some(old) = edit.old.as_ref().filter(|old| old.uid != edit.object().uid) {
         // The replaced object may have been written before the retained history begins.
         let moment = old.revision.max(inquiry.past.history.oldest());
-        let restore = inquiry.command("rutter restore", key).flags(&["--at"]).word(moment);
-        let request = Some(TakeBack { restore_at: Some(moment), ..TakeBack::default() });
-        return WayBack { commands: vec![restore.into()], request, remark: None };
+        return restore(inquiry, key, Some(moment));
     }
     match remove_taints(edit) {
         Some(command) if edit.is_overwritten(inquiry) => {
@@ -177,7 +269,7 @@ fn take_back_by_hand(inquiry: Inquiry<'_>, edit: &Edit) -> Option<WayBack> {
     let name = inquiry.name(key);
     Some(WayBack {
         commands: vec![inquiry.command("kubectl edit", key).into()],
-        request: None,
+        requests: Vec::new(),
         remark: Some(format!("The recording lacks the earlier values of {name}, so enter them.")),
     })
 }
@@ -188,7 +280,7 @@ fn is_recorded_secret(inquiry: Inquiry<'_>, key: &Key) -> bool {
 
 /// Takes back an apply request by request, because its operation has more than should go.
 fn take_back_each(inquiry: Inquiry<'_>, edit: &Edit, unit: &Unit) -> WayBack {
-    let mut commands = take_back_alone(inquiry, edit).commands;
+    let mut way = take_back_alone(inquiry, edit);
     let mut seen = BTreeSet::from([edit.change.command.first]);
     let mut undone = vec![inquiry.name(edit.key())];
     let mut kept = Vec::new();
@@ -198,8 +290,7 @@ fn take_back_each(inquiry: Inquiry<'_>, edit: &Edit, unit: &Unit) -> WayBack {
             kept.push(inquiry.name(key));
         } else {
             undone.push(inquiry.name(key));
-            let undo = Command::new("rutter undo").namespace(&key.namespace);
-            commands.push(undo.word(change.event.revision).into());
+            way.extend(undo_revision(key, change.event.revision));
         }
     }
     let mut remark =
@@ -215,7 +306,7 @@ fn take_back_each(inquiry: Inquiry<'_>, edit: &Edit, unit: &Unit) -> WayBack {
             enumerate(elsewhere)
         );
     }
-    WayBack { commands, request: None, remark: Some(remark) }
+    WayBack { remark: Some(remark), ..way }
 }
 
 /// Helm would delete the `endangered` objects, which hold data.
@@ -270,7 +361,7 @@ fn take_back_with_helm(inquiry: Inquiry<'_>, release: &HelmRelease, endangered: 
             )
         }
     };
-    WayBack { commands, request: None, remark: Some(remark) }
+    WayBack { commands, requests: Vec::new(), remark: Some(remark) }
 }
 
 /// Makes running containers read their inputs again.

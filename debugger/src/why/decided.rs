@@ -196,8 +196,8 @@ impl RelatedEdits {
             && let Some(command) = replace_pods(case)
         {
             if trial.repairs(&[], Pods::Replaced) == Some(true) {
-                let text = "A new pod would not have this problem. To replace the pod".into();
-                case.diagnosis.advice = Some(Repair { text, commands: vec![command] });
+                let text = "A new pod would not have this problem. To replace the pod";
+                case.diagnosis.advice = Some(Repair::advice(text, vec![command]));
                 return Vec::new();
             }
             found = confirm(&trial, &earlier, Pods::Replaced);

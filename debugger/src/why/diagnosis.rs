@@ -156,7 +156,7 @@ impl<'a> Diagnosis<'a> {
         flags: &[&'static str],
     ) {
         let command = command(program, &key.namespace, &self.inquiry.name(key), flags);
-        self.advice = Some(Repair { text: text.into(), commands: vec![command] });
+        self.advice = Some(Repair::advice(text, vec![command]));
     }
 
     /// Takes over what is related to a healthy object.

@@ -130,10 +130,15 @@ impl Edit {
         }
     }
 
-    /// Whether a later change has set one of its fields.
+    /// Whether a later change has set one of its fields, and no undo has taken that back.
     pub(super) fn is_overwritten(&self, inquiry: Inquiry<'_>) -> bool {
         let value = inquiry.get(self.key()).map(|it| content(inquiry, &it)).unwrap_or_default();
-        self.fields.iter().any(|field| field.path.get(&value) != field.new.as_ref())
+        if self.fields.iter().any(|field| field.path.get(&value) != field.new.as_ref()) {
+            return true;
+        }
+        let later = between(inquiry, Scope::object(self.key()), self.revision(), inquiry.revision);
+        let overlaps = |edit: &&Self| self.fields.iter().any(|field| edit.changes(&field.path));
+        later.iter().find(overlaps).is_some_and(|newest| !newest.is_repair())
     }
 
     /// Whether `rutter undo` or `rutter restore` made it.

@@ -31,6 +31,9 @@ pub(super) fn of(case: &Case<'_>) -> String {
         (Verdict::Tie, _) => {
             format!("{wrong}. {} changes fit equally as its cause.", verdict::best_changes(case))
         }
+        (_, Some(cause)) if verdict::is_undone(case) => {
+            format!("{wrong}. It last failed after {cause}, but that change was taken back.")
+        }
         // After a sentence of several clauses, "because" would seem to belong to the last one.
         (Verdict::Likely, Some(cause)) if is_plain => format!("{wrong}, probably because {cause}."),
         (Verdict::Likely, Some(cause)) => format!("{wrong}. The likely cause is that {cause}."),

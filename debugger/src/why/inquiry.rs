@@ -4,7 +4,7 @@ use crate::limits::{
     WHY_BYTES_MAX, WHY_DEPTH_MAX, WHY_HELD_BYTES_MAX, WHY_LOOKUP_BYTES, WHY_QUERY_BYTES,
 };
 use crate::past::Past;
-use crate::scan::{Scan, bytes_of};
+use crate::scan::{Scan, ScanStep, bytes_of};
 use crate::why::text;
 use crate::{describe, moment};
 use api::format::shell::Command;
@@ -116,7 +116,7 @@ impl<'a> Inquiry<'a> {
         let mut found = Vec::new();
         let mut bytes = 0;
         while bytes < WHY_HELD_BYTES_MAX
-            && let Some(change) = scan.next().and_then(|change| self.paid(change))
+            && let Some(change) = self.paid(scan.step())
         {
             bytes += bytes_of(&change);
             found.push(change);
@@ -301,7 +301,18 @@ impl<'a> Inquiry<'a> {
 
     /// The matching changes, newest first. If the log cannot be read, the answer says so.
     pub(super) fn changes(self, query: ChangeQuery) -> impl Iterator<Item = RecordedChange> + 'a {
-        Scan::new(self.past, self.bounded(query)).map_while(move |change| self.paid(change))
+        let query = self.bounded(query);
+        let wanted = query.limit;
+        let mut scan = Scan::new(self.past, query);
+        let next = move || {
+            let step = scan.step();
+            if let Ok(ScanStep::Cut(rest)) = step {
+                self.omit(format!("The history up to revision {rest} was not searched."));
+            }
+            self.paid(step)
+        };
+        // The caller has chosen the limit, so only an earlier end is an omission.
+        std::iter::from_fn(next).take(wanted)
     }
 
     fn bounded(self, query: ChangeQuery) -> ChangeQuery {
@@ -309,11 +320,15 @@ impl<'a> Inquiry<'a> {
         ChangeQuery { through: query.through.min(self.revision), limit, ..query }
     }
 
-    fn paid(self, change: Result<RecordedChange, api::status::Status>) -> Option<RecordedChange> {
-        if let Err(error) = &change {
-            self.omit(format!("A part of the history is left out: {}.", error.message));
+    fn paid(self, step: Result<ScanStep, api::status::Status>) -> Option<RecordedChange> {
+        match step {
+            Ok(ScanStep::Change(change)) => self.spend(bytes_of(&change)).then_some(change),
+            Ok(ScanStep::End | ScanStep::Cut(_)) => None,
+            Err(error) => {
+                self.omit(format!("A part of the history is left out: {}.", error.message));
+                None
+            }
         }
-        change.ok().filter(|change| self.spend(bytes_of(change)))
     }
 
     /// At most `limit` changes of the objects with this key, from `through` backwards.

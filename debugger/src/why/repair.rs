@@ -1,18 +1,15 @@
 //! Chooses the commands with which an explanation ends: the repair, and the ways to test a verdict.
 use crate::limits::WHY_NAMES_MAX;
 use crate::why::answer::{Repair, Verdict};
-use crate::why::candidate::{Candidate, Standing};
+use crate::why::candidate::Standing;
 use crate::why::case::Case;
 use crate::why::commands::{self, WayBack};
 use crate::why::edit::Edit;
 use crate::why::effect::Effect;
-use crate::why::inquiry::{Inquiry, WORKLOADS};
 use crate::why::problem::{Problem, is_security_control};
 use crate::why::text::command;
-use crate::why::unit::{self, Tool};
 use crate::why::verdict;
 use api::format::shell::Command;
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 const SECURITY_WARNING: &str = "Warning: the repair removes or changes a security control.";
@@ -32,24 +29,24 @@ pub(super) fn choose(case: &Case<'_>) -> Option<Repair> {
     }
     if let Some(rewriter) = blamed.iter().find_map(|candidate| candidate.rewriter.clone()) {
         sentences.push(rewriter);
-        return Some(Repair { text: sentences.join(" "), commands: Vec::new() });
+        return Some(Repair::advice(sentences.join(" "), Vec::new()));
     }
 
     if blamed.iter().flat_map(|candidate| &candidate.reversals).any(changes_security) {
         sentences.insert(0, SECURITY_WARNING.into());
     }
-    let ways = ways_back(inquiry, &blamed);
-    if ways.iter().filter_map(|way| way.request.as_ref()).any(|request| request.force) {
+    let ways = commands::ways_back(inquiry, &blamed);
+    if ways.iter().flat_map(|way| &way.requests).any(|request| request.force) {
         sentences.push(FORCE_REMARK.into());
     }
-    let mut commands = Vec::new();
-    for way in ways {
-        commands.extend(way.commands);
-        sentences.extend(way.remark);
+    let mut whole = WayBack::default();
+    for mut way in ways {
+        sentences.extend(way.remark.take());
+        whole.extend(way);
     }
     let follow_ups = blamed.iter().filter_map(|candidate| candidate.follow_up.clone());
-    commands.extend(BTreeSet::from_iter(follow_ups));
-    if commands.is_empty() {
+    whole.commands.extend(BTreeSet::from_iter(follow_ups));
+    if whole.commands.is_empty() {
         return next_step(case);
     }
 
@@ -61,7 +58,7 @@ pub(super) fn choose(case: &Case<'_>) -> Option<Repair> {
         (Verdict::Likely, _) => "To try the repair".into(),
         _ => "To repair it".into(),
     });
-    Some(Repair { text: sentences.join(" "), commands })
+    Some(whole.into_repair(sentences.join(" ")))
 }
 
 /// Says what else the cause may be under a weaker verdict, and how to find out.
@@ -76,6 +73,8 @@ pub(super) fn alternatives(case: &Case<'_>) -> Vec<Repair> {
             found.extend(fitting.map(|own| commands::as_alternative(case.inquiry, own)));
         }
         Verdict::External => {}
+        // The next run tells more than any command.
+        _ if verdict::is_undone(case) => {}
         // Only a client stops a workload or cordons a node.
         _ if matches!(case.diagnosis.problem, Some(Problem::Stopped | Problem::Cordon)) => {}
         Verdict::Likely | Verdict::Tie | Verdict::Unknown => found.push(outside(case)),
@@ -108,36 +107,7 @@ fn outside(case: &Case<'_>) -> Repair {
             Command::new("kubectl events").namespace(namespace).flags(&["--types=Warning"]),
         ),
     };
-    Repair { text: text.into(), commands: vec![command.into()] }
-}
-
-/// Returns one way back for each unit, in the order in which they must run.
-fn ways_back(inquiry: Inquiry<'_>, blamed: &[&Candidate]) -> Vec<WayBack> {
-    let mut edits: Vec<_> = blamed.iter().flat_map(|candidate| &candidate.reversals).collect();
-    edits.sort_by_key(|edit| edit.revision());
-    edits.dedup_by_key(|edit| edit.change.command.first);
-
-    let mut units = BTreeSet::new();
-    let mut releases = BTreeSet::new();
-    let mut ways = Vec::new();
-    for edit in edits {
-        let unit = unit::of(inquiry, edit);
-        // The way back from a release's oldest bad version passes its later ones.
-        let is_new = match &unit.tool {
-            Tool::Helm { release, .. } => {
-                releases.insert((release.namespace.clone(), release.name.clone()))
-            }
-            _ => units.insert(unit.first()),
-        };
-        if is_new {
-            ways.push((edit, commands::take_back(inquiry, edit, &unit)));
-        }
-    }
-    // The pods that a workload then starts must find the other objects repaired.
-    ways.sort_by_key(|(edit, _)| {
-        (WORKLOADS.contains(&&*edit.key().resource), Reverse(edit.revision()))
-    });
-    ways.into_iter().map(|(_, way)| way).collect()
+    Repair::advice(text, vec![command.into()])
 }
 
 fn changes_security(edit: &Edit) -> bool {
@@ -168,5 +138,5 @@ fn next_step(case: &Case<'_>) -> Option<Repair> {
     };
     let commands =
         vec![command(program, &object.key.namespace, &case.inquiry.name(&object.key), &[])];
-    Some(Repair { text: text.into(), commands })
+    Some(Repair::advice(text, commands))
 }

@@ -23,6 +23,9 @@ pub(super) fn of(mut case: Case<'_>) -> Explanation {
     case.warnings.extend(keys.iter().filter_map(|key| source::fights(inquiry, key)));
 
     let verdict = verdict::of(&case);
+    if matches!(verdict, Verdict::Likely | Verdict::Tie | Verdict::Unknown) {
+        note_missing_output(&case);
+    }
     let episode = if case.is_progressing { None } else { case.episode.as_ref() };
     let pod = case.diagnosis.newest_pod();
     Explanation {
@@ -45,6 +48,19 @@ pub(super) fn of(mut case: Case<'_>) -> Explanation {
         warnings: case.warnings,
         ..Explanation::default()
     }
+}
+
+/// An error in the output is the usual proof, so a verdict without it may be too weak.
+fn note_missing_output(case: &Case<'_>) {
+    if case.unread.is_empty() {
+        return;
+    }
+    let pods = enumerate(case.unread.iter().map(|pod| format!("pod/{pod}")));
+    let reason = match case.question.at {
+        Some(_) => "is not known for a past moment",
+        None => "could not be read",
+    };
+    case.inquiry.omit(format!("The output of {pods} {reason}. Its errors may tell the cause."));
 }
 
 /// Lets the blamed changes of one Helm run or one apply count as one.
@@ -78,9 +94,12 @@ fn suspect(case: &Case<'_>, candidate: &Candidate) -> Suspect {
     let inquiry = case.inquiry;
     let edit = &candidate.edit;
     let unit = unit::of(inquiry, edit);
-    let would_help = candidate.rewriter.is_none() && !candidate.reversals.is_empty();
-    let way =
-        if would_help { commands::take_back(inquiry, edit, &unit) } else { WayBack::default() };
+    let mut way = WayBack::default();
+    if candidate.rewriter.is_none() {
+        for step in commands::ways_back(inquiry, &[candidate]) {
+            way.extend(step);
+        }
+    }
     let verdict = verdict::of(case);
     let is_blamed = verdict::blamed_standing(case) == Some(candidate.standing());
     Suspect {
@@ -89,7 +108,7 @@ fn suspect(case: &Case<'_>, candidate: &Candidate) -> Suspect {
         tied: is_blamed && verdict == Verdict::Tie,
         reason: candidate.reason.clone().unwrap_or_default(),
         command: way.commands.join(" && "),
-        request: way.request,
+        request: if way.commands.len() == 1 { way.requests.pop() } else { None },
         release: unit.release(),
         evidence: candidate.evidence.clone(),
     }
@@ -113,9 +132,12 @@ fn stale_inputs(case: &Case<'_>) -> Option<String> {
     }
     let names = enumerate(stale.iter().map(|input| input.describe(inquiry)));
     let pod = inquiry.name(&pod.key);
-    (!stale.is_empty()).then(|| {
-        format!("{pod} still runs with an old value of {names}. Its next start reads the new one.")
-    })
+    let mut sources = stale.iter().filter_map(|input| input.object.as_ref());
+    let next = match sources.find(|(key, _)| inquiry.is_missing(key)) {
+        Some((key, _)) => format!("Its next start lacks {}, which is deleted.", inquiry.name(key)),
+        None => "Its next start reads the new one.".into(),
+    };
+    (!stale.is_empty()).then(|| format!("{pod} still runs with an old value of {names}. {next}"))
 }
 
 fn describe(case: &Case<'_>, episode: &Period) -> answer::Episode {

@@ -5,6 +5,7 @@ use crate::why::answer::{Evidence, Repair};
 use crate::why::candidate::{Candidate, Standing, weaken};
 use crate::why::case::Case;
 use crate::why::failure::Failure;
+use crate::why::inquiry::Inquiry;
 use crate::why::output::{Complaint, ContainerOutput};
 use crate::why::problem::Problem;
 use crate::why::rules::{Check, Connection, backends};
@@ -163,8 +164,8 @@ fn note_if_named(case: &mut Case<'_>, service: &Key) {
     }
     case.ready_dependency = Some(service.clone());
     let why = case.inquiry.command("rutter why", service).into();
-    let text = "To examine the output and the limits of that server".into();
-    case.diagnosis.advice = Some(Repair { text, commands: vec![why] });
+    let text = "To examine the output and the limits of that server";
+    case.diagnosis.advice = Some(Repair::advice(text, vec![why]));
 }
 
 /// A broken dependency is a fault in any case, so only a proof of something else outranks it.
@@ -216,6 +217,7 @@ fn continue_with<'a>(case: &mut Case<'a>, outage: Outage<'a>) {
     diagnosis.findings.extend(need.diagnosis.findings);
     diagnosis.advice = need.diagnosis.advice.or(diagnosis.advice.take());
     case.containers.extend(need.containers);
+    case.unread.extend(need.unread);
     case.quoted_output.extend(need.quoted_output);
     case.candidates = need.candidates;
     case.outside = need.outside;
@@ -226,8 +228,16 @@ fn continue_with<'a>(case: &mut Case<'a>, outage: Outage<'a>) {
 
 /// Adapts the case to what has happened since the problem began.
 fn conclude(case: &mut Case<'_>) {
+    let inquiry = case.inquiry;
+    for candidate in &mut case.candidates {
+        // The last good value may be back, or only the one before the last change.
+        let is_reversible = !candidate.reversals.is_empty() && candidate.rewriter.is_none();
+        candidate.is_undone = is_taken_back(inquiry, candidate)
+            || (is_reversible && !candidate.edit.is_in_effect(inquiry));
+    }
+
     let blamed = verdict::blamed(case);
-    if let Some(reverted) = blamed.iter().find(|candidate| is_taken_back(case, candidate)) {
+    if let Some(reverted) = blamed.iter().find(|candidate| is_taken_back(inquiry, candidate)) {
         case.diagnosis.advice = await_next_run(case, reverted);
         for candidate in &mut case.candidates {
             candidate.reversals.clear();
@@ -246,8 +256,8 @@ fn conclude(case: &mut Case<'_>) {
     }
 }
 
-fn is_taken_back(case: &Case<'_>, candidate: &Candidate) -> bool {
-    let is_in_effect = candidate.reversals.iter().any(|edit| edit.is_in_effect(case.inquiry));
+fn is_taken_back(inquiry: Inquiry<'_>, candidate: &Candidate) -> bool {
+    let is_in_effect = candidate.reversals.iter().any(|edit| edit.is_in_effect(inquiry));
     !is_in_effect && !candidate.reversals.is_empty() && candidate.rewriter.is_none()
 }
 
@@ -265,5 +275,5 @@ fn await_next_run(case: &Case<'_>, reverted: &Candidate) -> Option<Repair> {
     let name = inquiry.name(reverted.edit.key());
     let revision = reverted.edit.revision();
     let text = format!("The change of {name} (revision {revision}) was taken back. {next}");
-    Some(Repair { text, commands })
+    Some(Repair::advice(text, commands))
 }

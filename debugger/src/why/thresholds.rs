@@ -60,7 +60,7 @@ pub(super) fn state<'f>(diagnosis: &mut Diagnosis<'_>, facts: &'f [Fact]) -> Opt
     if let Some(fact) = failure.or(facts.first())
         && matches!(diagnosis.problem, None | Some(Problem::Errors))
     {
-        diagnosis.advice = Some(Repair { text: fact.kind.remedy().into(), commands: Vec::new() });
+        diagnosis.advice = Some(Repair::advice(fact.kind.remedy(), Vec::new()));
     }
     failure
 }

@@ -23,8 +23,16 @@ pub(super) fn of(case: &Case<'_>) -> Verdict {
     match by_evidence(case) {
         // The true source is where that program reads it, such as a Git repository.
         Verdict::Confirmed if is_rewritten => Verdict::External,
+        // Its proof is about an earlier run. Only the next run shows what is wrong now.
+        Verdict::Confirmed if is_undone(case) => Verdict::Likely,
         verdict => verdict,
     }
+}
+
+/// Whether the verdict names a cause, and all of that has been taken back.
+pub(super) fn is_undone(case: &Case<'_>) -> bool {
+    let blamed = blamed(case);
+    !blamed.is_empty() && blamed.iter().all(|candidate| candidate.is_undone)
 }
 
 /// The standing of the changes that the verdict names as the cause, if it names any.

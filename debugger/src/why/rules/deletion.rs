@@ -66,8 +66,8 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
             };
             let mut commands: Vec<_> = awaited.iter().take(WHY_NAMES_MAX).map(delete).collect();
             commands.push(inquiry.command("rutter restore", key).into());
-            let text = "A deletion cannot be stopped. To finish it and bring the claim back".into();
-            diagnosis.advice = Some(Repair { text, commands });
+            let text = "A deletion cannot be stopped. To finish it and bring the claim back";
+            diagnosis.advice = Some(Repair::advice(text, commands));
         }
         _ if !awaited.is_empty() => diagnosis.state(key, format!("waits for {}", enumerate(names))),
         _ => {}
@@ -139,6 +139,7 @@ fn add_finalizers(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) {
     let patch =
         patch.flags(&["--type=merge", "-p"]).json(&json!({"metadata": {"finalizers": kept}}));
     let advice = diagnosis.advice.get_or_insert_with(|| Repair {
+        requests: Vec::new(),
         text: "To finish the deletion without the finalizer's cleanup".into(),
         commands: Vec::new(),
     });

@@ -31,8 +31,8 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
         let text = format!("takes only pods that tolerate {}", enumerate(&taints));
         diagnosis.report(key, Problem::Cordon, text);
         let command = Command::new("kubectl taint node").word(&key.name).word(format!("{first}-"));
-        let text = "To remove the taint".into();
-        diagnosis.advice = Some(Repair { text, commands: vec![command.into()] });
+        let text = "To remove the taint";
+        diagnosis.advice = Some(Repair::advice(text, vec![command.into()]));
     }
     if spec.unschedulable() {
         let text = format!("is cordoned, and still has {}", count(pods.len(), "pod"));
@@ -51,18 +51,18 @@ pub(super) fn examine(diagnosis: &mut Diagnosis<'_>, object: &Arc<Object>) -> Ve
         diagnosis.advice = Some(if is_explained && !diagnosis.inquiry.is_recording() {
             let text = "Remove the cause that the node names, on its machine. To see its report";
             let commands = vec![command("kubectl describe node", "", &key.name, &[])];
-            Repair { text: text.into(), commands }
+            Repair::advice(text, commands)
         } else if is_true(&value, "Ready") {
             let commands = vec![command("kubectl describe node", "", &key.name, &[])];
-            Repair { text: "Free that resource on the machine. To see its pods".into(), commands }
+            Repair::advice("Free that resource on the machine. To see its pods", commands)
         } else if diagnosis.inquiry.is_recording() {
             // Each distribution has its own name for the kubelet's service.
             let text = format!("Start the kubelet of {} again. To see its last report", key.name);
-            Repair { text, commands: vec![command("kubectl describe node", "", &key.name, &[])] }
+            Repair::advice(text, vec![command("kubectl describe node", "", &key.name, &[])])
         } else {
             let text =
                 format!("Start the agent on the machine of {}. If systemd runs it", key.name);
-            Repair { text, commands: vec!["systemctl restart rutter-node".into()] }
+            Repair::advice(text, vec!["systemctl restart rutter-node".into()])
         });
     }
     if diagnosis.problem.is_none() {

@@ -298,6 +298,6 @@ fn add_output(diagnosis: &mut Diagnosis<'_>, key: &Key, name: &str, previous: bo
     let logs = Command::new("kubectl logs").namespace(&key.namespace);
     let logs = logs.word(diagnosis.inquiry.name(key)).flags(&["-c"]).word(name);
     let logs = if previous { logs.flags(&["--previous"]) } else { logs };
-    let text = "To read the container's output".into();
-    diagnosis.advice = Some(Repair { text, commands: vec![logs.into()] });
+    let text = "To read the container's output";
+    diagnosis.advice = Some(Repair::advice(text, vec![logs.into()]));
 }

@@ -71,6 +71,11 @@ fn a_deleted_node_needs_no_token_of_rutter() {
 fn a_change_of_a_concealed_value_is_repaired_by_hand() {
     let mut shop = Shop::recorded();
     shop.set("cm/settings", "/data/MODE", format!("{}0/1", recording::CONCEALED));
+    shop.restart();
+    for _ in 0..2 {
+        let revision = shop.cluster.start_pod(&shop.newest_pod());
+        shop.settle(revision);
+    }
     shop.set("cm/settings", "/data/MODE", format!("{}0/2", recording::CONCEALED));
     shop.restart();
     shop.crash();
