@@ -8,7 +8,7 @@ pub mod difference;
 pub mod field_path;
 pub mod field_set;
 mod last_applied;
-mod list_order;
+pub mod list_order;
 pub mod managed_fields;
 mod merge;
 pub mod revert;

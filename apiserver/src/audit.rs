@@ -10,6 +10,7 @@ use crate::encoding::negotiation;
 use crate::http::request::{Chunks, Content, Response, Upgrade};
 use crate::limits::AUDIT_OBJECT_BYTES_MAX;
 use crate::request::context::RequestContext;
+use crate::request::info;
 use crate::state::ServerState;
 use api::audit::{Level, Stage};
 use bytes::Bytes;
@@ -146,7 +147,8 @@ fn emit(
         may_contain_secrets
             || target.group.is_empty() && crate::encryption::applies_to(&target.resource)
     });
-    let level = if is_secret { Level::Metadata } else { level };
+    let is_yaml_call = context.target.is_none() && context.uri().contains(info::YAML_PREFIX);
+    let level = if is_secret || is_yaml_call { Level::Metadata } else { level };
     let annotations = context.admission.annotations();
     let mut event = AuditEvent::new(context, stage, level, code);
     // A rule gets the whole URL, as in Kubernetes. Without one, nobody has asked for arguments.

@@ -14,3 +14,4 @@ pub mod resource_metrics;
 pub mod reviews;
 pub mod scale;
 pub mod token;
+mod yaml;

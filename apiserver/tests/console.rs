@@ -97,3 +97,60 @@ async fn a_browser_watches_a_table_and_runs_a_command_with_a_token() {
     assert_eq!(String::from_utf8_lossy(&message), "\u{1}hello\n");
     server.server.stop().await;
 }
+
+#[tokio::test]
+async fn the_audit_log_has_no_body_of_a_call_about_yaml() {
+    let (api, audited) = crate::audit::server("[{level: RequestResponse}]").await;
+    let text = "apiVersion: v1\nkind: Secret\nstringData: {password: swordfish}";
+    let read = ask(&api, "POST", "/rutter/v1/yaml/read", &[], json!({"text": text}).to_string());
+    assert!(String::from_utf8_lossy(&read.await.body).contains("swordfish"));
+    let malformed = json!({"object": {}, "masked": "swordfish"}).to_string();
+    assert_eq!(ask(&api, "POST", "/rutter/v1/yaml/print", &[], malformed).await.code, 400);
+
+    let events = format!("{:?}", audited.0.lock());
+    assert!(events.contains("/rutter/v1/yaml/read") && !events.contains("swordfish"), "{events}");
+}
+
+#[tokio::test]
+async fn the_author_of_a_conflict_needs_the_rights_to_the_object_and_its_changes() {
+    let (api, _) = crate::audit::server("[{level: None}]").await;
+    let call = async |method, path: &str, headers: &[&str], body: Value| {
+        let answer = ask(&api, method, path, headers, body.to_string()).await;
+        let body: Value = serde_json::from_slice(&answer.body).expect("JSON");
+        assert!(answer.code < 300, "{body}");
+        body
+    };
+    let maps = "/api/v1/namespaces/default/configmaps";
+    let map = |mode| {
+        json!({
+            "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"},
+            "data": {"MODE": mode},
+        })
+    };
+    let opened = call("POST", maps, &[], map("old")).await;
+    let bob = ["Impersonate-User: bob", "Impersonate-Group: system:masters"];
+    let present = call("PUT", &format!("{maps}/a"), &bob, map("fast")).await;
+    let edit = json!({"opened": opened, "present": present, "text": map("mine").to_string()});
+
+    let rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/default";
+    for (user, resources, author) in [
+        ("ann", ["configmaps", "moments", "changes"], json!("bob")),
+        ("cleo", ["secrets", "moments", "changes"], Value::Null),
+        ("dan", ["configmaps", "versions", "changes"], Value::Null),
+        ("eve", ["configmaps", "moments", "versions"], Value::Null),
+    ] {
+        let rule = json!({"apiGroups": ["*"], "resources": resources, "verbs": ["get", "list"]});
+        let role = json!({"metadata": {"name": user}, "rules": [rule]});
+        let binding = json!({
+            "metadata": {"name": user}, "roleRef": {"kind": "Role", "name": user},
+            "subjects": [{"kind": "User", "name": user}],
+        });
+        call("POST", &format!("{rbac}/roles"), &[], role).await;
+        call("POST", &format!("{rbac}/rolebindings"), &[], binding).await;
+
+        let as_user = format!("Impersonate-User: {user}");
+        let merged = call("POST", "/rutter/v1/yaml/merge", &[&as_user], edit.clone()).await;
+        assert_eq!(merged["conflicts"][0]["theirs"]["new"], "fast");
+        assert_eq!(merged["conflicts"][0]["origin"]["who"], author, "{user}");
+    }
+}

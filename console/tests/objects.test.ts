@@ -28,19 +28,11 @@ test("edit, scale, restart and delete show their command lines and write", async
   await page.keyboard.type("ness");
   await page.keyboard.type(": x");
   await button(page, "Save").click();
-  await expect(page.getByRole("dialog").getByRole("alert")).toContainText("Line 3 is not valid");
+  await expect(page.getByRole("dialog").getByRole("alert")).toContainText("Line 3: ");
   await page.locator(".cm-line", { hasText: "MODE: goodness" }).last().click();
   for (const key of ["End", "Backspace", "Backspace", "Backspace"]) await page.keyboard.press(key);
   await confirm(page, "Save", "kubectl edit -n actions configmap/settings");
   expect(read("configmap/settings", ".data.MODE")).toBe("goodness");
-
-  await button(page, "Edit").click();
-  await page.locator(".cm-line", { hasText: "MODE: goodness" }).click();
-  await page.keyboard.type("es");
-  kubectl("-n actions label configmap settings by=another");
-  await button(page, "Save").click();
-  await expect(page.getByRole("dialog")).toContainText("The object has changed meanwhile");
-  await button(page, "Cancel").click();
 
   await open(page, "/objects/deployment/actions/web");
   await button(page, "Scale").click();

@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Where an item of the merged list comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
+pub enum Origin {
     Left(usize),
     Right(usize),
     Both(usize, usize),
@@ -11,7 +11,8 @@ pub(super) enum Origin {
 
 /// Merges two lists of unique keys. The order of `right` wins. An item only in `left` keeps its
 /// position between the shared items, before any new items of `right` at that position.
-pub(super) fn merge_order<T: Ord>(left: &[T], right: &[T]) -> Vec<Origin> {
+#[must_use]
+pub fn merge_order<T: Ord>(left: &[T], right: &[T]) -> Vec<Origin> {
     let of_left: BTreeMap<&T, usize> =
         left.iter().enumerate().map(|(at, name)| (name, at)).collect();
     let in_right: BTreeSet<&T> = right.iter().collect();

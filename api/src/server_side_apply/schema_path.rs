@@ -3,6 +3,7 @@ use crate::kind::{Kind, Schema};
 use crate::schema::structural::node::{AdditionalProperties, SchemaNode, Unique};
 use crate::schema::structure::{Message, MessageField, OBJECT_META, Shape, Type, message};
 use serde_json::{Map, Value};
+use std::borrow::Cow;
 
 /// The schema of one value in an object.
 #[derive(Clone, Copy, Debug)]
@@ -113,9 +114,28 @@ impl<'s> SchemaPath<'s> {
         }
     }
 
-    /// Returns an item's key fields as canonical JSON. A missing key takes its default, or is
-    /// omitted if it has none.
+    /// Returns a list whose items have the defaults of their missing keys, and any other value as
+    /// it is.
+    #[must_use]
+    pub fn with_default_keys(self, value: &Value) -> Cow<'_, Value> {
+        let ListType::Keys(keys) = self.items() else { return Cow::Borrowed(value) };
+        let mut list = value.clone();
+        for item in list.as_array_mut().into_iter().flatten() {
+            let found = self.key_fields(&keys, item);
+            if let Some(fields) = item.as_object_mut() {
+                fields.extend(found);
+            }
+        }
+        Cow::Owned(list)
+    }
+
+    /// Returns an item's key fields as canonical JSON.
     pub(crate) fn key(self, keys: &[&str], item: &Value) -> String {
+        Value::Object(self.key_fields(keys, item)).to_string()
+    }
+
+    /// A missing key takes its default, or is omitted if it has none.
+    fn key_fields(self, keys: &[&str], item: &Value) -> Map<String, Value> {
         let mut found = Map::new();
         for &key in keys {
             let default = || match self {
@@ -135,7 +155,7 @@ impl<'s> SchemaPath<'s> {
             let value = item.get(key).filter(|value| !value.is_null()).cloned().or_else(default);
             found.extend(value.map(|value| (key.to_owned(), value)));
         }
-        Value::Object(found).to_string()
+        found
     }
 }
 

@@ -4,9 +4,12 @@ use crate::discovery::catalog::Catalog;
 use crate::discovery::openapi::with_etag;
 use crate::encoding::negotiation::aggregated;
 use crate::encoding::pretty;
+use crate::flow_control::seat::Seat;
 use crate::handlers::metrics_page;
+use crate::handlers::yaml::{self, YamlCall};
 use crate::http::request::{Content, JSON, Request, Response, TEXT};
 use crate::interfaces::operator::{Operation, OperationOutput};
+use crate::limits::PLAIN_BYTES_MAX;
 use crate::request::info::{self, Route};
 use crate::request::options::Parameters;
 use crate::request::public_paths;
@@ -17,8 +20,10 @@ use api::authorization::AuthorizationAttributes;
 use api::cluster_network::ClusterNetwork;
 use api::status::Status;
 use api::user::UserInfo;
+use debugger::limits::EDIT_BYTES_MAX;
 use hyper::Method;
 use hyper::header::{ACCEPT, CACHE_CONTROL, HeaderValue, VARY};
+use model::limits::REQUEST_BYTES_MAX;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use store::view::View;
@@ -31,6 +36,7 @@ pub struct NonResourceRequest<'a> {
     pub http: &'a Request,
     pub user: &'a UserInfo,
     pub query: &'a Parameters,
+    pub seat: &'a Seat,
     pub past: Option<Arc<View>>,
 }
 
@@ -44,6 +50,7 @@ enum UrlHandler<'a> {
     Inspect(&'a str),
     /// An operation of the operator that may change the cluster.
     Change(&'a str),
+    Yaml(YamlCall),
     NotFound,
     NotAllowed,
 }
@@ -55,6 +62,9 @@ impl<'a> UrlHandler<'a> {
         let is_exact = public_paths::is_health_check(path)
             || matches!(trimmed, "/metrics" | "/metrics/slis")
             || path.starts_with("/openapi/");
+        if let Some(call) = trimmed.strip_prefix(info::YAML_PREFIX).and_then(YamlCall::named) {
+            return if method == Method::POST { Self::Yaml(call) } else { Self::NotAllowed };
+        }
         match (method.as_str(), trimmed.strip_prefix("/rutter/v1/")) {
             _ if is_exact && trimmed != path => Self::NotFound,
             ("GET", None) => Self::Document,
@@ -82,10 +92,15 @@ pub struct UrlPermit<'a> {
 }
 
 impl UrlPermit<'_> {
-    /// Whether the handler uses the request's body.
+    /// The limit of the request's body; `None` if the handler uses none.
     #[must_use]
-    pub fn uses_body(&self) -> bool {
-        matches!(self.handler, UrlHandler::Change(_))
+    pub fn body_bytes_max(&self) -> Option<usize> {
+        match self.handler {
+            UrlHandler::Change(_) => Some(PLAIN_BYTES_MAX),
+            UrlHandler::Yaml(YamlCall::Merge) => Some(EDIT_BYTES_MAX),
+            UrlHandler::Yaml(_) => Some(REQUEST_BYTES_MAX),
+            _ => None,
+        }
     }
 }
 
@@ -104,8 +119,10 @@ pub async fn authorize<'a>(
         return Ok(UrlPermit { handler, rule: authorize_all(state, user, verb).await? });
     }
 
-    let verb = info::non_resource_verb(method);
-    let path = info::trim_path(path);
+    let (verb, path) = match handler {
+        UrlHandler::Yaml(_) => ("get", yaml::PERMITTING_PATH),
+        _ => (info::non_resource_verb(method), info::trim_path(path)),
+    };
     let attributes = AuthorizationAttributes { verb, path, ..Default::default() };
     Ok(UrlPermit { handler, rule: authorization::authorize(state, user, &attributes).await? })
 }
@@ -137,6 +154,9 @@ pub async fn serve(
         UrlHandler::Document => serve_document(state, route, request).await,
         UrlHandler::Inspect(name) | UrlHandler::Change(name) => {
             serve_operation(state, &request, permit.handler, name).await
+        }
+        UrlHandler::Yaml(call) => {
+            Box::pin(yaml::serve(state, call, request.http, request.user, request.seat)).await
         }
         UrlHandler::NotFound => Ok(Response::page_not_found()),
         UrlHandler::NotAllowed => Err(crate::resource::not_allowed()),

@@ -5,6 +5,9 @@ use api::kinds::apiregistration::api_service::is_builtin_group;
 use api::status::Status;
 use hyper::Method;
 
+/// The start of the URLs that print, read and merge YAML. Their bodies may have Secrets.
+pub(crate) const YAML_PREFIX: &str = "/rutter/v1/yaml/";
+
 /// A parsed path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Route {

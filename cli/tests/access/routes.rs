@@ -40,6 +40,9 @@ async fn routes(member: &Member) -> Routes {
         "/console/",
         "/asof/-0s/api/v1/namespaces/default/pods",
         "/apis/history.rutter.dev/v1/namespaces/default/moments/1",
+        "POST yaml/merge",
+        "POST yaml/print",
+        "POST yaml/read",
     ];
     for text in code.split('"').filter(|text| !text.contains(['{', '\n'])).chain(others) {
         let (letter, method, path) = match text.split_once(' ') {

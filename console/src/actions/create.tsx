@@ -1,46 +1,79 @@
-// Creates an object from YAML.
-import { useState } from "react";
-import { stringify } from "yaml";
-import { request } from "../api/client";
-import { findKind, kindName, resourcePath, useKinds } from "../api/kinds";
-import { isKind, type KubeObject } from "../api/objects";
+// Creates the objects of a YAML text, one after the other, as `kubectl create -f` does.
+import { useRef, useState } from "react";
+import { groupOf, kindName, resourcePath, useKinds } from "../api/kinds";
+import { isKind } from "../api/objects";
+import { writeObject } from "../api/writes";
+import { readYaml, useYaml, type TypedObject } from "../api/yaml";
 import { Editor } from "../editor/editor";
-import { fromYaml } from "../editor/yaml";
+import { count } from "../model/format";
 import { commandLine, flag } from "../model/shell";
+import { Pending } from "../ui/notices";
 import type { Create } from "./action";
-import { Confirmation } from "./confirmation";
-import { FIELD_MANAGER } from "./object-dialogs";
+import { Confirmation, withWarnings } from "./confirmation";
 
 const NAME = "example";
+const NAMED_OBJECTS_MAX = 5;
 
 export default function CreateDialog(action: Create) {
   const { data: kinds } = useKinds();
-  const example = stringify(exampleOf(action), { indentSeq: false, aliasDuplicateObjects: false });
-  const [text, setText] = useState(example);
+  const { data: example, error } = useYaml(exampleOf(action));
+  const [text, setText] = useState<string>();
+  /** The objects that an attempt has created before it failed. The next attempt skips them. */
+  const created = useRef<{ json: string; name: string; warnings: string[] }[]>([]).current;
 
-  const write = async () => {
+  const create = async ({ apiVersion, kind, namespace, duplicateLine, json }: TypedObject) => {
     // A pasted manifest may be of another kind than the list.
-    const body = fromYaml(text);
-    const { apiVersion, metadata } = body;
-    const kind = apiVersion && body.kind && findKind(kinds, kindName(body));
-    if (!kind) throw new Error("The cluster has no such kind. Check apiVersion and kind.");
+    const served = kinds?.find((one) => one.kind === kind && one.group === groupOf(apiVersion));
+    if (!served) throw new Error("the cluster has no such kind; check apiVersion and kind");
 
-    const namespace = metadata?.namespace ?? action.namespace;
-    const path = resourcePath({ ...kind, apiVersion }, { namespace });
-    const query = { fieldManager: FIELD_MANAGER, fieldValidation: "Strict" };
-    const created = await request<KubeObject>(path, { method: "POST", query, body });
-    return `Created ${kindName(kind)}/${created.metadata.name}`;
+    const place = { namespace: namespace ?? action.namespace };
+    const path = resourcePath({ ...served, apiVersion }, place);
+    const { object, warnings } = await writeObject(path, { method: "POST", body: json });
+    if (duplicateLine)
+      warnings.push(`line ${duplicateLine} repeats a key, and the last one counts`);
+    created.push({ json, name: `${kindName(served)}/${object.metadata.name}`, warnings });
+  };
+
+  const write = async (text: string) => {
+    const objects = await readYaml(text);
+    const earlier = created.map(({ json }) => json);
+    const problems: string[] = [];
+    for (const object of objects) {
+      // Two equal documents with `generateName` are two objects.
+      const index = earlier.indexOf(object.json);
+      if (index >= 0) {
+        earlier.splice(index, 1);
+        continue;
+      }
+      await create(object).catch(({ message }: Error) => {
+        problems.push(objects.length > 1 ? `Line ${object.line}: ${message}` : message);
+      });
+    }
+
+    const names = created.map(({ name }) => name);
+    const list =
+      names.length > NAMED_OBJECTS_MAX ? count(names.length, "object") : names.join(", ");
+    if (problems.length > 0) {
+      if (names.length > 0) problems.unshift(`Created ${list}. Correct the rest, and try again.`);
+      throw new Error(problems.join("\n"));
+    }
+    const warnings = new Set(created.flatMap(({ warnings }) => warnings));
+    return withWarnings(`Created ${list}`, [...warnings]);
   };
   return (
     <Confirmation
       title="Create an object"
       command={commandLine("kubectl create", action.namespace, flag("-f"), flag("-"))}
       verb="Create"
-      write={text === example ? undefined : write}
-      options={<span className="text-muted">Change the example, or paste a manifest.</span>}
+      write={text === undefined || text === example ? undefined : () => write(text)}
+      options={<span className="text-muted">Change the example, or paste manifests.</span>}
       isEditor
     >
-      <Editor original={example} onChange={setText} isNew />
+      {example === undefined ? (
+        <Pending error={error} />
+      ) : (
+        <Editor original={example} onChange={setText} isNew />
+      )}
     </Confirmation>
   );
 }

@@ -1,14 +1,9 @@
 // Chooses the dialog of an action.
 import { onDemand } from "../model/on-demand";
 import type { Action } from "./action";
-import {
-  CordonDialog,
-  DeleteDialog,
-  DrainDialog,
-  RestartDialog,
-  ScaleDialog,
-} from "./object-dialogs";
-import { RestoreDialog, UndoDialog } from "./transaction";
+import { CordonDialog, DeleteDialog, DrainDialog, RestartDialog } from "./object-dialogs";
+import { ScaleDialog } from "./scale";
+import { RepairDialog, RestoreDialog, UndoDialog } from "./transaction";
 
 const CreateDialog = onDemand(() => import("./create"));
 const OBJECT_DIALOGS = {
@@ -23,6 +18,7 @@ const OBJECT_DIALOGS = {
 export default function ActionDialog({ action }: { action: Action }) {
   if (action.type === "undo") return <UndoDialog {...action} />;
   if (action.type === "restore") return <RestoreDialog {...action} />;
+  if (action.type === "repair") return <RepairDialog {...action} />;
   if (action.type === "create") return <CreateDialog {...action} />;
   const Dialog = OBJECT_DIALOGS[action.type];
   return <Dialog {...action} />;

@@ -1,46 +1,109 @@
-// Edits an object as YAML.
+// Edits an object as YAML. The server merges the text into the present object.
+import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
-import { request } from "../api/client";
-import { LAST_APPLIED, type KubeObject } from "../api/objects";
+import { hasCode, requestText } from "../api/client";
+import type { Field } from "../api/history";
+import type { KubeObject } from "../api/objects";
+import { retryOnConflict, writeObject, type Written } from "../api/writes";
+import { mergeEdit, printYaml, type Conflict, type Conflicts } from "../api/yaml";
 import { Editor } from "../editor/editor";
-import { fromYaml, toYaml } from "../editor/yaml";
+import { count, dateAndClock } from "../model/format";
 import { commandLine } from "../model/shell";
+import { Fields } from "../ui/fields";
+import { Switch } from "../ui/inputs";
+import { Pending } from "../ui/notices";
 import type { ObjectAction } from "./action";
-import { Confirmation } from "./confirmation";
-import { FIELD_MANAGER, targetOf } from "./object-dialogs";
+import { Confirmation, withWarnings } from "./confirmation";
+import { targetOf } from "./object-dialogs";
+
+const DELETED = "The object was deleted meanwhile. Copy your text, and restore or create it.";
 
 export default function EditDialog(action: ObjectAction) {
   const { namespace, name, path } = targetOf(action);
-  const [original] = useState(() => toYaml(action.object));
-  const [text, setText] = useState(original);
+  const { data: opened, error } = useQuery({
+    queryKey: ["edit", path],
+    queryFn: async () => {
+      const json = await requestText(path);
+      return { json, text: await printYaml(json) };
+    },
+    gcTime: 0,
+  });
+  const [text, setText] = useState<string>();
+  const [found, setFound] = useState<Conflicts>();
+  const [overwrites, setOverwrites] = useState(false);
 
-  const write = async () => {
-    const edited = fromYaml(text);
-    // A controller may have written the status meanwhile, which is no conflict.
-    const latest = await request<KubeObject>(path);
-    if (toYaml(latest) !== original) {
-      throw new Error("The object has changed meanwhile. Copy your changes, and edit it again.");
-    }
-    const { uid, resourceVersion, annotations } = latest.metadata;
-    const applied = annotations?.[LAST_APPLIED];
-    const metadata = { ...edited.metadata, uid, resourceVersion };
-    if (applied) metadata.annotations = { ...metadata.annotations, [LAST_APPLIED]: applied };
-    await request(path, {
-      method: "PUT",
-      query: { fieldManager: FIELD_MANAGER, fieldValidation: "Strict" },
-      body: { status: latest.status, ...edited, metadata },
+  const write = async (opened: string, text: string) => {
+    const present = await requestText(path).catch((error) => {
+      throw hasCode(error, 404) ? new Error(DELETED) : error;
     });
-    return `Saved ${name}`;
+    const overwrite = overwrites ? found?.digest : undefined;
+    const merged = await mergeEdit({ opened, text, present, overwrite });
+    if (merged.result === "conflicts") {
+      setFound(merged);
+      setOverwrites(false);
+      return undefined;
+    }
+    const written = await writeObject(path, { method: "PUT", body: merged.json });
+    return describe(name, JSON.parse(present), written);
   };
+  const isChanged = opened && text !== undefined && text !== opened.text;
   return (
     <Confirmation
       title={`Edit ${name}`}
       command={commandLine("kubectl edit", namespace, name)}
       verb="Save"
-      write={text === original ? undefined : write}
+      write={isChanged ? () => retryOnConflict(() => write(opened.json, text)) : undefined}
+      options={
+        found && (
+          <Switch isSelected={overwrites} onChange={setOverwrites}>
+            Overwrite these changes
+          </Switch>
+        )
+      }
       isEditor
     >
-      <Editor original={original} onChange={setText} />
+      {opened ? <Editor original={opened.text} onChange={setText} /> : <Pending error={error} />}
+      {found && <ConflictList {...found} />}
     </Confirmation>
   );
+}
+
+function describe(name: string, before: KubeObject, { object, warnings }: Written) {
+  const { resourceVersion, deletionTimestamp } = object.metadata;
+  if (deletionTimestamp) return withWarnings(`Saved ${name}`, ["it is being deleted", ...warnings]);
+  const isUnchanged = resourceVersion === before.metadata.resourceVersion;
+  return withWarnings(isUnchanged ? `Nothing has changed in ${name}` : `Saved ${name}`, warnings);
+}
+
+function ConflictList({ conflicts, moreConflicts }: Conflicts) {
+  return (
+    <div role="alert" tabIndex={0} className="max-h-64 space-y-2 overflow-y-auto border-t p-4">
+      <p className="font-medium">
+        Nothing was saved, because others have changed{" "}
+        {count(conflicts.length + moreConflicts, "field")} that you changed too.
+      </p>
+      <ul className="divide-y rounded-md border">
+        {conflicts.map(({ theirs, yours, origin }) => (
+          <li key={theirs.path} className="grid gap-x-4 px-2.5 py-1.5 sm:grid-cols-2">
+            <Side author={authorOf(origin)} field={theirs} />
+            <Side author="Your text" field={yours} />
+          </li>
+        ))}
+      </ul>
+    </div>
+  );
+}
+
+function Side({ author, field }: { author: string; field: Field }) {
+  return (
+    <div className="min-w-0 wrap-anywhere">
+      {author}
+      <Fields of={{ action: "Updated", fields: [field], moreFields: 0 }} />
+    </div>
+  );
+}
+
+function authorOf(origin: Conflict["origin"]): string {
+  if (!origin) return "Somebody else";
+  return `${origin.who}, on ${dateAndClock(Date.parse(origin.time))} (revision ${origin.revision})`;
 }

@@ -1,22 +1,28 @@
-// Scale, restart, delete, cordon, and the forecast of a drain.
-import { keepPreviousData, useQuery } from "@tanstack/react-query";
-import { Minus, Plus } from "lucide-react";
-import { useState } from "react";
-import * as aria from "react-aria-components";
-import { useMay } from "../api/access";
+// Restart, delete, cordon, and the forecast of a drain.
+import { useQuery } from "@tanstack/react-query";
 import { request } from "../api/client";
 import { ask } from "../api/history";
 import { kindName, resourcePath } from "../api/kinds";
-import { count } from "../model/format";
-import { commandLine, flag } from "../model/shell";
+import { isKind, type KubeObject } from "../api/objects";
+import { writeObject } from "../api/writes";
+import { commandLine } from "../model/shell";
 import { useMayTravel } from "../model/travel";
-import { Button } from "../ui/controls";
+import { Command } from "../ui/command";
 import { HealthIcon } from "../ui/health";
 import { Pending } from "../ui/notices";
 import type { ObjectAction } from "./action";
-import { Confirmation, Problem } from "./confirmation";
+import { Confirmation, Problem, withWarnings, type Result } from "./confirmation";
 
-export const FIELD_MANAGER = "rutter-console";
+/** The fields that decide whether a new template replaces a workload's pods. */
+interface Rollout {
+  paused?: boolean;
+  updateStrategy?: { type?: string; rollingUpdate?: { partition?: number } };
+}
+
+/** The answer to a deletion: a Status, or the object, which may still exist. */
+interface Deletion extends Pick<KubeObject, "apiVersion" | "kind"> {
+  metadata?: Partial<KubeObject["metadata"]> & { deletionGracePeriodSeconds?: number };
+}
 
 interface Forecast {
   sentences: string[];
@@ -30,72 +36,55 @@ export function targetOf({ kind, object }: ObjectAction) {
   return { namespace, name: `${kindName(kind)}/${name}`, path };
 }
 
-export function ScaleDialog(action: ObjectAction) {
+export function RestartDialog(action: ObjectAction) {
   const { namespace, name, path } = targetOf(action);
-  const current = action.object.spec?.replicas;
-  const [replicas, setReplicas] = useState(typeof current === "number" ? current : 1);
-  const isChanged = Number.isInteger(replicas) && replicas !== current;
-  const mayForecast = useMay({
-    verb: "create",
-    resource: "forecasts.history.rutter.dev",
-    namespace,
-  });
   const write = async () => {
-    await request(`${path}/scale`, { method: "PATCH", body: { spec: { replicas } } });
-    return `Scaled ${name} to ${count(replicas, "replica")}`;
+    const annotations = { "kubectl.kubernetes.io/restartedAt": new Date().toISOString() };
+    const metadata = { uid: action.object.metadata.uid };
+    const body = { metadata, spec: { template: { metadata: { annotations } } } };
+    const { object, warnings } = await writeObject(path, { method: "PATCH", body });
+    const obstacle = obstacleToRestart(object);
+    if (obstacle) return withWarnings(`Marked ${name} for a restart`, [obstacle, ...warnings]);
+    return withWarnings(`Restarting ${name}`, warnings);
   };
+  const command = commandLine("kubectl rollout restart", namespace, name);
+  const isPaused = rolloutOf(action.object).paused;
+  const obstacle = obstacleToRestart(action.object);
   return (
     <Confirmation
-      title={`Scale ${name}`}
-      command={commandLine("kubectl scale", namespace, name, flag(`--replicas=${replicas || 0}`))}
-      verb="Scale"
-      write={isChanged ? write : undefined}
+      title={`Restart ${name}`}
+      command={command}
+      verb="Restart"
+      write={isPaused ? undefined : write}
     >
-      <aria.NumberField
-        value={replicas}
-        onChange={setReplicas}
-        minValue={0}
-        step={1}
-        autoFocus
-        className="flex items-center justify-between"
-      >
-        <aria.Label className="font-medium">Replicas</aria.Label>
-        <aria.Group className="flex gap-1">
-          <Button slot="decrement" icon={Minus} />
-          <aria.Input
-            className="field w-16 text-center tabular-nums"
-            onInput={({ currentTarget: { value } }) => /^\d+$/.test(value) && setReplicas(+value)}
-          />
-          <Button slot="increment" icon={Plus} />
-        </aria.Group>
-      </aria.NumberField>
-      {mayForecast && action.kind.group === "apps" && (
-        <div className="min-h-20">
-          {isChanged ? (
-            <Consequences namespace={namespace} spec={{ scale: { object: name, replicas } }} />
-          ) : (
-            <p className="text-muted">Change the number to see a forecast before you scale.</p>
-          )}
-        </div>
+      {isPaused ? (
+        <>
+          <Problem>A paused Deployment cannot be restarted. Resume it first.</Problem>
+          <Command line={commandLine("kubectl rollout resume", namespace, name)} />
+        </>
+      ) : (
+        <p>
+          Its pods are replaced as in any rollout, and read their configuration again.
+          {obstacle && ` But ${obstacle}.`}
+        </p>
       )}
     </Confirmation>
   );
 }
 
-export function RestartDialog(action: ObjectAction) {
-  const { namespace, name, path } = targetOf(action);
-  const write = async () => {
-    const annotations = { "kubectl.kubernetes.io/restartedAt": new Date().toISOString() };
-    const body = { spec: { template: { metadata: { annotations } } } };
-    await request(path, { method: "PATCH", query: { fieldManager: FIELD_MANAGER }, body });
-    return `Restarting ${name}`;
-  };
-  const command = commandLine("kubectl rollout restart", namespace, name);
-  return (
-    <Confirmation title={`Restart ${name}`} command={command} verb="Restart" write={write}>
-      <p>Its pods are replaced as in any rollout, and read their configuration again.</p>
-    </Confirmation>
-  );
+function rolloutOf({ spec }: KubeObject): Rollout {
+  return (spec ?? {}) as Rollout;
+}
+
+/** Says why some pods will not be replaced at once. */
+function obstacleToRestart(object: KubeObject): string | undefined {
+  const { paused, updateStrategy } = rolloutOf(object);
+  const partition = updateStrategy?.rollingUpdate?.partition;
+  if (paused) return "it is paused, so its pods stay until you resume it";
+  if (updateStrategy?.type === "OnDelete") {
+    return "its strategy is OnDelete, so each pod stays until you delete it";
+  }
+  return partition ? `its partition keeps the pods below number ${partition}` : undefined;
 }
 
 export function DeleteDialog(action: ObjectAction) {
@@ -104,11 +93,11 @@ export function DeleteDialog(action: ObjectAction) {
   const write = async () => {
     // Another object may have got this name since the dialog was opened.
     const preconditions = { uid: action.object.metadata.uid };
-    await request(path, {
+    const answer = await request<Deletion>(path, {
       method: "DELETE",
       body: { preconditions, propagationPolicy: "Background" },
     });
-    return `Deleted ${name}`;
+    return describeDeletion(name, answer);
   };
   const command = commandLine("kubectl delete", namespace, name);
   return (
@@ -122,14 +111,26 @@ export function DeleteDialog(action: ObjectAction) {
   );
 }
 
+function describeDeletion(name: string, answer: Deletion): Result {
+  const { deletionTimestamp, deletionGracePeriodSeconds, finalizers = [] } = answer.metadata ?? {};
+  if (!deletionTimestamp) return `Deleted ${name}`;
+  if (finalizers.length > 0) {
+    const names = `${finalizers.length > 1 ? "finalizers" : "finalizer"} ${finalizers.join(", ")}`;
+    return { level: "warn", text: `Deleting ${name}: it waits for the ${names}` };
+  }
+  if (isKind(answer, "Namespace")) return `Deleting ${name}: it goes once it is empty`;
+  if (deletionGracePeriodSeconds) return `Deleting ${name}: it goes once it has stopped`;
+  return `Deleted ${name}`;
+}
+
 export function CordonDialog(action: ObjectAction) {
   const { name, path } = targetOf(action);
   const unschedulable = !action.object.spec?.unschedulable;
   const verb = unschedulable ? "Cordon" : "Uncordon";
   const write = async () => {
     const body = { spec: { unschedulable: unschedulable || null } };
-    await request(path, { method: "PATCH", query: { fieldManager: FIELD_MANAGER }, body });
-    return `${verb}ed ${name}`;
+    const { warnings } = await writeObject(path, { method: "PATCH", body });
+    return withWarnings(`${verb}ed ${name}`, warnings);
   };
   const command = commandLine(
     "kubectl",
@@ -157,11 +158,10 @@ export function DrainDialog({ object: { metadata } }: ObjectAction) {
   );
 }
 
-function Consequences({ namespace, spec }: { namespace?: string; spec: object }) {
+export function Consequences({ namespace, spec }: { namespace?: string; spec: object }) {
   const { data, error } = useQuery({
     queryKey: ["forecast", namespace, spec],
     queryFn: () => ask<Forecast>("Forecast", { namespace, spec }),
-    placeholderData: keepPreviousData,
     gcTime: 0,
   });
   if (error) return <Problem>{error.message}</Problem>;

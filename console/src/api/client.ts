@@ -1,9 +1,11 @@
 // Requests and WebSockets to the Kubernetes API, which is served beside the console.
 import { createStore } from "../model/store";
+import { parseJson } from "./json";
 
 const TOKEN_KEY = "rutter-token";
 /** A member that has lost its majority may keep a read waiting. */
 const READ_TIMEOUT_MS = 30_000;
+const INCOMPLETE = "The answer is incomplete.";
 const API_ROOT = new URL("..", location.href).href.slice(0, -1);
 
 /** The bearer token of this tab. Behind `rutter console` there is none. */
@@ -29,7 +31,8 @@ export type Parameters = Record<string, string | number | boolean | string[] | u
 export interface RequestOptions {
   method?: "POST" | "PUT" | "PATCH" | "DELETE";
   query?: Parameters;
-  body?: unknown;
+  /** A text is sent as it is, and must be JSON. */
+  body?: string | object;
   accept?: string;
   signal?: AbortSignal;
 }
@@ -52,12 +55,30 @@ export function isTransient(error: unknown): boolean {
 
 /** Returns the decoded answer, or throws an `ApiError`. */
 export async function request<T>(path: string, options: RequestOptions = {}): Promise<T> {
+  const text = await requestText(path, options);
+  try {
+    return parseJson(text);
+  } catch {
+    throw new ApiError(0, INCOMPLETE);
+  }
+}
+
+/** As `request`, but does not decode the answer. */
+export async function requestText(path: string, options: RequestOptions = {}): Promise<string> {
   const signals = options.signal ? [options.signal] : [];
   if (!options.method) signals.push(AbortSignal.timeout(READ_TIMEOUT_MS));
-  const response = await send(path, { ...options, signal: AbortSignal.any(signals) });
-  return response.json().catch(() => {
-    throw new ApiError(0, "The answer is incomplete.");
+  return readText(await send(path, { ...options, signal: AbortSignal.any(signals) }));
+}
+
+export function readText(response: Response): Promise<string> {
+  return response.text().catch(() => {
+    throw new ApiError(0, INCOMPLETE);
   });
+}
+
+export function warningsOf(response: Response): string[] {
+  const warnings = response.headers.get("Warning")?.matchAll(/299 - "((?:\\.|[^"\\])*)"/g) ?? [];
+  return Array.from(warnings, ([, text = ""]) => text.replace(/\\(.)/g, "$1"));
 }
 
 /** Returns a successful response with its body unread, or throws an `ApiError`. */
@@ -70,7 +91,8 @@ export async function send(path: string, options: RequestOptions = {}): Promise<
     headers.set("Content-Type", type);
   }
 
-  const init = { method, headers, signal, body: JSON.stringify(body) };
+  const json = typeof body === "string" ? body : JSON.stringify(body);
+  const init = { method, headers, signal, body: json };
   // Without credentials, the browser does not ask for a client certificate.
   const response = await fetch(url(path, query), { ...init, credentials: "omit" }).catch(
     (error) => {
@@ -82,8 +104,7 @@ export async function send(path: string, options: RequestOptions = {}): Promise<
   if (response.ok) {
     isConnected.set(true);
     if (/^\/apis\/history\.rutter\.dev\/.*\/timelines/.test(path)) {
-      const warnings = response.headers.get("Warning")?.matchAll(/299 - "(.*?)"(,|$)/g) ?? [];
-      recordingGaps.set(Array.from(warnings, ([, text]) => text).join(" "));
+      recordingGaps.set(warningsOf(response).join(" "));
     }
     return response;
   }

@@ -89,9 +89,13 @@ export function findKind(kinds: Kind[] | undefined, name: string): Kind | undefi
 
 /** Returns a name of the kind that `findKind`, kubectl and the debugger understand. */
 export function kindName({ apiVersion = "v1", kind }: { apiVersion?: string; kind: string }) {
-  const group = apiVersion.includes("/") ? apiVersion.split("/")[0] : "";
+  const group = groupOf(apiVersion);
   const isUnambiguous = !group || ["apps", "batch"].includes(group);
   return kind.toLowerCase() + (isUnambiguous ? "" : `.${group}`);
+}
+
+export function groupOf(apiVersion: string): string {
+  return apiVersion.slice(0, Math.max(apiVersion.indexOf("/"), 0));
 }
 
 export interface Place {

@@ -1,5 +1,6 @@
 // Lists a collection and then watches it, as client-go's reflector does.
 import { ApiError, hasCode, isTransient, openSocket, type Parameters } from "./client";
+import { parseJson } from "./json";
 
 const RETRY_MS_MIN = 250;
 const RETRY_MS_MAX = 4_000;
@@ -72,7 +73,7 @@ function watch<T>(reflector: Reflector<T>, from: string, signal: AbortSignal): P
     socket.onclose = end;
     socket.onmessage = ({ data }) => {
       expectMessage();
-      const event = JSON.parse(data);
+      const event = parseJson(data);
       if (event.type === "ERROR") {
         const error = new ApiError(event.object.code, event.object.message);
         reject(hasCode(error, 410) ? new ApiError(503, error.message) : error);

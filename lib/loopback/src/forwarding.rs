@@ -9,7 +9,6 @@ use hyper::header::{self, HeaderValue};
 use hyper::upgrade::OnUpgrade;
 use hyper::{Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use model::limits::REQUEST_BYTES_MAX;
 use rt::IgnoreError as _;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
@@ -57,8 +56,8 @@ pub async fn relay(client: OnUpgrade, cluster: OnUpgrade) {
 
 /// Reads the body of a request. Only the user who started the proxy knows its secret, so there is
 /// nobody to share a budget with.
-pub async fn read_body(body: Incoming) -> Result<Bytes, Status> {
-    match read_alone(pieces(body), REQUEST_BYTES_MAX).await {
+pub async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, Status> {
+    match read_alone(pieces(body), bytes_max).await {
         Ok(collected) => Ok(collected.into()),
         Err(error) => Err(Status::bad_request(format!("cannot read the request's body: {error}"))),
     }

@@ -11,6 +11,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::{Request, header};
 use hyper_util::rt::TokioIo;
+use model::limits::REQUEST_BYTES_MAX;
 use pki::authority::{Authority, CertificateSubject};
 use rt::IgnoreError as _;
 use rustls::pki_types::pem::PemObject as _;
@@ -106,5 +107,5 @@ async fn admit(credential: &str, request: Request<Incoming>) -> Result<Request<B
     for name in [header::HOST, header::AUTHORIZATION, header::TRANSFER_ENCODING] {
         head.headers.remove(name);
     }
-    Ok(Request::from_parts(head, read_body(body).await?))
+    Ok(Request::from_parts(head, read_body(body, REQUEST_BYTES_MAX).await?))
 }

@@ -33,6 +33,21 @@ pub async fn with_past<T: Send + 'static>(
     read(&request.state, &request.user, request.past.clone(), answer).await
 }
 
+/// As `with_past`, for a request that names no resource.
+///
+/// # Errors
+/// As `with_past`.
+pub async fn with_past_of<T: Send + 'static>(
+    state: &Arc<ServerState>,
+    user: &UserInfo,
+    namespace: &str,
+    answer: impl FnOnce(Past<'_>) -> Result<T, Status> + Send + 'static,
+) -> Result<T, Status> {
+    let attributes = AuthorizationAttributes { namespace, ..AuthorizationAttributes::default() };
+    history::authorize(state, user, &attributes).await?;
+    read(state, user, None, answer).await
+}
+
 /// Returns the revision of the moment that `target` names, which may be a mark that `user` may
 /// read. `end` is the whole view of a request under `/asof/`.
 ///

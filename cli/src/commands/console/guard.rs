@@ -72,7 +72,7 @@ pub(super) fn check_api_request(path: &str, headers: &HeaderMap) -> Result<(), S
         return Err(Status::new(403, Reason::Forbidden, "a segment of the path is not valid"));
     }
     if matches!(segments[..], ["rutter", ..] | ["asof", _, "rutter", ..])
-        && segments != ["rutter", "v1", "status"]
+        && !matches!(segments[..], ["rutter", "v1", "status"] | ["rutter", "v1", "yaml", _])
     {
         return Err(Status::new(
             403,

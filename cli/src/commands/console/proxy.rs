@@ -5,6 +5,7 @@ use super::upstream::Upstream;
 use crate::client::Connection;
 use api::status::{Reason, Status};
 use bytes::Bytes;
+use debugger::limits::EDIT_BYTES_MAX;
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderValue};
 use hyper::server::conn::http1;
@@ -134,7 +135,8 @@ impl ConsoleProxy {
     ) -> Result<ProxyResponse, Status> {
         let browser = hyper::upgrade::on(&mut request);
         let (head, body) = request.into_parts();
-        let mut forwarded = Request::new(read_body(body).await?);
+        // An edit has the largest body. The cluster applies the limit of each other request.
+        let mut forwarded = Request::new(read_body(body, EDIT_BYTES_MAX).await?);
         *forwarded.headers_mut() = guard::request_headers(&head.headers);
         *forwarded.method_mut() = head.method;
         *forwarded.uri_mut() = target;

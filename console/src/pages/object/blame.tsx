@@ -1,12 +1,13 @@
 // The tab YAML, with the change that gave each field its value.
 import { yamlLanguage } from "@codemirror/lang-yaml";
 import { classHighlighter, highlightCode } from "@lezer/highlight";
+import { keepPreviousData } from "@tanstack/react-query";
 import { Link } from "@tanstack/react-router";
 import clsx from "clsx";
 import { useMemo, useState, type ReactNode } from "react";
 import { useHistory, type Blame, type Origin } from "../../api/history";
 import { objectName } from "../../api/objects";
-import { masked, toYaml } from "../../editor/yaml";
+import { useYaml } from "../../api/yaml";
 import { asOf, commandLine, flag } from "../../model/shell";
 import { programOf } from "../../model/operations";
 import { useScope } from "../../model/scope";
@@ -36,11 +37,16 @@ export default function Yaml({ reference, object }: Subject) {
   );
   // Without the right to the past, or for too large an object, there is the plain YAML.
   const isPlain = mayTravel === false || error !== null;
+  const plain = useYaml(
+    isPlain ? object : undefined,
+    { withStatus, masked: true },
+    keepPreviousData,
+  );
   const blame = useMemo(() => {
     if (!isPlain) return data?.[0];
-    const lines = toYaml(masked(object), { withStatus }).trimEnd().split("\n");
-    return { lines: lines.map((text) => ({ text })), origins: [] };
-  }, [isPlain, data, object, withStatus]);
+    const lines = plain.data?.replace(/\n$/, "").split("\n");
+    return lines && { lines: lines.map((text) => ({ text })), origins: [] };
+  }, [isPlain, data, plain.data]);
   const blocks = useMemo(() => blame && toBlocks(blame), [blame]);
   const command = isPlain
     ? asOf(at, commandLine("kubectl get", namespace, name, flag("-o"), "yaml"))
@@ -60,10 +66,10 @@ export default function Yaml({ reference, object }: Subject) {
         <Switch isSelected={withStatus} onChange={setWithStatus}>
           Status
         </Switch>
-        <CopyButton label="Copy the YAML" text={textOf(blame?.lines ?? [])} />
+        <CopyButton label="Copy the YAML" text={`${textOf(blame?.lines ?? [])}\n`} />
       </Toolbar>
       <Scroller label="YAML">
-        {!blocks && <Pending />}
+        {!blocks && <Pending error={plain.error} />}
         {blocks?.map(({ origin, lines }, index) => (
           <div key={index} className={clsx("flex border-b border-line/60", isPlain && "py-2")}>
             {!isPlain && <Gutter origin={origin} isNewest={origin === blame?.origins[0]} />}

@@ -5,8 +5,8 @@ import * as aria from "react-aria-components";
 import { UndoButton } from "../../actions/buttons";
 import { useHistory, type Version } from "../../api/history";
 import { objectName } from "../../api/objects";
+import { useYaml } from "../../api/yaml";
 import { TextDifference } from "../../editor/editor";
-import { toYaml } from "../../editor/yaml";
 import { dateAndClock } from "../../model/format";
 import { commandLine, flag } from "../../model/shell";
 import { programOf } from "../../model/operations";
@@ -127,7 +127,8 @@ interface SelectedProps {
 function Selected({ version, previous = version, withStatus }: SelectedProps) {
   const { revision, namespace, action, time, author } = version;
   const setParameters = useSetParameters();
-  const text = ({ content }: Version) => toYaml(content, { withStatus }).trimEnd();
+  const before = useYaml(previous.content, { withStatus });
+  const after = useYaml(version.content, { withStatus });
   return (
     <div className="flex min-h-0 min-w-0 flex-1 flex-col">
       <Toolbar>
@@ -144,14 +145,18 @@ function Selected({ version, previous = version, withStatus }: SelectedProps) {
             Show this moment
           </Button>
           {!COMPONENT.test(author.user) && (
-            <UndoButton undo={{ namespace, revision }} change={version} />
+            <UndoButton undo={{ namespace, revision, object: version.object }} change={version} />
           )}
         </div>
       </Toolbar>
-      <TextDifference
-        before={action === "Created" ? "" : text(previous)}
-        after={action === "Deleted" ? "" : text(version)}
-      />
+      {before.data && after.data ? (
+        <TextDifference
+          before={action === "Created" ? "" : before.data.replace(/\n$/, "")}
+          after={action === "Deleted" ? "" : after.data.replace(/\n$/, "")}
+        />
+      ) : (
+        <Pending error={before.error ?? after.error} />
+      )}
     </div>
   );
 }
