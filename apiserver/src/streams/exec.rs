@@ -62,6 +62,7 @@ pub(super) async fn parse(
     let stdin = match (stdin, tty) {
         (false, _) => Stdin::Closed,
         (true, false) => Stdin::Pipe,
+        (true, true) if query.flag("hangUp") => Stdin::TerminalWithHangUp,
         (true, true) => Stdin::Terminal,
     };
     Ok(ExecRequest { object, pod, what, stdin, stdout, stderr, tty })

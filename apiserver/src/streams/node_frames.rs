@@ -35,6 +35,8 @@ pub(super) enum Stdin {
     Pipe,
     /// A terminal has no end.
     Terminal,
+    /// A terminal whose command ends when the client leaves, as the parameter `hangUp` asks.
+    TerminalWithHangUp,
     /// The client sends no input, or has ended it.
     Closed,
 }
@@ -108,8 +110,12 @@ impl NodeFrameWriter {
 
     /// Takes the outcome of reading from the client. If the input is invalid or incomplete, returns
     /// the Status with which the session must end at once. Otherwise it never returns, because the
-    /// command continues, as it does in Kubernetes after its client has left.
+    /// command continues, as it does in Kubernetes after its client has left, unless that client
+    /// has asked for a hang-up.
     pub(super) async fn end(self, outcome: io::Result<()>) -> Value {
+        if self.stdin == Stdin::TerminalWithHangUp {
+            return failure("the client has left its terminal");
+        }
         if let Err(error) = outcome
             && (self.stdin == Stdin::Pipe || error.kind() == io::ErrorKind::InvalidData)
         {

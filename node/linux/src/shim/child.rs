@@ -45,6 +45,24 @@ pub(super) fn send_signal(pid: i32, signal: i32) {
     unsafe { libc::kill(pid, signal) };
 }
 
+/// Sends SIGHUP to each process in the session that `leader` leads, as a shell does to its jobs
+/// when it loses its terminal. A program that was started with `nohup` or `setsid` goes on.
+pub(super) fn hang_up(leader: i32) {
+    let entries = match std::fs::read_dir("/proc") {
+        Ok(entries) => entries,
+        Err(error) => return eprintln!("cannot list the jobs of the shell {leader}: {error}"),
+    };
+    // An entry that cannot be read is that of a process that has just exited.
+    for pid in entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()) {
+        // SAFETY: getsid(2) takes only an integer.
+        if unsafe { libc::getsid(pid) } == leader {
+            send_signal(pid, libc::SIGHUP);
+            // A stopped job handles no signal.
+            send_signal(pid, libc::SIGCONT);
+        }
+    }
+}
+
 /// Returns a descriptor that becomes readable when a child exits, so that an idle shim never wakes.
 pub(super) fn watch_exits() -> nix::Result<SignalFd> {
     let signals = SigSet::from(Signal::SIGCHLD);

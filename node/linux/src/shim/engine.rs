@@ -1,6 +1,6 @@
 //! Dispatches the shim's process operations to the sandbox's engine: an OCI runtime program or
 //! plain child processes.
-use super::child::{ChildProcess, send_signal};
+use super::child::{ChildProcess, hang_up, send_signal};
 use super::error::ShimError;
 use super::oci_engine::{OciEngine, Progress};
 use super::process;
@@ -81,7 +81,11 @@ impl ShimEngine {
 
     /// Kills an exec of the container `id`.
     pub(super) fn kill_exec(&self, id: &str, child: &ChildProcess) -> Outcome {
-        // The command leads a process group, which has the children of a shell too.
+        // At a terminal, a shell gives each job a process group of its own.
+        if child.tty {
+            hang_up(child.pid);
+        }
+        // The command leads a process group, which has the children of any other shell too.
         send_signal(-child.pid, SIGKILL);
         send_signal(child.pid, SIGKILL);
         match (self.oci(), child.inner_pid) {
