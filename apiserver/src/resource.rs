@@ -2,6 +2,7 @@
 //!
 //! The submodules do what all handlers need for such a request: they find its kind, decode its
 //! body, check the metadata, convert between versions, and encode the objects of the response.
+pub(crate) mod access;
 pub(crate) mod conversion;
 pub(crate) mod decode;
 pub(crate) mod metadata;

@@ -7,6 +7,7 @@ pub(crate) mod consistency;
 pub(crate) mod scopes;
 pub(crate) mod worker_threads;
 
+use crate::accesses::AccessRecorder;
 use crate::authentication::cluster_keys::{ClusterKeys, SharedKeys};
 use crate::authentication::front_proxy::FrontProxy;
 use crate::authentication::union::{AuthenticationConfig, TokenAuthenticators};
@@ -76,6 +77,8 @@ pub struct ServerConfig {
     pub authentication: AuthenticationConfig,
     /// `None`: no audit log. The Raft log still records the author of each write.
     pub audit: Option<AuditConfig>,
+    /// Collects execs, reads of Secrets and tokens. They reach the log only while it runs.
+    pub accesses: Arc<AccessRecorder>,
     /// The keys that encrypt Secrets.
     pub keys: Keys,
     /// Open connections, which clients share fairly.
@@ -112,6 +115,7 @@ impl ServerConfig {
             console: None,
             authentication: AuthenticationConfig::default(),
             audit: None,
+            accesses: Arc::default(),
             keys: Keys::default(),
             connections_max: CONNECTIONS_MAX,
             watches_max: WATCHES_MAX,

@@ -1,5 +1,5 @@
 //! Streaming subresources: log, exec, attach, port-forward and proxy. They reach the pod's node
-//! through the `nodes` interface and write nothing to the Raft log.
+//! through the `nodes` interface. The Raft log records only who has opened one.
 //!
 //! A stream delivers all its bytes, or ends with an error. Towards the client, each protocol has
 //! its own form for that error. Towards the node, only `shutdown` ends the input in order, and a
@@ -27,7 +27,7 @@ mod websocket_reader;
 use crate::http::request::Response;
 use crate::http::websocket::Handshake;
 use crate::request::handler::Stream;
-use crate::resource::ResourceRequest;
+use crate::resource::{ResourceRequest, access};
 use api::status::{Reason, Status};
 
 /// Dispatches a request for a streaming subresource.
@@ -45,6 +45,7 @@ pub async fn serve(mut request: ResourceRequest, stream: Stream) -> Result<Respo
     }
     if stream != Stream::Log {
         connect::admit(&mut request).await?;
+        access::record_stream(&request, stream).await;
     }
     match stream {
         Stream::Log => log::log(&request).await,

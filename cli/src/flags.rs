@@ -13,6 +13,7 @@ pub(crate) mod passphrase;
 pub mod retention;
 pub(crate) mod scope;
 pub mod tasks;
+pub(crate) mod undo;
 pub(crate) mod when;
 
 // These configure a node.

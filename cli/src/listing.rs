@@ -2,6 +2,7 @@
 use crate::failure::Failure;
 use crate::flags::scope::{ScopedConnection, SelectionFlags};
 use api::history::API_VERSION;
+use debugger::changes::accesses::AccessList;
 use debugger::changes::selection::Selection;
 use hyper::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -23,6 +24,8 @@ pub(crate) struct Listed<T> {
     pub(crate) revision: String,
     /// Where the list would continue.
     pub(crate) next: Option<String>,
+    /// What else the author did, if the selection names one.
+    pub(crate) accesses: Option<AccessList>,
     /// Whether a page lacks items. The server's warning has said which.
     has_omission: bool,
 }
@@ -46,6 +49,7 @@ struct PageMetadata {
     #[serde(rename = "continue")]
     next: Option<String>,
     omission: Option<String>,
+    accesses: Option<AccessList>,
 }
 
 impl Listing<'_> {
@@ -56,8 +60,9 @@ impl Listing<'_> {
         limit: usize,
     ) -> Result<Listed<T>, Failure> {
         let Page { metadata, items } = self.page(server, limit, None).await?;
-        let PageMetadata { revision, next, omission } = metadata;
-        let mut listed = Listed { items, revision, next, has_omission: omission.is_some() };
+        let PageMetadata { revision, next, omission, accesses } = metadata;
+        let has_omission = omission.is_some();
+        let mut listed = Listed { items, revision, next, accesses, has_omission };
         let mut empty_pages = 0;
         while listed.next.is_some()
             && listed.items.len() < limit

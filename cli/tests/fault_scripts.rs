@@ -64,3 +64,17 @@ fn a_command_that_has_left_something_out_exits_with_6() {
         run("incomplete_results.py", &[]);
     }
 }
+
+#[test]
+fn an_authors_accesses_are_listed_whichever_member_has_served_them() {
+    if require(&[Need::Networks, Need::Program("python3"), Need::Program("openssl")]) {
+        run("accesses.py", &[]);
+    }
+}
+
+#[test]
+fn one_undo_takes_back_an_assistants_work_and_keeps_a_colleagues() {
+    if require(&[Need::Networks, Need::Program("python3")]) {
+        run("one_author.py", &[]);
+    }
+}

@@ -18,6 +18,7 @@ use api::typed::core_v1::{ConfigMap, Endpoints, Namespace, Node, Service};
 use api::typed::discovery_v1::EndpointSlice;
 use api::typed::networking_v1::ServiceCIDR;
 use api_addresses::Resolver;
+use apiserver::accesses::{SERVING_MEMBERS, serving_members};
 use apiserver::server::ApiServer;
 use consensus::{Leader, Member};
 use model::command::{Change, Command, CommandId, Condition, Write};
@@ -37,8 +38,6 @@ const MANAGER_LABEL: &str = MEMBERS_MANAGER.0;
 const MANAGER: &str = MEMBERS_MANAGER.1;
 /// Prevents mirroring of Endpoints that already have slices.
 const SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
-/// The annotation of the Endpoints with the ids of the members whose addresses are ready.
-const SERVING_MEMBERS: &str = "rutter.dev/serving-members";
 
 /// Takes a member that is about to stop out of the Service `kubernetes`, unless it is the last.
 pub(crate) async fn withdraw(member: &Member) {
@@ -52,15 +51,6 @@ pub(crate) async fn withdraw(member: &Member) {
     };
     // Without a majority, nothing can be changed.
     rt::timeout(WITHDRAWAL_TIMEOUT, removed).await;
-}
-
-/// Returns the ids of the members that the Service `kubernetes` lists as ready.
-fn serving_members(view: &View) -> BTreeSet<u64> {
-    let endpoints = view.get(Endpoints::RESOURCE, NAMESPACE, API).map(|object| object.value());
-    let endpoints = endpoints.unwrap_or_default();
-    let ids = Endpoints::new(&endpoints).metadata().annotations().get(SERVING_MEMBERS);
-    // An empty annotation has one empty item, which is no id.
-    ids.unwrap_or_default().split(',').filter_map(|id| id.parse().ok()).collect()
 }
 
 pub(crate) struct ClusterBootstrap {

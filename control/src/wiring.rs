@@ -32,6 +32,7 @@ use crate::peers::Peers;
 use crate::peers::addresses::OwnAddresses;
 use crate::recovery::former_members::Succession;
 use crate::stop::Stop;
+use apiserver::accesses::{AccessRecorder, Start};
 use apiserver::aggregation;
 use apiserver::authentication::authenticator::Authenticator;
 use apiserver::extension::client::ExtensionClient;
@@ -102,6 +103,8 @@ pub struct WiredMember {
     authority_store: Arc<dyn AuthorityStore>,
     sessions: Arc<dyn Sessions>,
     metrics: Arc<dyn MetricsSource>,
+    name: String,
+    accesses: Arc<AccessRecorder>,
     /// The provider, and the cluster's ID.
     cloud: Option<(Arc<dyn CloudProvider>, Arc<str>)>,
     pub stop: Stop,
@@ -195,7 +198,9 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         let extensions = parts.extensions.unwrap_or_else(|| {
             Arc::new(HttpsExtensionClient::new(member.clone(), node_streams.clone()))
         });
+        let accesses = Arc::<AccessRecorder>::default();
         let api = ApiServer::new(ServerConfig {
+            accesses: accesses.clone(),
             extensions,
             nodes: node_streams,
             operator: Some(Arc::new(operator.clone())),
@@ -224,6 +229,8 @@ pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             authority_store: parts.authority_store,
             sessions,
             metrics,
+            name: info.name,
+            accesses,
             cloud,
             stop,
             tasks,
@@ -241,6 +248,7 @@ impl WiredMember {
         self.begin_controllers(parts);
         self.spawn("aggregation", aggregation::run(self.api.clone()));
         self.begin_succession();
+        self.begin_accesses();
 
         let metrics = AutoscalerMetrics { api: self.api.clone(), source: self.metrics.clone() };
         self.lead("autoscaler metrics", metrics, |task, leader| task.lead(leader).boxed());
@@ -279,7 +287,18 @@ impl WiredMember {
                 services.nodes.drain().await;
             }
         };
-        futures::future::join(crate::bootstrap::withdraw(&self.member), moving).await;
+        let leaving = crate::bootstrap::withdraw(&self.member);
+        futures::future::join3(leaving, moving, self.accesses.stop()).await;
+    }
+
+    /// Starts to write the execs, reads of Secrets and tokens that this member serves to the log.
+    fn begin_accesses(&mut self) {
+        let has_log = self.last_write_before_start().0 > 0;
+        let start = if has_log { Start::Restart } else { Start::First };
+        let accesses = self.accesses.clone();
+        let member = self.member.clone();
+        let name = self.name.clone();
+        self.spawn("accesses", async move { accesses.run(&member, &name, start).await });
     }
 
     /// Starts the tasks for nodes, for the CA and for the keys of Secrets.

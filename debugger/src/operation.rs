@@ -9,7 +9,7 @@ use crate::limits::{
 };
 use crate::moment;
 use crate::past::Past;
-use crate::scan::{Scan, bytes_of};
+use crate::scan::{Scan, ScanStep, bytes_of};
 use api::status::{Reason, Status};
 use api::typed::core_v1::Namespace;
 use model::note::{Note, RequestNote};
@@ -174,8 +174,7 @@ impl Operation<'_> {
                 && ClientTraits::of(&change.command) == own
         };
         let mut scan = Scan::filtered(self.past, query, &belongs);
-        for change in &mut scan {
-            let change = change?;
+        while let ScanStep::Change(change) = scan.step()? {
             self.bytes += bytes_of(&change);
             self.changes.insert(change.event.revision, change);
             if self.changes.len() > OPERATION_CHANGES_MAX || self.bytes > OPERATION_BYTES_MAX {

@@ -28,6 +28,11 @@ pub trait ReadAccess {
     fn may_restore_any_secret(&self, _namespace: &str) -> bool {
         false
     }
+    /// Says which members may have served execs or reads that are not in the log, in sentences
+    /// without a full stop. The log alone does not tell which members exist, and which are down.
+    fn unrecorded_accesses(&self) -> Vec<String> {
+        Vec::new()
+    }
     /// Decrypts a Secret, and returns any other object as it is. `None` if its key is forgotten.
     /// The values of a Secret may be compared and written back, but never shown.
     fn open(&self, object: &Arc<Object>) -> Option<Arc<Object>>;

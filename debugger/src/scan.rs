@@ -2,6 +2,10 @@
 //!
 //! A scan fails when it reaches a damaged part of the log, because an answer that is built on the
 //! remaining changes would be wrong: an undo would miss a conflict, for example.
+//!
+//! For the same reason, the end of a budget must never look like the end of the history. As an
+//! iterator, a scan ends with `None` only if it has read all matches, and otherwise with an error.
+//! A caller that can use a part of them takes [`ScanStep`]s, and says in its answer where it stopped.
 use crate::limits::{SCAN_BYTES_MAX, SCAN_FIRST_PAGE, SCAN_PAGES_MAX, SCAN_SHORT_PAGES_MAX};
 use crate::past::Past;
 use api::status::{Reason, Status};
@@ -9,7 +13,8 @@ use model::revision::Revision;
 use std::collections::VecDeque;
 use store::history::query::{ChangeQuery, DamagedWindow, RecordedChange};
 
-/// The readable changes that match a query. The query's limit counts only those.
+/// The readable changes that match a query. The query's limit counts only those, and is a budget
+/// like the others.
 pub struct Scan<'a> {
     past: Past<'a>,
     query: ChangeQuery,
@@ -24,6 +29,19 @@ pub struct Scan<'a> {
     /// The newest damaged part that the pages have reached.
     damage: Option<DamagedWindow>,
     skips_damage: bool,
+    /// What the error of a scan that is cut advises.
+    advice: String,
+}
+
+/// The result of reading on in a scan.
+#[derive(Debug)]
+#[must_use]
+pub enum ScanStep {
+    Change(RecordedChange),
+    /// All matches were read.
+    End,
+    /// The budget is used up. The revisions up to this one may have further matches.
+    Cut(Revision),
 }
 
 impl<'a> Scan<'a> {
@@ -32,7 +50,8 @@ impl<'a> Scan<'a> {
         Self::filtered(past, query, &|_| true)
     }
 
-    /// Reads only the changes that are `wanted`, which is a cheap test.
+    /// Reads only the changes that are `wanted`. The others cost only the history's budget of work,
+    /// so this finds a change behind far more noise than a search among the results does.
     #[must_use]
     pub fn filtered(
         past: Past<'a>,
@@ -50,7 +69,14 @@ impl<'a> Scan<'a> {
             bytes: 0,
             damage: None,
             skips_damage: false,
+            advice: "give a shorter period, or a revision".into(),
         }
+    }
+
+    /// Replaces the next step that the error of a scan that is cut names.
+    #[must_use]
+    pub fn advice(self, advice: impl Into<String>) -> Self {
+        Self { advice: advice.into(), ..self }
     }
 
     /// For a list of changes, which is still useful with a gap. The caller must report `damage`.
@@ -72,11 +98,19 @@ impl<'a> Scan<'a> {
         self.page.front().map(|change| change.event.revision).or(self.unexamined)
     }
 
-    /// Returns the newest change of several scans. It ends as soon as one of them ends early.
+    /// Returns the next change, or the reason why there is none.
     ///
     /// # Errors
     /// 410 at a damaged part of the log, and 503 if the log cannot be read.
-    pub fn next_of(scans: &mut [Self]) -> Result<Option<RecordedChange>, Status> {
+    pub fn step(&mut self) -> Result<ScanStep, Status> {
+        Self::step_of(std::slice::from_mut(self))
+    }
+
+    /// As `step`, for the newest change of several scans. They are cut as soon as one of them is.
+    ///
+    /// # Errors
+    /// As `step`.
+    pub fn step_of(scans: &mut [Self]) -> Result<ScanStep, Status> {
         // An unread scan goes first, so that each `rest` is below the change that is returned.
         let order = |scan: &&mut Self| (scan.rest(), scan.page.is_empty());
         while let Some(scan) = scans.iter_mut().max_by_key(order)
@@ -84,13 +118,13 @@ impl<'a> Scan<'a> {
         {
             if let Some(change) = scan.page.pop_front() {
                 scan.query.limit -= 1;
-                return Ok(Some(change));
+                return Ok(ScanStep::Change(change));
             }
             if !scan.read_page()? {
                 break;
             }
         }
-        Ok(None)
+        Ok(scans.iter().filter_map(Self::rest).max().map_or(ScanStep::End, ScanStep::Cut))
     }
 
     /// Returns `false` at the end, or if the scan has read too much.
@@ -130,7 +164,22 @@ impl Iterator for Scan<'_> {
     type Item = Result<RecordedChange, Status>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        Self::next_of(std::slice::from_mut(self)).transpose()
+        match self.step() {
+            Ok(ScanStep::Change(change)) => Some(Ok(change)),
+            Ok(ScanStep::End) => None,
+            Ok(ScanStep::Cut(rest)) => {
+                // After an error the scan has ended.
+                self.page.clear();
+                self.unexamined = None;
+                let message = format!(
+                    "the search has reached its limit, and has not examined the history up to \
+                     revision {rest}; {}",
+                    self.advice
+                );
+                Some(Err(Status::new(413, Reason::RequestEntityTooLarge, message)))
+            }
+            Err(error) => Some(Err(error)),
+        }
     }
 }
 

@@ -182,9 +182,9 @@ impl RootSearch<'_> {
     fn work_before(&mut self, pod: &Key, step: &TraceStep) -> Result<Option<PodWork>, Status> {
         let through = Revision(step.command.first.0 - 1);
         let query = ChangeQuery { through, ..ChangeQuery::newest(Scope::object(pod), usize::MAX) };
-        let mut versions = Scan::new(self.past, query);
+        let versions = Scan::new(self.past, query).advice("give an earlier revision");
         let mut ended = None;
-        for change in &mut versions {
+        for change in versions {
             let event = change?.event;
             self.bytes += event.object.bytes.len();
             if step.time.since(event.time) > TRACE_POD_AGE_MAX {
@@ -198,7 +198,7 @@ impl RootSearch<'_> {
                 ended = Some(event.time);
             }
         }
-        versions.rest().map_or(Ok(None), |_| Err(too_long()))
+        Ok(None)
     }
 }
 

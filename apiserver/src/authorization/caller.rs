@@ -143,6 +143,10 @@ impl ReadAccess for CallerAccess<'_> {
         self.has_right("create", SECRET_RESTORES, namespace)
     }
 
+    fn unrecorded_accesses(&self) -> Vec<String> {
+        self.state.config.accesses.unrecorded(self.state.member())
+    }
+
     fn open(&self, object: &Arc<Object>) -> Option<Arc<Object>> {
         self.state.config.keys.open(object).ok()
     }

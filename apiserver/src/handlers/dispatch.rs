@@ -10,6 +10,7 @@ use crate::http::request::Response;
 use crate::read::{get, list, watch};
 use crate::request::handler::Handler;
 use crate::request::options::list_options;
+use crate::resource::access::Accesses;
 use crate::resource::{ResourceRequest, no_resource, not_allowed};
 use crate::streams;
 use crate::write::{self, delete_collection};
@@ -26,6 +27,11 @@ pub async fn dispatch(request: ResourceRequest, permit: Permit) -> Result<Respon
         warnings.extend(super::recording::check(&request, handler)?);
     }
     check_supported(&request, handler)?;
+    let accesses = Accesses::of(&request, handler);
+    if matches!(source(&request), Source::History) {
+        // The answer may list an author's accesses, also those that this member has just served.
+        Box::pin(request.state.config.accesses.flush()).await;
+    }
 
     // A future is as large as its largest branch, so all handlers but the plain get are boxed.
     let response = match handler {
@@ -52,8 +58,11 @@ pub async fn dispatch(request: ResourceRequest, permit: Permit) -> Result<Respon
         Handler::NotFound(_) | Handler::Forward(_) | Handler::ForwardStream(_) => {
             Err(no_resource())
         }
-    };
-    Ok(response?.warn(&warnings))
+    }?;
+    if let Some(accesses) = accesses {
+        accesses.note();
+    }
+    Ok(response.warn(&warnings))
 }
 
 /// Checks that the kind has the target's subresource, and the handler's verb for it.

@@ -5,7 +5,7 @@ use crate::authorization;
 use crate::http::request::Response;
 use crate::limits::TOKEN_SECONDS;
 use crate::request::options::write_options;
-use crate::resource::{ResourceRequest, decode, metadata, object};
+use crate::resource::{ResourceRequest, access, decode, metadata, object};
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
 use serde_json::{Value, json};
@@ -39,6 +39,7 @@ pub async fn issue(request: &ResourceRequest) -> Result<Response, Status> {
     let now = state.member().now();
     let seconds = spec.seconds;
     let issued = token_request::issue(&view, &state.keys.get().signer, spec, now, rt::unique())?;
+    access::record_token(request, seconds.try_into().ok()).await;
     if !body["metadata"].is_object() {
         body["metadata"] = json!({});
     }

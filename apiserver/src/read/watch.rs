@@ -28,14 +28,16 @@ use crate::limits::{
 };
 use crate::read::list;
 use crate::read::selection::Selection;
+use crate::request::handler::Handler;
 use crate::request::options::{ListOptions, ResourceVersionMatch};
-use crate::resource::ResourceRequest;
+use crate::resource::{ResourceRequest, access};
 use crate::state::consistency;
 use crate::state::{ServerState, WatchGuard};
 use api::status::{Reason, Status};
 use bytes::Bytes;
 use chunk::Chunk;
 use consensus::Watch;
+use debugger::changes::accesses::stored::Subject;
 use definition::DefinitionWatch;
 use encoder::EventEncoder;
 use futures::future::{BoxFuture, Either, select};
@@ -111,7 +113,8 @@ pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Re
         ]),
         waiting: Vec::new().into_iter(),
         unconverted: false,
-        is_encrypted: crate::encryption::applies_to(&request.kind.resource),
+        secret_read: crate::encryption::applies_to(&request.kind.resource)
+            .then(|| Box::new(access::secret_read(&request, Handler::Watch))),
         last: None,
         finished: false,
         state,
@@ -272,8 +275,8 @@ struct WatchStream {
     waiting: std::vec::IntoIter<Arc<WatchEvent>>,
     /// The objects of `waiting` have yet to pass the conversion webhook.
     unconverted: bool,
-    /// The objects are Secrets, which must be decrypted before they are sent.
-    is_encrypted: bool,
+    /// Set if the objects are Secrets. They must be decrypted, and each event is an access.
+    secret_read: Option<Box<Subject>>,
     /// The revision at which the kind's definition changed. Events up to it are still sent.
     last: Option<Revision>,
     finished: bool,
@@ -472,9 +475,12 @@ impl WatchStream {
             };
 
             // Secrets are stored encrypted, and are opened only for the events that are sent.
-            if !self.is_encrypted {
+            if self.secret_read.is_none() {
                 chunk.add(self.encoder.event(event_type, object));
-            } else if let Ok(opened) = self.state.config.keys.open(object) {
+            } else if let Some(read) = &self.secret_read
+                && let Ok(opened) = self.state.config.keys.open(object)
+            {
+                access::note(&self.state, Subject::clone(read));
                 chunk.add(self.encoder.event(event_type, &opened));
             } else {
                 // The key is forgotten, or has not arrived yet. A new list helps in both cases.

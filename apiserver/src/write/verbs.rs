@@ -189,6 +189,9 @@ async fn delete_object(
         deletion::check_preconditions(request, options, &current)?;
         let outcome = deletion::plan(request, &view, options, &current).await?;
         let removed = matches!(outcome, DeleteOutcome::Removed(_));
+        if !removed {
+            crate::resource::access::note_pending_deletion(request);
+        }
         let writes = match outcome {
             // A dry run shows the object with the deletion timestamp that it would get.
             DeleteOutcome::Marked(object) if options.dry_run => {

@@ -1,4 +1,5 @@
 //! `rutter log`: prints who changed which fields, with the old and the new values.
+pub(super) mod authors;
 mod entries;
 
 use crate::escape::escape;
@@ -10,9 +11,12 @@ use crate::listing::{Listed, Listing};
 use crate::{local_time, output};
 use api::server_side_apply::difference::FieldPath;
 use api::typed::core_v1::Namespace;
+use debugger::changes::accesses::{Access, AccessList};
 use debugger::changes::log::Change;
 use debugger::changes::selection::Selection;
+use debugger::describe::short_user;
 use serde_json::json;
+use std::collections::BTreeSet;
 
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("words", |words| words.help("One object, as KIND/NAME or KIND NAME, or all of a \
@@ -26,8 +30,9 @@ pub(crate) struct Log {
     /// Only changes up to this moment.
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true, conflicts_with = "follow")]
     until: Option<When>,
-    /// Only changes by this user. `people` leaves out Rutter's components and service accounts.
-    #[arg(long, value_name = "USER")]
+    /// Only changes by this author, as the column WHO names them, and their execs, reads of Secrets
+    /// and tokens. `people` leaves out Rutter's components and service accounts.
+    #[arg(long, value_name = "NAME")]
     by: Option<String>,
     /// Only changes of this field: data.MODE, spec.template.spec.containers.image.
     #[arg(long, value_name = "PATH")]
@@ -78,14 +83,16 @@ pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
     let omitted = listed.items.get(limit).map(|change| change.origin.revision.to_string());
     listed.items.truncate(limit);
 
-    let mut table = Table { flags, output, widest: Vec::new() };
-    table.print(&listed.items);
+    let mut table = Table { flags, output, widest: Vec::new(), shown: BTreeSet::new() };
+    table.print(&listed);
     match omitted.or_else(|| listed.next.clone()) {
         _ if output != Output::Text => {}
         Some(rest) => eprintln!("for earlier changes, add --until {rest}"),
         None if !listed.items.is_empty() || flags.follow => {}
-        None if flags.all => eprintln!("no changes in the kept history match"),
-        None => eprintln!("no changes match; --all adds the status and what controllers wrote"),
+        None => output::remark(&flags.describe_no_changes(listed.accesses.as_ref())),
+    }
+    for remark in listed.accesses.iter().flat_map(authors::remarks) {
+        output::remark(&remark);
     }
     if output == Output::Text && flags.object.words.is_empty() && !flags.objects.all_namespaces {
         hint_at_cluster_changes(flags, &mut server, listed.items.last()).await;
@@ -94,6 +101,8 @@ pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
         return listed.require_complete();
     }
 
+    // The full name needs no search, and cannot become ambiguous.
+    listing.selection.by = listed.accesses.take().map(|list| list.by).or(listing.selection.by);
     loop {
         rt::sleep(entries::FOLLOW_POLL).await;
         listing.selection.since = Some(listed.revision.clone());
@@ -105,7 +114,7 @@ pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
                 listing.read(&mut server, usize::MAX).await?
             }
         };
-        table.print(&listed.items);
+        table.print(&listed);
     }
 }
 
@@ -136,8 +145,20 @@ async fn hint_at_cluster_changes(
 }
 
 impl Log {
+    fn describe_no_changes(&self, accesses: Option<&AccessList>) -> String {
+        let by = accesses.map(|list| format!(" by {}", short_user(&list.by))).unwrap_or_default();
+        if self.by.is_some() && !self.objects.all_namespaces {
+            format!("no changes{by} match; -A adds the other namespaces")
+        } else if self.all {
+            format!("no changes{by} in the kept history match")
+        } else {
+            format!("no changes{by} match; --all adds the status and what controllers wrote")
+        }
+    }
+
     fn selection(&self) -> Selection {
         Selection {
+            search: None,
             object: self.object.text(),
             // Only a list with a start is continued.
             since: Some(self.since.clone().map_or_else(|| "0".into(), |when| when.0)),
@@ -155,11 +176,34 @@ struct Table<'a> {
     output: Output,
     /// The longest cell of each column so far, so that later rows are aligned.
     widest: Vec<String>,
+    /// The accesses that were printed. One that may still be repeated is in each later answer too.
+    shown: BTreeSet<String>,
 }
 
 impl Table<'_> {
+    fn print(&mut self, listed: &Listed<Change>) {
+        let list = listed.accesses.as_ref();
+        let mut accesses = list.map(|list| list.items.clone()).unwrap_or_default();
+        accesses.retain(|access| {
+            let Access { who, act, namespace, object, last, .. } = access;
+            self.shown.insert(json!([who, act, namespace, object, last]).to_string())
+        });
+        if self.output == Output::Text {
+            self.print_changes(&listed.items);
+            return output::write(self.output, &authors::table(&accesses));
+        }
+
+        // The last line stays the newest change.
+        for access in accesses {
+            let mut line = json!(access);
+            line["kind"] = "Access".into();
+            output::print(self.output, &line, |_| String::new());
+        }
+        self.print_changes(&listed.items);
+    }
+
     /// Prints the changes in reverse, so that the newest is nearest to the prompt.
-    fn print(&mut self, changes: &[Change]) {
+    fn print_changes(&mut self, changes: &[Change]) {
         if self.output != Output::Text {
             for change in changes.iter().rev() {
                 output::print(self.output, &json!(change), |_| String::new());

@@ -43,7 +43,7 @@ impl Encryption {
             // A key that only history needs, or a full disk, must not stop the other step.
             let fetched = self.fetch_keys(&state).await;
             let forgotten = self.store.forget(&state.forgotten).await.map_err(Into::into);
-            let changed = self.first_event(&view, cluster::RESOURCE, |_| true);
+            let changed = self.first_event(&view, cluster::RESOURCE, is_no_access);
             self.wait(fetched.and(forgotten), &mut failures, changed).await;
         }
     }
@@ -196,7 +196,7 @@ impl Encryption {
 
     /// Waits until the state differs from that of `view`, or a Secret is outdated.
     async fn change_after(&self, view: &View) {
-        let state_changed = self.first_event(view, cluster::RESOURCE, |_| true);
+        let state_changed = self.first_event(view, cluster::RESOURCE, is_no_access);
         match EncryptionState::of(view).keys.pop() {
             Some(active) => {
                 let matters = |secret: &Object| is_outdated(secret, &active.id);
@@ -250,4 +250,9 @@ fn take_batch(secrets: &mut Vec<Arc<Object>>) -> Vec<Arc<Object>> {
         batch.push(secret);
     }
     batch
+}
+
+/// A batch of accesses must not make the leader examine all Secrets again.
+fn is_no_access(object: &Object) -> bool {
+    !apiserver::accesses::is_batch(object)
 }

@@ -5,7 +5,7 @@ use crate::describe::{self, Detail, HIDDEN};
 use crate::limits::{BLAME_LINES_MAX, BLAME_PATH_BYTES_MAX};
 use crate::past::Past;
 use crate::reference;
-use crate::scan::Scan;
+use crate::scan::{Scan, ScanStep};
 use api::codec::yaml;
 use api::format::shell::Command;
 use api::server_side_apply::difference::{FieldPath, children};
@@ -119,8 +119,9 @@ impl Blame {
         let query = ChangeQuery::newest(Scope::object(&object.key), usize::MAX);
         let mut scan =
             Scan::filtered(past, ChangeQuery { through: object.revision, ..query }, &wanted);
+        // `searched` tells how far the search has come.
         while !open.is_empty()
-            && let Some(change) = scan.next().transpose()?
+            && let ScanStep::Change(change) = scan.step()?
         {
             self.searched = change.event.revision;
             let before = match &change.event.before {
@@ -202,7 +203,10 @@ impl<'v> Printer<'v> {
             let first = self.lines.len();
             if let Some(name) = name {
                 let header = yaml::print(&json!({name: 0}))?;
-                self.add(indent, header.trim_end().trim_end_matches([' ', '0']))?;
+                // A long key has a line for itself, and another for its colon.
+                for line in header.trim_end().trim_end_matches([' ', '0']).lines() {
+                    self.add(indent, line)?;
+                }
             }
             let inner = if value.is_array() && name.is_some() { indent } else { indent + 2 };
             if !self.print(schema, &path, value, inner)? {

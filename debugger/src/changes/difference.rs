@@ -25,8 +25,9 @@ struct Position {
 /// `moment::resolve`.
 pub fn list(past: Past<'_>, request: &ListRequest) -> Result<Page<ObjectDifference>, Status> {
     let selection = &request.selection;
-    if selection.by.is_some() || selection.deleted {
-        return Err(Status::bad_request("a difference has no terms by and deleted; list changes"));
+    if selection.by.is_some() || selection.search.is_some() || selection.deleted {
+        let message = "a difference has no terms by, search and deleted; list changes";
+        return Err(Status::bad_request(message));
     }
     let subjects = Subjects::of(past, request)?;
     let Position { since, until, after } = Position::of(past, request)?;

@@ -4,13 +4,17 @@
 //! `configmap/kube-root-ca.crt`, with the same author. They are listed only with `--all` or `--by`,
 //! or by name. The continue token of a list may be the revision of a change that the caller may not
 //! read.
+use crate::changes::accesses::{self, AccessList, AccessPeriod};
+use crate::changes::author::{NamedAuthor, SERVICE_ACCOUNTS};
 use crate::changes::selection::{ListRequest, Page, Selection, Subjects};
 use crate::changes::summary::{Action, ObjectDifference, Versions};
-use crate::describe::{self, Author};
+use crate::changes::{author_names, search};
+use crate::describe::{self, Author, Detail};
 use crate::limits::REQUESTERS_MAX;
+use crate::moment;
 use crate::operation::change_at;
 use crate::past::Past;
-use crate::scan::{Scan, describe_damage};
+use crate::scan::{Scan, ScanStep, describe_damage};
 use crate::undo::is_initial;
 use api::status::{Reason, Status};
 use model::object::Object;
@@ -22,7 +26,6 @@ use store::history::query::{Authors, ChangeQuery, RecordedChange, Scope};
 
 /// The value of `by` that selects all users but Rutter's components and service accounts.
 const PEOPLE: &str = "people";
-const SERVICE_ACCOUNTS: &str = "system:serviceaccount:";
 
 /// When a change was made, and by whom.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,7 +63,8 @@ pub enum Content {
 /// Returns the newest selected changes.
 ///
 /// # Errors
-/// 404 for an unknown object, and the errors of `moment::resolve`.
+/// 404 for an unknown object or author, 400 for an ambiguous author, and the errors of
+/// `moment::resolve`.
 pub fn list(
     past: Past<'_>,
     request: &ListRequest,
@@ -69,12 +73,17 @@ pub fn list(
     let selection = &request.selection;
     let subjects = Subjects::of(past, request)?;
     let (after, through) = request.revisions(past)?;
-    let wanted = |change: &RecordedChange| is_wanted(selection, &subjects, change);
+    let name = selection.by.as_deref().filter(|name| *name != PEOPLE);
+    let author = name.map(|name| author_names::find(past, name)).transpose()?;
+    let wanted = |change: &RecordedChange| {
+        author.as_ref().is_none_or(|author| author.has_written(&change.command))
+            && is_wanted(selection, &subjects, change)
+    };
     let scan = |scope: &Scope| {
         let query = ChangeQuery {
             after,
             through,
-            authors: authors(selection),
+            authors: author.as_ref().map_or_else(|| authors(selection), NamedAuthor::authors),
             // A user often only requests a deletion, and a controller completes it.
             only_deletions: selection.deleted && selection.by.is_none(),
             without_resources: subjects.without_resources(),
@@ -89,8 +98,13 @@ pub fn list(
     let items_max = if selection.deleted { REQUESTERS_MAX } else { usize::MAX };
     while !page.is_full(request)
         && page.items.len() < items_max
-        && let Some(change) = Scan::next_of(&mut scans)?
+        && let ScanStep::Change(change) = Scan::step_of(&mut scans)?
     {
+        if let Some(words) = &selection.search
+            && !search::matches(past, &change, words, selection.detail())
+        {
+            continue;
+        }
         let Some(difference) = versions(&change).describe_selected(past, selection) else {
             continue;
         };
@@ -102,6 +116,12 @@ pub fn list(
     }
     page.next = scans.iter().filter_map(Scan::rest).max().map(|rest| rest.to_string());
     page.omission = scans.iter().find_map(Scan::damage).map(describe_damage);
+    if let Some(author) = &author
+        && asks_for_accesses(request)
+    {
+        let period = AccessPeriod::new(past, selection.since.as_deref(), after, through)?;
+        page.accesses = Some(accesses_in(past, author, period, request, &subjects)?);
+    }
     Ok(page)
 }
 
@@ -139,7 +159,11 @@ impl Origin {
 }
 
 impl Change {
-    fn new(change: &RecordedChange, difference: ObjectDifference, content: Content) -> Self {
+    pub(super) fn new(
+        change: &RecordedChange,
+        difference: ObjectDifference,
+        content: Content,
+    ) -> Self {
         let object = &change.event.object;
         let content =
             (content == Content::Included).then(|| describe::masked(&object.key, object.value()));
@@ -166,21 +190,45 @@ impl Change {
     }
 }
 
+/// Whether an update has left all as it was but the status and the server's bookkeeping.
+pub(crate) fn has_only_new_status(change: &RecordedChange) -> bool {
+    !versions(change).may_differ(Detail::Usual)
+}
+
 pub(super) fn versions(change: &RecordedChange) -> Versions<'_> {
     let event = &change.event;
     let new = (event.event_type != EventType::Deleted).then_some(&event.object);
     Versions { old: event.before.as_ref(), new }
 }
 
+/// An access has no fields and no labels, and only the first page has the accesses.
+fn asks_for_accesses(request: &ListRequest) -> bool {
+    let Selection { field, search, deleted, .. } = &request.selection;
+    let is_about_content = field.is_some() || search.is_some() || !request.labels.is_empty();
+    request.from.is_none() && !is_about_content && !deleted
+}
+
+fn accesses_in(
+    past: Past<'_>,
+    author: &NamedAuthor,
+    period: AccessPeriod,
+    request: &ListRequest,
+    subjects: &Subjects<'_>,
+) -> Result<AccessList, Status> {
+    let mut list = accesses::list(past, author, period, &subjects.scopes)?;
+    // `since=0` asks for whatever is retained.
+    let has_start = request.selection.since.as_deref().is_some_and(|since| since != "0");
+    if has_start && period.after < past.history.oldest() {
+        list.omissions.push(format!("the history begins with {}", moment::describe_oldest(past)));
+    }
+    Ok(list)
+}
+
 /// An overview shows what clients did. A more specific question is about all authors.
 fn authors(selection: &Selection) -> Authors {
-    let Selection { object, field, deleted, all, .. } = selection;
-    match selection.by.as_deref() {
-        Some(PEOPLE) => Authors::Clients,
-        Some(user) => Authors::User(user.into()),
-        None if object.is_some() || field.is_some() || *deleted || *all => Authors::All,
-        None => Authors::Clients,
-    }
+    let Selection { object, field, deleted, all, by, .. } = selection;
+    let is_specific = object.is_some() || field.is_some() || *deleted || *all;
+    if is_specific && by.is_none() { Authors::All } else { Authors::Clients }
 }
 
 /// The tests that need no decoding.

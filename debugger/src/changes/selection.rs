@@ -1,4 +1,5 @@
 //! Selects objects and moments. Clients send it as a field selector, so stock kubectl can ask too.
+use crate::changes::accesses::AccessList;
 use crate::describe::{Detail, NOISE};
 use crate::limits::{PAGE_BYTES_MAX, PAGE_ITEMS_MAX};
 use crate::past::Past;
@@ -23,10 +24,12 @@ pub struct Selection {
     pub since: Option<String>,
     /// A moment. Default: now.
     pub until: Option<String>,
-    /// A user name, or `people`.
+    /// A name that `rutter log` prints, a short form of it, or `people`.
     pub by: Option<String>,
     /// Only changes of this field are selected.
     pub field: Option<FieldPath>,
+    /// Only changes that have all these words are selected.
+    pub search: Option<String>,
     /// Only deletions are selected.
     pub deleted: bool,
     /// Also selects what controllers write, the status, Events and Leases.
@@ -54,6 +57,8 @@ pub struct Page<T> {
     pub next: Option<String>,
     /// Says which items are missing.
     pub omission: Option<String>,
+    /// On the first page of one author's changes: what else they did.
+    pub accesses: Option<AccessList>,
     bytes: usize,
 }
 
@@ -69,7 +74,7 @@ impl Selection {
     /// # Errors
     /// 400 for an unknown or negated term, or an invalid value.
     pub fn parse(selector: &str) -> Result<Self, Status> {
-        let known = ["object", "since", "until", "by", "field", "deleted", "all"];
+        let known = ["object", "since", "until", "by", "field", "search", "deleted", "all"];
         let invalid = |what: &str| {
             let terms = known.join(", ");
             Status::bad_request(format!("{what}; write TERM=VALUE with these terms: {terms}"))
@@ -93,6 +98,7 @@ impl Selection {
                     selection.field =
                         Some(field.map_err(|error| Status::bad_request(error.to_string()))?);
                 }
+                "search" => selection.search = Some(value),
                 "deleted" => selection.deleted = flag()?,
                 "all" => selection.all = flag()?,
                 _ => return Err(unsupported()),
@@ -111,6 +117,7 @@ impl Selection {
             ("until", self.until.clone()),
             ("by", self.by.clone()),
             ("field", self.field.as_ref().map(FieldPath::to_string)),
+            ("search", self.search.clone()),
             ("deleted", flag(self.deleted)),
             ("all", flag(self.all)),
         ];
@@ -222,7 +229,7 @@ impl<'r> Subjects<'r> {
 
 impl<T: Serialize> Page<T> {
     pub(super) fn new() -> Self {
-        Self { items: Vec::new(), next: None, omission: None, bytes: 0 }
+        Self { items: Vec::new(), next: None, omission: None, accesses: None, bytes: 0 }
     }
 
     pub(super) fn push(&mut self, item: T) {

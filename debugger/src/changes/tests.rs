@@ -1,4 +1,6 @@
 //! Tests of the lists, and of the names, moments and operations that all answers share.
+mod authors;
+
 use crate::changes::log::Content;
 use crate::changes::selection::{ListRequest, Selection};
 use crate::changes::{blame, difference, log, timeline};

@@ -4,7 +4,7 @@
 //! covers about 32,000 changes, and the next page may continue its last minute.
 use crate::changes::selection::{ListRequest, Page, Selection};
 use crate::past::Past;
-use crate::scan::{Scan, describe_damage};
+use crate::scan::{Scan, ScanStep, describe_damage};
 use api::status::Status;
 use model::revision::Revision;
 use serde::{Deserialize, Serialize};
@@ -46,8 +46,8 @@ pub fn list(past: Past<'_>, request: &ListRequest) -> Result<Page<Minute>, Statu
         let query = ChangeQuery { after, through, ..ChangeQuery::newest(scope, usize::MAX) };
         let mut scan = Scan::new(past, query).skipping_damage();
         let mut minutes = Vec::new();
-        for change in &mut scan {
-            MinuteCounts::count(&mut minutes, &change?);
+        while let ScanStep::Change(change) = scan.step()? {
+            MinuteCounts::count(&mut minutes, &change);
         }
         (minutes, scan.rest(), scan.damage())
     };

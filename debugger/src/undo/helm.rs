@@ -5,7 +5,6 @@
 //! That works after `install`, `upgrade`, `rollback` and `uninstall`.
 use super::plan::collect;
 use crate::describe::program;
-use crate::limits::LATER_CHANGES_MAX;
 use crate::past::Past;
 use crate::scan::Scan;
 use api::status::Status;
@@ -15,6 +14,8 @@ use model::revision::Revision;
 use model::watch_event::{EventType, WatchEvent};
 use std::sync::Arc;
 use store::history::query::{Authors, ChangeQuery, RecordedChange, Scope};
+
+const ADVICE: &str = "give the range of the revisions that Helm has written";
 
 #[derive(PartialEq, Eq)]
 pub(crate) struct Release {
@@ -39,10 +40,10 @@ pub(crate) fn run_around(
     let records = ChangeQuery {
         through: origin.event.revision,
         authors: authors.clone(),
-        ..ChangeQuery::newest(records, LATER_CHANGES_MAX)
+        ..ChangeQuery::newest(records, 1)
     };
     let is_start = |change: &RecordedChange| is_of_release(change) && starts_run(&change.event);
-    let start = Scan::new(past, records).find(|change| change.as_ref().map_or(true, is_start));
+    let start = Scan::filtered(past, records, &is_start).advice(ADVICE).next();
     let Some(start) = start.transpose()? else { return Ok(None) };
     let through = end_of_run(past, &start.event)?;
     if through < origin.event.revision {
@@ -55,15 +56,13 @@ pub(crate) fn run_around(
 
 /// Returns the revision at which the record lost its mark, or the newest one if Helm was killed.
 fn end_of_run(past: Past<'_>, start: &WatchEvent) -> Result<Revision, Status> {
-    let query = ChangeQuery::newest(Scope::object(&start.object.key), LATER_CHANGES_MAX);
-    let mut end = past.present.revision();
-    for change in Scan::new(past, ChangeQuery { after: start.revision, ..query }) {
-        let event = change?.event;
-        if event.event_type == EventType::Deleted || !is_marked(&event.object) {
-            end = event.revision;
-        }
-    }
-    Ok(end)
+    let query = ChangeQuery::newest(Scope::object(&start.object.key), usize::MAX);
+    let query = ChangeQuery { after: start.revision, ..query };
+    let is_unmarked = |RecordedChange { event, .. }: &RecordedChange| {
+        event.event_type == EventType::Deleted || !is_marked(&event.object)
+    };
+    let first = Scan::filtered(past, query, &is_unmarked).advice(ADVICE).last().transpose()?;
+    Ok(first.map_or(past.present.revision(), |change| change.event.revision))
 }
 
 fn starts_run(event: &WatchEvent) -> bool {

@@ -1,12 +1,17 @@
 //! Finds the changes that an undo takes back.
+mod period;
+
 use super::messages::{Topic, TransactionStatus, UndoSpec};
-use super::plan::{COMPLETION, collect, transaction_of};
+use super::plan::{COMPLETION, collect, too_large, transaction_of};
 use super::version::essential;
 use super::{helm, kinds, volumes};
-use crate::describe::{self, Author, Detail};
-use crate::limits::LATER_CHANGES_MAX;
+use crate::changes::limits::LISTED_REVISIONS_MAX;
+use crate::changes::log::has_only_new_status;
+use crate::changes::selected::Selected;
+use crate::describe::{self, Author, Detail, NOISE};
+use crate::limits::{OPERATION_BYTES_MAX, OPERATION_CHANGES_MAX};
 use crate::past::{Past, ReadAccess};
-use crate::scan::Scan;
+use crate::scan::{Scan, bytes_of};
 use crate::{operation, reference};
 use api::format::shell::Command;
 use api::status::{Reason, Status};
@@ -14,9 +19,12 @@ use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
 use model::watch_event::{EventType, WatchEvent};
-use std::collections::BTreeSet;
+use period::PeriodRequest;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::history::query::{Authors, ChangeQuery, RecordedChange, Scope};
+
+const SMALLER_PART: &str = "give a shorter period or fewer revisions, or use `rutter restore`";
 
 /// The user who asks, and the namespace of the request.
 #[derive(Clone, Copy)]
@@ -38,7 +46,7 @@ impl ReadAccess for Unfiltered<'_> {
     }
 }
 
-/// Returns at least one change, oldest first. Sets `status.undo`.
+/// Returns at least one change, oldest first. Sets `status.undo` and `status.selection`.
 pub(super) fn select(
     past: Past<'_>,
     caller: Caller<'_>,
@@ -46,58 +54,159 @@ pub(super) fn select(
     status: &mut TransactionStatus,
 ) -> Result<Vec<RecordedChange>, Status> {
     let object = spec.object.as_ref().map(|text| reference::find(past, caller.namespace, text));
-    let mut key = object.transpose()?.map(|object| object.key.clone());
-    let unfiltered = Past { access: &Unfiltered(past.access), ..past };
-    let mut pinned = spec.clone();
+    let key = object.transpose()?.map(|object| object.key.clone());
+    if let Some(request) = PeriodRequest::of(past, caller, spec, key.as_ref())? {
+        return of_period(past, caller, spec, &request, status);
+    }
 
-    let mut changes = if let Some(through) = spec.through {
-        if spec.operation {
-            return Err(Status::bad_request(
-                "a range is no operation; give one revision, or leave out --operation",
-            ));
-        }
-        let first = spec.revision.filter(|first| *first <= through).ok_or_else(|| {
-            Status::bad_request("a range needs its first revision; write the lower one first")
-        })?;
-        range(unfiltered, caller.namespace, Revision(first), Revision(through))?
+    let is_list = !spec.revisions.is_empty();
+    let changes = if is_list {
+        status.undo = Some(spec.clone());
+        of_list(past, spec, key.as_ref())?
     } else {
-        let origin = origin(past, caller, spec, key.as_ref())?;
-        pinned.revision = Some(origin.event.revision.0);
-        pinned.operation |= spec.revision.is_none() && key.is_none();
-        if spec.operation && spec.revision.is_none() && spec.field.is_none() {
-            // The object only says which operation is meant.
-            key = None;
-            pinned.object = None;
+        of_one_origin(past, caller, spec, key, status)?
+    };
+    let changes = readable(past, caller, spec, changes, status)?;
+    if changes.is_empty() {
+        return Err(nothing_to_undo("there"));
+    }
+    if is_list {
+        status.selection = Some(Selected::new(past, &changes, spec.field.as_ref(), None));
+    }
+    Ok(changes)
+}
+
+fn of_period(
+    past: Past<'_>,
+    caller: Caller<'_>,
+    spec: &UndoSpec,
+    request: &PeriodRequest<'_>,
+    status: &mut TransactionStatus,
+) -> Result<Vec<RecordedChange>, Status> {
+    let unfiltered = Past { access: &Unfiltered(past.access), ..past };
+    let changes = readable(past, caller, spec, request.changes(unfiltered)?, status)?;
+    let left_out = request.left_out(past, &changes)?;
+    let accesses = request.accesses(past)?;
+    if changes.is_empty() {
+        return Err(request.nothing(left_out.as_deref(), accesses.as_ref()));
+    }
+
+    if let Some(left_out) = left_out {
+        status.remark(Topic::Note, left_out);
+    }
+    status.undo = Some(request.pin(spec));
+    status.selection = Some(Selected::new(past, &changes, spec.field.as_ref(), accesses));
+    Ok(changes)
+}
+
+/// Each revision must have something to take back, because one that has not is probably mistyped.
+fn of_list(
+    past: Past<'_>,
+    spec: &UndoSpec,
+    key: Option<&Key>,
+) -> Result<Vec<RecordedChange>, Status> {
+    if spec.revisions.len() > LISTED_REVISIONS_MAX {
+        return Err(too_large(SMALLER_PART));
+    }
+    let unfiltered = Past { access: &Unfiltered(past.access), ..past };
+    let mut changes = BTreeMap::new();
+    let mut bytes = 0;
+    for revision in spec.revisions.iter().copied().chain(spec.revision).map(Revision) {
+        if changes.contains_key(&revision) {
+            continue;
         }
-        if pinned.operation {
-            operation_around(unfiltered, &origin)?
-        } else {
-            suggest_operation(past, &origin, spec, status);
-            command_of(unfiltered, &origin)?
+        let origin = of_client(past, revision)?;
+        let find = if spec.operation { operation_around } else { command_of };
+        let mut own = find(unfiltered, &origin)?;
+        own.retain(|change| is_of(key, change) && can_be_undone(past, change));
+        if own.is_empty() {
+            return Err(nothing_to_undo(&format!("at revision {revision}")));
         }
+
+        bytes += own.iter().map(bytes_of).sum::<usize>();
+        changes.extend(own.into_iter().map(|change| (change.event.revision, change)));
+        if changes.len() > OPERATION_CHANGES_MAX || bytes > OPERATION_BYTES_MAX {
+            return Err(too_large(SMALLER_PART));
+        }
+    }
+    Ok(changes.into_values().collect())
+}
+
+/// Returns the command or the operation of one change.
+fn of_one_origin(
+    past: Past<'_>,
+    caller: Caller<'_>,
+    spec: &UndoSpec,
+    mut key: Option<Key>,
+    status: &mut TransactionStatus,
+) -> Result<Vec<RecordedChange>, Status> {
+    let origin = match spec.revision {
+        Some(revision) => of_client(past, Revision(revision))?,
+        None => last_change(past, caller, spec, key.as_ref())?,
+    };
+    let mut pinned = spec.clone();
+    pinned.revision = Some(origin.event.revision.0);
+    pinned.operation |= spec.revision.is_none() && key.is_none();
+    if spec.operation && spec.revision.is_none() && spec.field.is_none() {
+        // The object only says which operation is meant.
+        key = None;
+        pinned.object = None;
+    }
+
+    let unfiltered = Past { access: &Unfiltered(past.access), ..past };
+    let mut changes = if pinned.operation {
+        operation_around(unfiltered, &origin)?
+    } else {
+        suggest_operation(past, &origin, spec, status);
+        command_of(unfiltered, &origin)?
     };
     status.undo = Some(pinned);
+    changes.retain(|change| is_of(key.as_ref(), change) && can_be_undone(past, change));
+    Ok(changes)
+}
 
-    changes.retain(|change| key.as_ref().is_none_or(|key| *key == change.event.object.key));
-    changes.retain(|change| can_be_undone(past, change));
+/// Leaves out the changes that the caller may not read. Of those in other namespaces, not even the
+/// existence may be told.
+///
+/// # Errors
+/// 403 if one of them is in the caller's namespace, unless the spec names an author.
+fn readable(
+    past: Past<'_>,
+    caller: Caller<'_>,
+    spec: &UndoSpec,
+    mut changes: Vec<RecordedChange>,
+    status: &mut TransactionStatus,
+) -> Result<Vec<RecordedChange>, Status> {
     // The version before a change may be that of an earlier namespace.
     let is_hidden = |change: &RecordedChange| {
         let mut versions = change.event.before.iter().chain([&change.event.object]);
         versions.any(|version| !past.access.may_read(version))
     };
     let hidden: Vec<_> = changes.extract_if(.., |change| is_hidden(change)).collect();
-    if changes.is_empty() {
-        return Err(Status::bad_request(
-            "no client has changed anything there that can be taken back, as a status or an event \
-             cannot; `rutter log --by people` lists the changes",
-        ));
+    let is_near = |change: &RecordedChange| &*change.event.object.key.namespace == caller.namespace;
+    if changes.is_empty() || !hidden.iter().any(is_near) {
+        return Ok(changes);
     }
-    if hidden.iter().any(|change| &*change.event.object.key.namespace == caller.namespace) {
+    // An author's work is taken back as far as possible, but a half of one operation may do harm.
+    if spec.by.is_none() {
         let message = "these changes include objects that you may not read; name one object, as \
                        in `rutter undo deployment/web`";
         return Err(Status::new(403, Reason::Forbidden, message));
     }
+    let message = "the changes of objects that you may not read are left out";
+    status.remark(Topic::Lost, message.into());
     Ok(changes)
+}
+
+fn nothing_to_undo(place: &str) -> Status {
+    Status::bad_request(format!(
+        "no client has changed anything {place} that can be taken back, as a status or an event \
+         cannot; `rutter log --by people` lists the changes"
+    ))
+}
+
+fn is_of(key: Option<&Key>, change: &RecordedChange) -> bool {
+    key.is_none_or(|key| *key == change.event.object.key)
 }
 
 /// Whether the change removes the object, or marks it for deletion.
@@ -105,26 +214,27 @@ pub(super) fn is_deletion(event: &WatchEvent) -> bool {
     event.event_type == EventType::Deleted || event.object.facet.deleting.is_some()
 }
 
-/// Returns the change that the caller names or means.
-fn origin(
+/// Returns the change at `revision`, if a client has made it.
+fn of_client(past: Past<'_>, revision: Revision) -> Result<RecordedChange, Status> {
+    let change = operation::change_at(past, revision)?;
+    if !change.command.is_of_client() {
+        return Err(Status::bad_request(format!(
+            "revision {revision} was written by {}, which would write it again; `{}` finds the \
+             change that led to it",
+            Author::of(&change.command),
+            Command::new("rutter why").word(revision)
+        )));
+    }
+    Ok(change)
+}
+
+/// Returns the last change of the object by a client, or without an object the caller's last one.
+fn last_change(
     past: Past<'_>,
     caller: Caller<'_>,
     spec: &UndoSpec,
     key: Option<&Key>,
 ) -> Result<RecordedChange, Status> {
-    if let Some(revision) = spec.revision {
-        let change = operation::change_at(past, Revision(revision))?;
-        if !change.command.is_of_client() {
-            return Err(Status::bad_request(format!(
-                "revision {revision} was written by {}, which would write it again; `{}` finds the \
-                 change that led to it",
-                Author::of(&change.command),
-                Command::new("rutter why").word(revision)
-            )));
-        }
-        return Ok(change);
-    }
-
     let (scope, authors) = match key {
         Some(key) => (Scope::object(key), Authors::Clients),
         None => (Scope::default(), Authors::User(caller.user.into())),
@@ -136,42 +246,38 @@ fn origin(
             .is_none_or(|wanted| fields().iter().any(|one| one.path.overlaps(wanted)))
     };
     let is_meant = |change: &RecordedChange| can_be_undone(past, change) && has_field(change);
-    let query = ChangeQuery { authors, ..ChangeQuery::newest(scope, LATER_CHANGES_MAX) };
-    let found = Scan::new(past, query).find(|change| change.as_ref().map_or(true, is_meant));
-    found.unwrap_or_else(|| {
+
+    let query = ChangeQuery { authors, without_resources: NOISE, ..ChangeQuery::newest(scope, 1) };
+    let advice = "find the change with `rutter log` and that revision as --until, and give its own";
+    Scan::filtered(past, query, &is_meant).advice(advice).next().unwrap_or_else(|| {
         let author = if key.is_some() { "a client" } else { caller.user };
         let message = format!(
-            "the history has no such change by {author}; find the revision with `rutter log`"
+            "the history has no such change by {author} since {}; find the revision with \
+             `rutter log`",
+            crate::moment::describe_oldest(past),
         );
         Err(Status::new(404, Reason::NotFound, message))
     })
 }
 
-/// The clients' changes in a namespace, and those of the same users to cluster-scoped objects.
-fn range(
+/// Returns the wanted changes of a query that can be undone, oldest first.
+fn collect_undoable(
     past: Past<'_>,
-    namespace: &str,
-    first: Revision,
-    last: Revision,
+    query: ChangeQuery,
+    is_wanted: &dyn Fn(&RecordedChange) -> bool,
 ) -> Result<Vec<RecordedChange>, Status> {
-    // Otherwise the part of the range that is no longer retained would be left out silently.
-    if first <= past.history.oldest() {
-        let oldest = crate::moment::describe_oldest(past);
-        let message = format!("revision {first} is not after {oldest}; give a later revision");
-        return Err(Status::new(410, Reason::Expired, message));
+    let is_wanted = |change: &RecordedChange| is_wanted(change) && can_be_undone(past, change);
+    let mut changes = Vec::new();
+    let mut bytes = 0;
+    for change in Scan::filtered(past, query, &is_wanted).advice(SMALLER_PART) {
+        let change = change?;
+        bytes += bytes_of(&change);
+        changes.push(change);
+        if changes.len() > OPERATION_CHANGES_MAX || bytes > OPERATION_BYTES_MAX {
+            return Err(too_large(SMALLER_PART));
+        }
     }
-    let query = |namespace| ChangeQuery {
-        scope: Scope::namespace(namespace),
-        authors: Authors::Clients,
-        ..ChangeQuery::revisions(first, last)
-    };
-    let mut changes = collect(past, query(namespace), |change| can_be_undone(past, change))?;
-    let users: BTreeSet<_> = changes.iter().map(|change| change.command.actor.clone()).collect();
-    let is_related = |change: &RecordedChange| {
-        users.contains(&change.command.actor) || *change.event.object.key.name == *namespace
-    };
-    changes.extend(collect(past, query(""), is_related)?);
-    changes.sort_by_key(|change| change.event.revision);
+    changes.reverse();
     Ok(changes)
 }
 
@@ -242,6 +348,13 @@ fn suggest_operation(
 /// Whether a client has created the object, deleted it, or changed more than its status.
 pub(crate) fn can_be_undone(past: Past<'_>, change: &RecordedChange) -> bool {
     let event = &change.event;
+    // Most changes are of this sort, and the test decodes nothing.
+    let kind = past.kinds.by_resource(&event.object.key.resource);
+    if kind.is_some_and(|kind| kind.subresource("status").is_some()) && has_only_new_status(change)
+    {
+        return false;
+    }
+
     let transaction = transaction_of(&change.command);
     if !change.command.is_of_client()
         || kinds::is_never_undone(&event.object)

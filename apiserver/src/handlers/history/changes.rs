@@ -8,6 +8,7 @@ use api::history::API_VERSION;
 use api::kind::Kind;
 use api::selector::LabelSelector;
 use api::status::Status;
+use debugger::changes::accesses::AccessList;
 use debugger::changes::log::Content;
 use debugger::changes::selection::{ListRequest, Page, Selection};
 use debugger::changes::{blame, difference, log, timeline};
@@ -59,9 +60,13 @@ pub async fn list(request: &ResourceRequest) -> Result<Response, Status> {
         };
         Ok((past.present.revision(), page))
     });
-    let (revision, EncodedPage { items, next, omission }) = listed.await?;
+    let (revision, EncodedPage { items, next, omission, accesses }) = listed.await?;
 
     let mut meta = json!({"resourceVersion": revision.to_string()});
+    // They are no items, because a program may undo each item's revision.
+    if let Some(accesses) = accesses {
+        meta["accesses"] = json!(accesses);
+    }
     let mut warnings = Vec::new();
     if let Some(omission) = omission {
         meta["omission"] = omission.as_str().into();
@@ -97,6 +102,7 @@ struct EncodedPage {
     items: Vec<Arc<Object>>,
     next: Option<String>,
     omission: Option<String>,
+    accesses: Option<AccessList>,
 }
 
 fn encode_page<T: Serialize>(
@@ -107,7 +113,7 @@ fn encode_page<T: Serialize>(
 ) -> EncodedPage {
     let namespace = query.namespace.as_deref().unwrap_or_default();
     let items = page.items.iter().map(|item| encode(past, kind, namespace, item)).collect();
-    EncodedPage { items, next: page.next, omission: page.omission }
+    EncodedPage { items, next: page.next, omission: page.omission, accesses: page.accesses }
 }
 
 /// Adds the kind and metadata to an answer. Its name is its revision, or else its object's.
