@@ -16,6 +16,7 @@ pub mod member_logs;
 pub(crate) mod placement;
 pub(crate) mod pods;
 mod recovery;
+pub(crate) mod repairs;
 pub(crate) mod scheduling;
 pub mod storage;
 pub mod versions;

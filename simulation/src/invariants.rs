@@ -316,7 +316,11 @@ pub const ALL: &[Invariant] = &[
         "no password is logged, each one reads back, and no Secret has a forgotten key"
     ),
     invariant!(transaction_atomic, "a transaction writes all of its objects, or none"),
-    invariant!(undo_exact, "an undo, also of an undo, brings back exactly the earlier data"),
+    invariant!(
+        undo_exact,
+        "an undo or a restore brings back the earlier data and volumes, and changes only what its \
+         preview lists"
+    ),
     invariant!(confirmed_cause, "`rutter why` confirms no innocent change in a generated incident"),
     invariant!(dry_run, "a dry run stores nothing"),
     invariant!(

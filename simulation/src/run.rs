@@ -610,7 +610,11 @@ async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<Counterexa
     let Some(before) = harness.view().map(|view| view.index()) else {
         return vec![now("no member leads")];
     };
-    rt::sleep(period - LAST_REACTIONS).await;
+    // A member whose last batch of accesses has failed in a fault writes it again, after a timeout.
+    let half = (period - LAST_REACTIONS) / 2;
+    rt::sleep(half).await;
+    let last_retry = harness.view().map_or(before, |view| view.index());
+    rt::sleep(half).await;
     let Some(leader) = harness.leader() else { return vec![now("no member leads any more")] };
     let lines = leader.log(before + 1, leader.view().index()).unwrap_or_default();
     let is_unexpected = |command: &Command| {
@@ -626,6 +630,9 @@ async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<Counterexa
         let Logged::Entry(entry) = line.what else { continue };
         let onset = Onset::Index(line.index);
         for command in entry.commands.into_iter().filter(is_unexpected) {
+            if line.index <= last_retry && &*command.agent == apiserver::accesses::AGENT {
+                continue;
+            }
             if entry.sets_time && &*command.agent == "clock" && std::mem::take(&mut may_jump) {
                 continue;
             }

@@ -45,6 +45,7 @@ mod priorities;
 mod quotas;
 mod races;
 mod recording;
+mod repairs;
 pub(crate) mod resizes;
 mod rollouts;
 mod second_opinions;
@@ -75,7 +76,7 @@ pub use worker::Workload;
 pub(crate) use worker::{Counts, NAMESPACES, WorkloadClient};
 
 /// All workloads. Add new ones at the end, so that existing seeds keep their scenarios.
-pub const ALL: [&Workload; 53] = [
+pub const ALL: [&Workload; 54] = [
     &rollouts::WORKLOAD,
     &counters::WORKLOAD,
     &leases::WORKLOAD,
@@ -129,13 +130,14 @@ pub const ALL: [&Workload; 53] = [
     &node_deletions::WORKLOAD,
     &fencing::WORKLOAD,
     &manifests::WORKLOAD,
+    &repairs::WORKLOAD,
 ];
 
 /// The workload that every drawn scenario with nodes has.
 pub const ALWAYS: &str = "rollouts";
 
 /// The workloads that no ordinary seed adds to a cluster with nodes.
-pub(crate) const NEVER_DRAWN: [&str; 24] = [
+pub(crate) const NEVER_DRAWN: [&str; 25] = [
     log::WORKLOAD.name,
     forecasts::WORKLOAD.name,
     bindings::WORKLOAD.name,
@@ -160,11 +162,12 @@ pub(crate) const NEVER_DRAWN: [&str; 24] = [
     node_deletions::WORKLOAD.name,
     fencing::WORKLOAD.name,
     manifests::WORKLOAD.name,
+    repairs::WORKLOAD.name,
 ];
 
 /// The workloads that a search does not mix with others. `log` has its own kind of cluster,
 /// `hostile` is too costly, and the others need a cluster that nothing else disturbs.
-pub(crate) const NEVER_SEARCHED: [&str; 7] = [
+pub(crate) const NEVER_SEARCHED: [&str; 8] = [
     log::WORKLOAD.name,
     hostile::WORKLOAD.name,
     forecasts::WORKLOAD.name,
@@ -172,6 +175,7 @@ pub(crate) const NEVER_SEARCHED: [&str; 7] = [
     late_pods::WORKLOAD.name,
     node_deletions::WORKLOAD.name,
     fencing::WORKLOAD.name,
+    repairs::WORKLOAD.name,
 ];
 
 /// Looks up a workload by its name.

@@ -29,8 +29,8 @@ impl ManifestSource for SimulatedManifests {
         Listing { stamps, errors: Vec::new(), is_readable: true }
     }
 
-    fn read(&self, _name: &str, stamp: Stamp) -> Result<String, Cause> {
+    fn read(&self, _name: &str, stamp: Stamp) -> Result<Vec<u8>, Cause> {
         let file = self.0.lock().clone().filter(|(present, _)| *present == stamp);
-        Ok(file.ok_or("it is still being written")?.1)
+        Ok(file.ok_or("it is still being written")?.1.into_bytes())
     }
 }

@@ -6,7 +6,7 @@
 use super::host_faults::{HostCall, HostFaults, POLL_EVERY};
 use super::injected;
 use crate::world::clock::{Nanos, task_time};
-use api::kinds::core::persistent_volume::source_name;
+use api::kinds::core::persistent_volume::{RESTORED, source_name};
 use api::unstructured::text;
 use api::volume_binding::local_path;
 use futures::future::BoxFuture;
@@ -66,6 +66,8 @@ struct VolumeState {
     published: BTreeMap<String, BTreeSet<PathBuf>>,
     /// The files of deleted volumes, and `None` for recycled ones, by the uid of their claim.
     reclaimed: BTreeMap<String, Option<Vec<String>>>,
+    /// The files of deleted volumes again, by their directories, for a restore of the volume.
+    deleted: BTreeMap<PathBuf, Vec<String>>,
     /// The claim whose files each static volume holds.
     claims: BTreeMap<PathBuf, String>,
     fault: Option<VolumeFault>,
@@ -91,6 +93,7 @@ impl SimulatedVolumes {
         state.directories.clear();
         state.published.clear();
         state.reclaimed.clear();
+        state.deleted.clear();
         state.claims.clear();
     }
 
@@ -177,6 +180,8 @@ impl VolumeDriver for SimulatedVolumes {
                 }
                 kept => kept.cloned().flatten(),
             };
+            let is_restored = volume["metadata"]["annotations"].get(RESTORED).is_some();
+            let kept = if is_restored { state.deleted.remove(&path).or(kept) } else { kept };
             let files = state.directories.entry(path.clone()).or_insert(kept.unwrap_or_default());
             let claim = text(volume, "/spec/claimRef/uid").to_owned();
             let local = source_name(volume) == "local";
@@ -230,6 +235,7 @@ impl VolumeDriver for SimulatedVolumes {
             match text(volume, "/spec/persistentVolumeReclaimPolicy") {
                 "Delete" if path.is_relative() => {
                     let files = state.directories.remove(&path);
+                    state.deleted.extend(files.clone().map(|files| (path, files)));
                     state.reclaimed.extend(claim.zip(files.map(Some)));
                 }
                 "Recycle" => {

@@ -19,7 +19,7 @@ pub struct AppliedCommand {
 }
 
 /// Returns the view of the last entry whose revision is at most `revision`.
-fn at(reference: &Reference, revision: Revision) -> View {
+pub(crate) fn view_at(reference: &Reference, revision: Revision) -> View {
     let mut low = 0;
     let mut high = reference.last + 1;
     while low + 1 < high {
@@ -60,7 +60,7 @@ pub fn read(evidence: &LogEvidence) -> Vec<AppliedCommand> {
                 actor: command.actor.clone(),
                 agent: command.agent.clone(),
                 note: command.note.clone(),
-                read: at(reference, command.read),
+                read: view_at(reference, command.read),
                 changes: reference.events.iter().skip(skipped).take(count).cloned().collect(),
             });
         }

@@ -119,7 +119,7 @@ fn count_faults(scenario: &Scenario) -> BTreeMap<&'static str, u64> {
     counts
 }
 
-fn count_transactions(evidence: &Evidence) -> [(&'static str, u64); 3] {
+fn count_transactions(evidence: &Evidence) -> [(&'static str, u64); 4] {
     use crate::invariants::undo_exact::{transaction, undos};
     let named = |name: &str| {
         let names = evidence.commands.iter().filter_map(transaction);
@@ -131,6 +131,7 @@ fn count_transactions(evidence: &Evidence) -> [(&'static str, u64); 3] {
         ("transactions applied", named("apply")),
         ("undos undone", undos_undone),
         ("restores", named("restore")),
+        ("repairs judged", super::repairs::read(&evidence.commands).len() as u64),
     ]
 }
 

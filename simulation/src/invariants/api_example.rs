@@ -55,7 +55,7 @@ impl LogBuilder {
         dependent
     }
 
-    pub(super) fn delete(
+    pub(crate) fn delete(
         mut self,
         actor: &str,
         resource: &str,

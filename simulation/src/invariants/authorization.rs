@@ -7,6 +7,7 @@ use crate::evidence::Evidence;
 use crate::evidence::api_calls::{ApiCall, PathTarget, parse_path};
 use crate::evidence::commands::AppliedCommand;
 use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
+use crate::evidence::repairs::AUTHOR_PREFIX;
 use crate::workloads::{ACCOUNT_PARAMETER, HOSTILE, VERBS_NAMESPACE};
 use model::revision::Revision;
 use model::watch_event::{EventType, WatchEvent};
@@ -53,6 +54,10 @@ fn check_writes(evidence: &Evidence) -> Result<(), Counterexample> {
 fn check_call(one: &ApiCall) -> Result<(), Counterexample> {
     // These accounts have other rights, which change. `api_linearizable` judges their calls.
     if one.parameter(ACCOUNT_PARAMETER).is_some() {
+        return Ok(());
+    }
+    // A ClusterRoleBinding gives these users all rights.
+    if one.by.starts_with(AUTHOR_PREFIX) {
         return Ok(());
     }
     let own = match parse_path(&one.path) {

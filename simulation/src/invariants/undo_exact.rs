@@ -1,8 +1,11 @@
 //! An undo gives each ConfigMap that nobody has changed since exactly its earlier data, and deletes
 //! it if it is new. The undone command may be an undo, so an undo of an undo changes nothing.
+//! `repairs` judges the undos and restores of many changes.
+mod repairs;
+
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
-use crate::evidence::counterexample::{Counterexample, WithOnset as _};
+use crate::evidence::counterexample::{Counterexample, WithOnset as _, earliest};
 use model::object::Object;
 use model::watch_event::EventType;
 use serde_json::Value;
@@ -11,9 +14,16 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
+    earliest(&evidence.members, [check_single_commands(evidence), repairs::check(evidence)])
+}
+
+fn check_single_commands(evidence: &Evidence) -> Result<(), Counterexample> {
     for (undo, undone) in undos(evidence) {
         // The undo of one object leaves the other changes of its command.
         let named = revisions(undo).expect("an undo names its revisions");
+        if undone.changes.last().is_some_and(|last| last.revision.0 < *named.end()) {
+            continue;
+        }
         let changes = undone.changes.iter().filter(|event| named.contains(&event.revision.0));
         let maps = changes.filter(|event| &*event.object.key.resource == "configmaps");
         for event in maps.filter(|event| &*event.object.key.name != "kube-root-ca.crt") {
@@ -43,7 +53,7 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), Counterexample> {
     Ok(())
 }
 
-/// Returns each undo with the command that it takes back. The workloads undo single commands.
+/// Returns each undo with the first command that it takes back.
 pub(crate) fn undos(evidence: &Evidence) -> Vec<(&AppliedCommand, &AppliedCommand)> {
     let mut by_first_revision = BTreeMap::new();
     let mut undos = Vec::new();

@@ -18,7 +18,7 @@ pub struct Expectation {
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTERS: [&str; 52] = [
+pub const COUNTERS: [&str; 53] = [
     "revisions",
     "requests answered",
     "requests unanswered",
@@ -71,6 +71,7 @@ pub const COUNTERS: [&str; 52] = [
     "transactions applied",
     "undos undone",
     "restores",
+    "repairs judged",
 ];
 
 impl Expectation {
