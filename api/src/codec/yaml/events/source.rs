@@ -23,14 +23,14 @@ const ADDED_BREAK: char = '\u{2028}';
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 /// A text as the library must see it.
-pub(in crate::codec::yaml) struct Source<'t> {
+pub(crate) struct Source<'t> {
     text: Cow<'t, str>,
     has_markers: bool,
     has_added_break: bool,
 }
 
 impl<'t> Source<'t> {
-    pub(in crate::codec::yaml) fn new(text: &'t str) -> Result<Self, YamlError> {
+    pub(crate) fn new(text: &'t str) -> Result<Self, YamlError> {
         // Each document may have a mark of its own, as after `cat` of several files.
         let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
         check_directives(text)?;
