@@ -28,7 +28,9 @@ test("a bad release is found and undone by keyboard alone", async ({ page }) => 
   await expect(dialog.getByRole("insertion")).toHaveText("8080");
   await expect(dialog).toContainText(/rutter undo -n release \d+/);
   await pressByKeyboard(page, button(dialog, "Undo"));
-  await expect(page.getByText("Wrote 1 object as revision")).toBeVisible();
+  await expect(page.getByText("Written as revision")).toBeVisible();
+  await expect(dialog).toContainText("kubectl rollout restart -n release deployment/web");
+  await pressByKeyboard(page, button(dialog, "Close"));
   expect(kubectl("-n release get configmap settings -o jsonpath={.data.PORT}")).toBe("8080");
 
   // The failed pod would wait for its back-off.
@@ -59,7 +61,7 @@ test("a deleted namespace is restored by keyboard alone", async ({ page }) => {
   await expect(dialog).toContainText("deployment/web");
   await expect(dialog).toContainText("rutter restore -n lost namespace/lost");
   await pressByKeyboard(page, button(dialog, "Restore"));
-  await expect(page.getByText(/Wrote \d+ objects as revision/)).toBeVisible();
+  await expect(page.getByText("Written as revision")).toBeVisible();
   expect(kubectl("-n lost get secret password -o jsonpath={.data.key}")).toBe(btoa("value"));
   await expect(page.getByRole("listitem").filter({ hasText: "namespace/lost" })).toContainText(
     "Created again",

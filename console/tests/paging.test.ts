@@ -77,14 +77,9 @@ test("the overview and the page Changes say that there are older changes", async
     "only the newest",
   );
 
-  await open(page, "/changes?ns=long&filter=bob+configmap");
-  for (const searched of [200, 400, 600, 800]) {
-    await expect(page.getByRole("note")).toHaveText(
-      `Only the newest ${searched} changes were searched.`,
-    );
-    await expect(page.getByText("No changes")).toBeHidden();
-    await button(page, "Show more").click();
-  }
+  await open(page, "/changes?ns=long");
+  await expect(page.getByRole("note").last()).toHaveText("Only the newest 200 changes were read.");
+  await page.getByRole("searchbox").fill("bob configmap");
   await expect(page.getByRole("main")).toContainText("bob created configmap/oldest");
   await expect(page.getByRole("note")).toBeHidden();
 });

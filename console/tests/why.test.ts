@@ -1,6 +1,6 @@
 // The explanation: its parts, its place, the health that follows from it, and a workload's needs.
 import type { Page } from "@playwright/test";
-import type { Explanation, Suspect } from "../src/api/why";
+import type { Explanation, Suspect, TakeBack } from "../src/api/why";
 import { button, expect, leavePage, open, test, testInNewTab } from "./browser";
 import { IMAGE, configMap, deployment } from "./manifests";
 import { apply, createNamespace, kubectl } from "./programs";
@@ -114,6 +114,12 @@ testInNewTab("a start that is under way raises no alarm", async ({ page }) => {
 testInNewTab(
   "a likely cause has its evidence and a plain button for its request",
   async ({ page }) => {
+    const undo: TakeBack = {
+      command: "rutter undo -n shop 9 --operation --force",
+      kind: "Transaction",
+      namespace: "shop",
+      spec: { undo: { revision: 9, operation: true }, force: true },
+    };
     const likely: Suspect = {
       revision: 7,
       time: Date.now(),
@@ -122,16 +128,23 @@ testInNewTab(
       text: "bob changed configmap/settings",
       fields: [],
       confirmed: false,
-      command: "a text that no button reads",
-      request: { undo: 9, operation: true, force: true, restoreAt: null },
+      command: undo.command,
+      request: undo,
       release: { namespace: "shop", name: "store", from: 3, to: 4 },
       evidence: [{ name: "first", weight: "For", text: "It came first." }],
     };
-    const restore = { undo: null, operation: false, force: false, restoreAt: 5 };
+    const restore: TakeBack = {
+      command: "rutter restore -n shop configmap/settings --at 5",
+      kind: "Restore",
+      namespace: "shop",
+      spec: { object: "configmap/settings", at: "5" },
+    };
     await answerWith(page, {
       healthy: false,
       verdict: "Likely",
       suspects: [likely, { ...likely, revision: 6, release: null, request: restore }],
+      repair: { text: "To try the repair", commands: [undo.command], requests: [undo] },
+      omissions: ["The list leaves out 1 further change; `rutter log` has all."],
       outside: [{ name: "sibling", weight: "Against", text: "An old pod works." }],
       alternatives: [{ text: "To see whether a server is down", commands: ["kubectl logs web"] }],
     });
@@ -142,6 +155,7 @@ testInNewTab(
     await expect(cause.getByRole("listitem")).toHaveText("ForIt came first.");
     await expect(part(page, "A cause outside the log")).toContainText("AgainstAn old pod works.");
     await expect(part(page, "What else it may be")).toContainText("kubectl logs web");
+    await expect(page.getByRole("note").locator("code")).toHaveText("rutter log");
 
     const dialog = page.getByRole("dialog");
     await expect(button(cause, /^Undo/)).not.toContainClass("bg-solid");

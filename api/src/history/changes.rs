@@ -88,8 +88,8 @@ fn change() -> Value {
     let description = "One change of one object. Its name is its revision. A list has the newest \
         500 changes by clients, without the status, Events and Leases. Its field selector takes \
         object=KIND/NAME or object=KIND, since=MOMENT, until=MOMENT, by=USER or by=people, \
-        field=PATH, deleted=true and all=true. With `since` it is not limited to 500. A moment is \
-        a revision, an RFC 3339 time, an age such as -15m, or a mark.";
+        field=PATH, search=WORDS, deleted=true and all=true. With `since` it is not limited to \
+        500. A moment is a revision, an RFC 3339 time, an age such as -15m, or a mark.";
     schema(description, &[ORIGIN, FIELDS])
 }
 

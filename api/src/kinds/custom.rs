@@ -266,7 +266,13 @@ fn read_columns(source: &Value) -> Vec<PrinterColumn> {
             name: text(column, "name").into(),
             kind: text(column, "type").into(),
             format: text(column, "format").into(),
-            description: text(column, "description").into(),
+            description: match text(column, "description") {
+                "" => {
+                    let path = text(column, "jsonPath");
+                    format!("Custom resource definition column (in JSONPath format): {path}").into()
+                }
+                description => description.into(),
+            },
             priority: column["priority"].as_i64().unwrap_or(0),
             json_path: text(column, "jsonPath").into(),
         })

@@ -1,6 +1,7 @@
 // The actions that write, or that ask what a write would do. Each opens a dialog.
 import type { Kind } from "../api/kinds";
 import type { KubeObject, Reference } from "../api/objects";
+import type { TakeBack } from "../api/why";
 import { createStore } from "../model/store";
 
 export interface Undo {
@@ -10,8 +11,16 @@ export interface Undo {
   revision?: number;
   /** Takes back the whole operation around the revision. */
   operation?: boolean;
-  /** Also takes back later changes of the same fields. */
-  force?: boolean;
+  /** Takes back only this object, as `KIND/NAME`, although its request may have written more. */
+  object?: string;
+  /** The author, and the revision before the operation. The user may add all their later changes. */
+  work?: { by: string; since: string };
+}
+
+/** A request from an answer of `rutter why`, which is sent as it is. */
+export interface Repair {
+  type: "repair";
+  request: TakeBack;
 }
 
 export interface Restore {
@@ -34,7 +43,7 @@ export interface Create {
   namespace: string;
 }
 
-export type Action = Undo | Restore | Create | ObjectAction;
+export type Action = Undo | Restore | Repair | Create | ObjectAction;
 
 export const openAction = createStore<Action | undefined>(undefined);
 

@@ -5,9 +5,11 @@ import { useMay } from "../api/access";
 import type { Difference } from "../api/history";
 import type { Kind } from "../api/kinds";
 import { objectName, type Reference } from "../api/objects";
+import type { TakeBack } from "../api/why";
 import { useScope } from "../model/scope";
+import { useIsPageStale } from "../model/stale";
 import { Button, type ButtonProps } from "../ui/controls";
-import { openAction, type Undo } from "./action";
+import { openAction, type Action, type Undo } from "./action";
 
 /** The verb that takes back each kind of change. */
 const REVERSALS: Record<Difference["action"], string> = {
@@ -37,9 +39,9 @@ export function UndoButton({ undo, change, children = "Undo", ...props }: UndoBu
   const mayWrite = useMay(isLive && { verb: REVERSALS[action], resource, namespace });
   if (!mayUndo || !(mayWrite || (isRecording && !at))) return null;
   return (
-    <Button icon={Undo2} {...props} onPress={() => openAction.set({ type: "undo", ...undo })}>
+    <ActionButton icon={Undo2} {...props} action={{ type: "undo", ...undo }}>
       {children}
-    </Button>
+    </ActionButton>
   );
 }
 
@@ -59,15 +61,47 @@ export function RestoreButton({ object, resource, at, children, ...props }: Rest
   const mayCreate = useMay(!isStopped && { verb: "create", resource, namespace });
   if (!mayRestore || !(mayCreate || isContent || isRecording)) return null;
   return (
-    <Button
+    <ActionButton
       icon={ArchiveRestore}
       aria-label={`Restore ${objectName(object)}`}
       {...props}
-      onPress={() => openAction.set({ type: "restore", object, at })}
+      action={{ type: "restore", object, at }}
     >
       {children ?? "Restore"}
-    </Button>
+    </ActionButton>
   );
+}
+
+interface RepairButtonProps extends ButtonProps {
+  request: TakeBack;
+  /** The object that the request writes, if that is known, with the id of its kind. */
+  target?: { resource: string; namespace?: string };
+}
+
+/** Offers a request of `rutter why`. It is about the present, so the past has no such button. */
+export function RepairButton({ request, target, ...props }: RepairButtonProps) {
+  const { at, isLive, isRecording } = useScope();
+  const isRestore = request.kind === "Restore";
+  const mayAsk = useMayWrite(
+    isRestore ? "restores" : "transactions",
+    request.namespace ?? undefined,
+  );
+  const verb = isRestore ? "create" : "patch";
+  const mayWrite = useMay(isLive && target && { ...target, verb });
+  if (at || !mayAsk || !(mayWrite || !target || isRecording)) return null;
+  return (
+    <ActionButton
+      icon={isRestore ? ArchiveRestore : Undo2}
+      {...props}
+      action={{ type: "repair", request }}
+    >
+      {isRestore ? "Restore" : "Undo"}
+    </ActionButton>
+  );
+}
+
+function ActionButton({ action, ...props }: ButtonProps & { action: Action }) {
+  return <Button {...props} isDisabled={useIsPageStale()} onPress={() => openAction.set(action)} />;
 }
 
 export function CreateButton({ kind }: { kind: Kind }) {

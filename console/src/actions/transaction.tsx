@@ -1,174 +1,164 @@
-// Undo and restore: shows the result of a dry run, and then writes exactly that.
+// Undo and restore: shows the server's dry run, has it write exactly that, and reports its result.
 import { useQuery } from "@tanstack/react-query";
-import { useState } from "react";
-import { hasCode } from "../api/client";
-import { ask, type Field } from "../api/history";
+import { useState, type ReactNode } from "react";
+import { ApiError, hasCode, isTransient } from "../api/client";
+import { ask } from "../api/history";
 import { objectName } from "../api/objects";
-import { count, localizeTimes } from "../model/format";
-import { commandLine, flag } from "../model/shell";
+import { isWarning, type TransactionStatus } from "../api/transactions";
+import type { TakeBack } from "../api/why";
+import { commandLine, flag, scopedCommand } from "../model/shell";
 import { useScope, useSetParameters } from "../model/scope";
-import { Fields } from "../ui/fields";
-import { HealthIcon } from "../ui/health";
 import { Switch } from "../ui/inputs";
-import { Tag } from "../ui/layout";
 import { Pending } from "../ui/notices";
-import type { Restore, Undo } from "./action";
+import { Sentence } from "../ui/sentence";
+import type { Repair, Restore, Undo } from "./action";
 import { Confirmation, Problem } from "./confirmation";
+import { Outcome, Preview, describeResult } from "./preview";
 
-const LISTED_OBJECTS_MAX = 200;
-const TOPICS: Record<string, string> = { madeAnew: "Made anew", overwritten: "Overwrites" };
-
-interface Plan {
-  summary: string;
-  objects: {
-    object: string;
-    namespace?: string;
-    action: string;
-    fields: Field[];
-    moreFields: number;
-  }[];
-  conflicts: { message: string }[];
-  remarks: { topic: string; message: string }[];
-  digest: string;
-  /** In a recording: the shell commands that make these changes in its source. */
-  commands?: string[] | null;
-  /** Selects the same changes again. */
-  undo: object | null;
-  revisions: [number, number] | null;
+export function UndoDialog(undo: Undo) {
+  const { namespace } = useScope();
+  const [isWidened, setWidened] = useState(false);
+  const { revision, operation, work } = undo;
+  const option = work && (
+    <Switch isSelected={isWidened} onChange={setWidened}>
+      The author's later changes too
+    </Switch>
+  );
+  if (work && isWidened) {
+    const title = `Undo the changes of ${work.by}`;
+    return <RequestDialog title={title} request={undoOfWork(work, namespace)} option={option} />;
+  }
+  const title = revision && !operation ? "Undo this change" : "Undo this operation";
+  return <RequestDialog title={title} request={undoOfChange(undo)} option={option} />;
 }
 
-export function UndoDialog({ namespace, revision, operation, force: isForced = false }: Undo) {
-  const [force, setForce] = useState(isForced);
-  const { plan, error, write } = usePlan("Transaction", namespace, {
-    undo: { revision, operation },
-    force,
-  });
-  const { isRecording } = useScope();
-  const hasConflicts = isForced || force || Boolean(plan?.conflicts.length);
-  return (
-    <Confirmation
-      title={revision && !operation ? "Undo this change" : "Undo this operation"}
-      command={commandLine(
-        "rutter undo",
-        namespace,
-        revision,
-        operation && flag("--operation"),
-        force && flag("--force"),
-      )}
-      verb="Undo"
-      write={write}
-      {...(isRecording && forRecording(plan))}
-      options={
-        hasConflicts && (
-          <Switch isSelected={force} onChange={setForce}>
-            Overwrite later changes
-          </Switch>
-        )
-      }
-    >
-      <Preview plan={plan} error={error} />
-    </Confirmation>
-  );
+function undoOfChange({ namespace, revision, operation, object }: Undo): TakeBack {
+  const words = [revision, object, operation && flag("--operation")];
+  return {
+    kind: "Transaction",
+    namespace,
+    spec: { undo: { revision, operation, object } },
+    command: commandLine("rutter undo", namespace, ...words),
+  };
+}
+
+function undoOfWork({ by, since }: NonNullable<Undo["work"]>, namespace?: string): TakeBack {
+  return {
+    kind: "Transaction",
+    namespace,
+    spec: { undo: { by, since, allNamespaces: !namespace } },
+    command: scopedCommand("rutter undo", namespace, flag("--by"), by, flag("--since"), since),
+  };
 }
 
 export function RestoreDialog({ object, at }: Restore) {
-  const scope = useScope();
-  const setParameters = useSetParameters();
   const namespace = object.kind === "namespace" ? object.name : object.namespace;
   const name = objectName(object);
-  const { plan, error, write } = usePlan("Restore", namespace, { object: name, at });
-  // The result is in the present.
-  const showPresent = (text: string) => {
-    if (scope.at) setParameters({ at: undefined });
-    return text;
+  const request: TakeBack = {
+    kind: "Restore",
+    namespace,
+    spec: { object: name, at },
+    command: commandLine("rutter restore", namespace, name, at && flag("--at"), at),
+  };
+  return <RequestDialog title={`Restore ${name}`} request={request} />;
+}
+
+export function RepairDialog({ request }: Repair) {
+  return <RequestDialog title="Take the change back" request={request} />;
+}
+
+interface RequestDialogProps {
+  title: string;
+  request: TakeBack;
+  /** A control that changes the request. */
+  option?: ReactNode;
+}
+
+function RequestDialog({ title, request, option }: RequestDialogProps) {
+  const { at, isRecording } = useScope();
+  const setParameters = useSetParameters();
+  // The consent to overwrite is for the conflicts of one request.
+  const [forced, setForced] = useState<string>();
+  const force = forced === request.command;
+  const [outcome, setOutcome] = useState<TransactionStatus>();
+  const spec = force ? { ...request.spec, force } : request.spec;
+  const { plan, error, send } = usePlan({ ...request, spec });
+
+  if (outcome) {
+    return (
+      <Confirmation title={title} command="">
+        <Outcome status={outcome} />
+      </Confirmation>
+    );
+  }
+
+  const write = async (shown: TransactionStatus) => {
+    const written = await send(shown);
+    // The result is in the present.
+    if (at) setParameters({ at: undefined });
+    const isWhole = written.revisions && !written.partial && !written.remarks.some(isWarning);
+    if (isWhole) return describeResult(written);
+    // A toast would be gone before the user has read what is left to do.
+    setOutcome(written);
+    return undefined;
   };
   return (
     <Confirmation
-      title={`Restore ${name}`}
-      command={commandLine("rutter restore", namespace, name, at && flag("--at"), at)}
-      verb="Restore"
-      write={write && (() => write().then(showPresent))}
-      {...(scope.isRecording && forRecording(plan))}
+      title={title}
+      command={force ? `${request.command} --force` : request.command}
+      verb={request.kind === "Restore" ? "Restore" : "Undo"}
+      write={plan?.objects.length ? () => write(plan) : undefined}
+      {...(isRecording && forRecording(plan))}
+      options={
+        <>
+          {option}
+          {(force || Boolean(plan?.conflicts.length)) && (
+            <Switch
+              isSelected={force}
+              onChange={(isOn) => setForced(isOn ? request.command : undefined)}
+            >
+              Overwrite later changes
+            </Switch>
+          )}
+        </>
+      }
     >
-      <Preview plan={plan} error={error} />
+      {error && (
+        <Problem>
+          <Sentence text={error.message} />
+        </Problem>
+      )}
+      {plan ? <Preview status={plan} /> : !error && <Pending />}
     </Confirmation>
   );
 }
 
 /** A recording cannot be changed, so its dialog only shows the commands. */
-function forRecording(plan?: Plan) {
+function forRecording(plan?: TransactionStatus) {
   const commands = plan?.conflicts.length ? [] : (plan?.commands ?? []);
   return { verb: undefined, write: undefined, command: commands.join(" &&\n") };
 }
 
-function usePlan(kind: "Transaction" | "Restore", namespace: string | undefined, spec: object) {
-  const {
-    data: plan,
-    error,
-    refetch,
-  } = useQuery({
+/** The dry run of a request, and a function that writes it unless its result has changed. */
+function usePlan({ kind, namespace: wanted, spec }: TakeBack) {
+  const namespace = wanted ?? undefined;
+  const { data, error, refetch } = useQuery({
     queryKey: ["plan", kind, namespace, spec],
-    queryFn: () => ask<Plan>(kind, { namespace, spec, isDryRun: true }),
+    queryFn: () => ask<TransactionStatus>(kind, { namespace, spec, isDryRun: true }),
     gcTime: 0,
   });
 
-  const write = async ({ undo, digest, objects }: Plan) => {
+  const send = async ({ undo, digest }: TransactionStatus) => {
     const pinned = { ...spec, ...(undo && { undo }), expect: digest };
-    const written = await ask<Plan>(kind, { namespace, spec: pinned }).catch(async (error) => {
-      if (!hasCode(error, 409)) throw error;
-      await refetch();
-      throw new Error("The objects have changed, and nothing was written. Read the new result.");
-    });
-    const missing = written.remarks.filter(({ topic }) => topic === "incomplete");
-    const result = written.revisions
-      ? `Wrote ${count(objects.length, "object")} as revision ${written.revisions[0]}`
-      : "Nothing was written";
-    return [result, ...missing.map(({ message }) => message)].join("; ");
+    try {
+      return await ask<TransactionStatus>(kind, { namespace, spec: pinned });
+    } catch (error) {
+      if (hasCode(error, 409)) await refetch();
+      if (!(error instanceof ApiError) || !isTransient(error)) throw error;
+      // The plan stays, so a second press repeats the request, which the server recognizes.
+      const next = "It is not known whether it was written. Try again: that never writes twice.";
+      throw new Error(`${error.message.replace(/\.?$/, ".")} ${next}`);
+    }
   };
-  return { plan, error, write: plan?.objects.length ? () => write(plan) : undefined };
-}
-
-function Preview({ plan, error }: { plan?: Plan; error: Error | null }) {
-  if (error) return <Problem>{localizeTimes(error.message)}</Problem>;
-  if (!plan) return <Pending />;
-  const { summary, objects, conflicts, remarks } = plan;
-  return (
-    <>
-      {summary && <p>{localizeTimes(summary)}.</p>}
-      {conflicts.map(({ message }) => (
-        <Problem key={message}>Changed since: {localizeTimes(message)}</Problem>
-      ))}
-      {plan.commands && <p>This is a recording. Run the commands against its source.</p>}
-      {objects.length + conflicts.length === 0 && !(plan.commands && remarks.length) && (
-        <p className="text-muted">There is nothing to write: the objects are already like that.</p>
-      )}
-      <ul className="divide-y rounded-md border empty:hidden">
-        {objects.slice(0, LISTED_OBJECTS_MAX).map((change) => (
-          <li
-            key={`${change.namespace}/${change.object}`}
-            className="flex items-start gap-2.5 px-2.5 py-1.5"
-          >
-            <Tag className="w-14 text-center capitalize">{change.action}</Tag>
-            <div className="min-w-0 flex-1">
-              <span className="font-medium">{change.object}</span>
-              <Fields of={change} />
-            </div>
-            <span className="shrink-0 text-xs/5 text-muted">{change.namespace}</span>
-          </li>
-        ))}
-      </ul>
-      {objects.length > LISTED_OBJECTS_MAX && (
-        <p>And {count(objects.length - LISTED_OBJECTS_MAX, "more object")}.</p>
-      )}
-      {remarks.map(({ topic, message }) => (
-        <p key={message} className="flex gap-2 text-muted">
-          {topic === "lost" && <HealthIcon level="warn" className="mt-0.75" />}
-          <span className="shrink-0 font-medium text-text first-letter:uppercase">
-            {TOPICS[topic] ?? topic}
-          </span>
-          {localizeTimes(message)}
-        </p>
-      ))}
-    </>
-  );
+  return { plan: error ? undefined : data, error, send };
 }

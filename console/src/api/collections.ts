@@ -2,6 +2,7 @@
 import { useEffect, useState } from "react";
 import { healthOf, type Health } from "../model/health";
 import { useScope } from "../model/scope";
+import { useReportStale } from "../model/stale";
 import { fieldSelector, isTransient, request, type Parameters } from "./client";
 import { resourcePath, type Resource } from "./kinds";
 import { isKind, type KubeObject, type Metadata } from "./objects";
@@ -14,14 +15,21 @@ const FIRST_PAGE_ITEMS = 100;
 const PAGE_ITEMS = 500;
 /** Events within this time are rendered together. */
 const BATCH_MS = 100;
+/** A Table tells a column's field only in its description: Rutter's own, or that of Kubernetes. */
+const CREATION_DESCRIPTION =
+  /^The (time since creation|creation time)\.$|^CreationTimestamp | \.metadata\.creationTimestamp$/;
 
 export interface Column {
   name: string;
   priority: number;
+  description?: string;
 }
 
 export interface Row {
-  metadata: Pick<Metadata, "name" | "namespace" | "creationTimestamp" | "labels">;
+  metadata: Pick<
+    Metadata,
+    "name" | "namespace" | "creationTimestamp" | "labels" | "resourceVersion"
+  >;
   cells: unknown[];
   /** Only the row of a pod has it. */
   health?: Health;
@@ -63,9 +71,10 @@ const TABLE: Format<Row> = {
   watchQuery: { accept: "table" },
   decode: ({ rows = [] }) =>
     rows.map(({ cells, object }) => {
-      const { name, namespace, creationTimestamp, labels } = object.metadata;
+      const { name, namespace, creationTimestamp, labels, resourceVersion } = object.metadata;
       const health = isKind(object, "Pod") ? healthOf(object) : undefined;
-      return { cells, health, metadata: { name, namespace, creationTimestamp, labels } };
+      const metadata = { name, namespace, creationTimestamp, labels, resourceVersion };
+      return { cells, health, metadata };
     }),
 };
 
@@ -81,6 +90,11 @@ export function itemsOf(list: { apiVersion: string; kind: string; items?: KubeOb
 
 export function keyOf({ metadata }: Pick<Row, "metadata">): string {
   return metadata.namespace ? `${metadata.namespace}/${metadata.name}` : metadata.name;
+}
+
+/** Whether a column has the time since creation. A custom kind may call any field "Age". */
+export function isCreationAge({ name, description = "" }: Column): boolean {
+  return name === "Age" && CREATION_DESCRIPTION.test(description);
 }
 
 /** The rows that `kubectl get` prints. */
@@ -126,8 +140,9 @@ function useCollection<T extends Pick<Row, "metadata">>(
     return () => controller.abort();
   }, [subject, path, isWatched]);
 
-  if (state?.subject !== subject) return { remaining: 0, isStale: false };
-  return { ...state, isStale: state.path !== path };
+  const isStale = state?.subject === subject && state.path !== path;
+  useReportStale(isStale);
+  return state?.subject === subject ? { ...state, isStale } : { remaining: 0, isStale };
 }
 
 type Snapshot<T> = Omit<Collection<T>, "isStale">;

@@ -1,5 +1,5 @@
 // The group history.rutter.dev. The crate debugger defines these messages.
-import { keepPreviousData, useInfiniteQuery, useQuery } from "@tanstack/react-query";
+import { useInfiniteQuery, useQuery } from "@tanstack/react-query";
 import { fieldSelector, request } from "./client";
 import { resourcePath } from "./kinds";
 import type { KubeObject } from "./objects";
@@ -77,6 +77,8 @@ export interface Question {
   since?: string;
   until?: string;
   by?: string;
+  /** Words that a change must have in its author, its object or any of its changed fields. */
+  search?: string;
   deleted?: boolean;
   all?: boolean;
   labelSelector?: string;
@@ -128,7 +130,7 @@ export async function readHistory<K extends keyof Lists>(
   return page;
 }
 
-/** A list that the user can extend. Its old items stay while those of a new question load. */
+/** A list that the user can extend. */
 export function useHistory<K extends keyof Lists>(plural: K, question: Question, enabled = true) {
   const limited = { limit: PAGE_ITEMS_MAX, ...question };
   return useInfiniteQuery({
@@ -138,7 +140,6 @@ export function useHistory<K extends keyof Lists>(plural: K, question: Question,
     initialPageParam: undefined as string | undefined,
     getNextPageParam: (page) => page.next,
     select: (data) => data.pages.flatMap((page) => page.items),
-    placeholderData: keepPreviousData,
     enabled,
   });
 }
@@ -161,9 +162,21 @@ export function usePeriodChanges(question: Question, enabled = true) {
       const isCut = known.isCut || all.length > PERIOD_CHANGES_MAX;
       return { items: all.slice(0, PERIOD_CHANGES_MAX), isCut };
     },
-    placeholderData: keepPreviousData,
+    // The period moves on each minute, and a chart must not flicker then.
+    placeholderData: (old, query) => (isAboutSame(query?.queryKey[2], question) ? old : undefined),
     enabled,
   });
+}
+
+/** Whether the question in a query's key differs from `question` only in its period. */
+export function isAboutSame(key: unknown, question: Question): boolean {
+  const earlier = key as Question | undefined;
+  return earlier?.namespace === question.namespace && earlier?.object === question.object;
+}
+
+/** The last revision at which nobody had asked for this deletion yet. */
+export function momentBefore(deletion: Change): string {
+  return String((deletion.requested ?? deletion).revision - 1);
 }
 
 /** Creates an Explanation, a Forecast, a Restore or a Transaction, and returns its status. */

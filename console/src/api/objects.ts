@@ -9,7 +9,9 @@ export interface Metadata {
   uid: string;
   resourceVersion: string;
   creationTimestamp: string;
+  /** The end of the grace period. */
   deletionTimestamp?: string;
+  deletionGracePeriodSeconds?: number;
   labels?: Record<string, string>;
   annotations?: Record<string, string>;
   finalizers?: string[];
@@ -31,8 +33,17 @@ export interface ContainerStatus {
   state?: {
     running?: object;
     waiting?: { reason?: string };
-    terminated?: { reason?: string; exitCode: number };
+    terminated?: Termination;
   };
+  lastState?: { terminated?: Termination };
+}
+
+/** The end of one run of a container. */
+export interface Termination {
+  reason?: string;
+  exitCode: number;
+  containerID?: string;
+  finishedAt?: string;
 }
 
 type Named = { name: string };
@@ -51,8 +62,11 @@ export interface PodSpec {
   containers?: Container[];
   initContainers?: Container[];
   nodeName?: string;
+  serviceAccountName?: string;
+  imagePullSecrets?: Named[];
   volumes?: {
     configMap?: Named;
+    projected?: { sources?: { configMap?: Named; secret?: Named }[] };
     secret?: { secretName: string };
     persistentVolumeClaim?: { claimName: string };
   }[];
@@ -72,6 +86,7 @@ export interface KubeObject {
   kind: string;
   metadata: Metadata;
   data?: Record<string, string>;
+  binaryData?: Record<string, string>;
   spec?: PodSpec & {
     replicas?: number;
     selector?: LabelSelector;
@@ -79,7 +94,9 @@ export interface KubeObject {
     jobTemplate?: { spec?: { template?: Template } };
     unschedulable?: boolean;
     volumeName?: string;
+    claimRef?: Named & { namespace?: string };
     defaultBackend?: Backend;
+    tls?: { secretName?: string }[];
     rules?: { http?: { paths: { backend: Backend }[] } }[];
   };
   status?: {

@@ -1,14 +1,13 @@
 // Follows the logs of containers. It uses WebSockets, since a browser keeps only six HTTP/1.1
 // connections to a host.
 import { useEffect, useState } from "react";
-import { continueLines, parseLines, type Line } from "../model/output";
+import { LineReader, continueLines, type Line } from "../model/output";
 import { openSocket, send, type Parameters } from "./client";
 import { PODS, resourcePath } from "./kinds";
 
 /** For each container. */
-const KEPT_LINES = 1_000;
-const LINE_CHARACTERS_MAX = 16_384;
-/** The output ends with its container, which may be started again. */
+export const KEPT_LINES = 1_000;
+/** An output that has ended is opened again when its pod changes, or else after a pause. */
 const REOPEN_MS_MIN = 5_000;
 const REOPEN_MS_MAX = 60_000;
 /** Lines within this time are rendered together. */
@@ -21,6 +20,16 @@ export interface Source {
   pod: string;
   container: string;
   previous: boolean;
+  /** The revision of the pod. */
+  revision?: string;
+}
+
+interface Follower {
+  revision?: string;
+  output?: Output;
+  /** Ends the present pause, or skips the next one. */
+  wake(): void;
+  stop(): void;
 }
 
 interface Output {
@@ -30,31 +39,26 @@ interface Output {
 
 /** Returns the output of each source that has answered. */
 export function useOutputs(sources: Source[]): Output[] {
-  const [followed] = useState(new Map<string, { stop(): void; output?: Output }>());
+  const [followed] = useState(new Map<string, Follower>());
   const [outputs, setOutputs] = useState<Output[]>([]);
   const [publish] = useState(() =>
     batched(() => setOutputs([...followed.values()].flatMap(({ output }) => output ?? []))),
   );
 
-  const start = (source: Source) => {
-    const controller = new AbortController();
-    const entry = { stop: () => controller.abort(), output: undefined as Output | undefined };
-    void follow(source, controller.signal, (output) => {
-      entry.output = output;
-      publish();
-    });
-    return entry;
-  };
   // A pod that comes or goes must not interrupt the others.
   const followOnly = (sources: Source[]) => {
-    const wanted = new Map(sources.map((source) => [JSON.stringify(source), source]));
+    const keyOf = (source: Source) => JSON.stringify({ ...source, revision: undefined });
+    const wanted = new Map(sources.map((source) => [keyOf(source), source]));
     for (const [key, { stop }] of followed) {
       if (wanted.has(key)) continue;
       stop();
       followed.delete(key);
     }
     for (const [key, source] of wanted) {
-      if (!followed.has(key)) followed.set(key, start(source));
+      const follower = followed.get(key) ?? follow(source, publish);
+      followed.set(key, follower);
+      if (follower.revision !== source.revision) follower.wake();
+      follower.revision = source.revision;
     }
     publish();
   };
@@ -73,33 +77,60 @@ function batched(run: () => void) {
   };
 }
 
-async function follow(source: Source, signal: AbortSignal, publish: (output: Output) => void) {
+/** Reads the output again and again, and calls `onChange` whenever it has set `output`. */
+function follow(source: Source, onChange: () => void): Follower {
+  const controller = new AbortController();
+  const { signal } = controller;
+  let alarm = Promise.withResolvers<true>();
+  const follower: Follower = {
+    revision: source.revision,
+    wake: () => alarm.resolve(true),
+    stop: () => controller.abort(),
+  };
+  const publish = (output: Output) => {
+    follower.output = output;
+    onChange();
+  };
+  const lines = () => follower.output?.lines ?? [];
+
+  const repeat = async () => {
+    let pause = REOPEN_MS_MIN;
+    while (!signal.aborted) {
+      await read(source, lines(), signal, (lines) => publish({ lines })).catch((error) =>
+        publish({ lines: lines(), error }),
+      );
+      const timeout = new Promise<false>((resolve) => setTimeout(resolve, pause, false));
+      const hasChanged = await Promise.race([alarm.promise, timeout]);
+      alarm = Promise.withResolvers();
+      // An unattended tab asks less and less often for the output of a finished container.
+      pause = hasChanged ? REOPEN_MS_MIN : Math.min(pause * 1.5, REOPEN_MS_MAX);
+    }
+  };
+  void repeat();
+  return follower;
+}
+
+/** Reads the output of one run, and reports it together with the `known` lines of earlier runs. */
+async function read(
+  source: Source,
+  known: Line[],
+  signal: AbortSignal,
+  onLines: (lines: Line[]) => void,
+) {
   const { namespace, pod, container, previous } = source;
   const path = `${resourcePath(PODS, { namespace, name: pod })}/log`;
-  let lines: Line[] = [];
+  // A browser does not tell why a socket was refused, but a request does.
+  await send(path, { query: { container, previous, tailLines: 0 }, accept: "*/*", signal });
 
-  const read = async () => {
-    // A browser does not tell why a socket was refused, but a request does.
-    await send(path, { query: { container, previous, tailLines: 0 }, accept: "*/*", signal });
-    const old = previous ? [] : lines;
-    let complete: Line[] = [];
-    let unfinished = "";
-    const query = { container, previous, follow: !previous, timestamps: true };
-    await stream(path, { ...query, tailLines: KEPT_LINES }, signal, (part) => {
-      const text = unfinished + part;
-      const end = text.lastIndexOf("\n") + 1;
-      complete = [...complete, ...parseLines(text.slice(0, end), source)].slice(-KEPT_LINES);
-      unfinished = text.slice(end, end + LINE_CHARACTERS_MAX);
-      const fresh = [...complete, ...parseLines(unfinished, source)];
-      if (fresh.length > 0) lines = continueLines(old, fresh).slice(-KEPT_LINES);
-      publish({ lines });
-    });
-  };
-  // An unattended tab asks less and less often for the output of a finished container.
-  for (let pause = REOPEN_MS_MIN; !signal.aborted; pause = Math.min(pause * 1.5, REOPEN_MS_MAX)) {
-    await read().catch((error) => publish({ lines, error }));
-    await new Promise((resolve) => setTimeout(resolve, pause));
-  }
+  const reader = new LineReader(source);
+  let complete: Line[] = [];
+  const query = { container, previous, follow: !previous, timestamps: true };
+  await stream(path, { ...query, tailLines: KEPT_LINES }, signal, (part) => {
+    complete = [...complete, ...reader.read(part)].slice(-KEPT_LINES);
+    const fresh = [...complete, ...reader.unfinished()];
+    if (fresh.length === 0) onLines(known);
+    else onLines(continueLines(previous ? [] : known, fresh).slice(-KEPT_LINES));
+  });
 }
 
 /** Ends when the socket closes, and fails if it has broken. The server's first message is empty. */

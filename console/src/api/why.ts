@@ -2,6 +2,7 @@
 import { useQuery } from "@tanstack/react-query";
 import { useScope } from "../model/scope";
 import { shownDirectory } from "../model/shell";
+import { useReportStale } from "../model/stale";
 import { useMay } from "./access";
 import { send } from "./client";
 import { ask } from "./history";
@@ -49,12 +50,12 @@ export interface Suspect extends Cause {
   evidence?: Evidence[];
 }
 
-/** An undo, or else a restore of the suspect's object. */
+/** The request that a `rutter undo` or a `rutter restore` makes. */
 export interface TakeBack {
-  undo: number | null;
-  operation: boolean;
-  force: boolean;
-  restoreAt: number | null;
+  command: string;
+  kind: "Transaction" | "Restore";
+  namespace?: string | null;
+  spec: object;
 }
 
 export interface Evidence {
@@ -66,6 +67,8 @@ export interface Evidence {
 export interface Repair {
   text: string;
   commands: string[];
+  /** The request of each command that has one. */
+  requests?: TakeBack[];
 }
 
 interface Container {
@@ -126,7 +129,7 @@ export function useExplanation(namespace: string | undefined, object?: string, i
   const may = useMay(!isStopped && { verb: "create", resource, namespace });
   const isAvailable = isWanted && (isStopped || may);
   const subject = `${namespace} ${object}`;
-  const { data, error } = useQuery<Explanation>({
+  const { data, error, isPlaceholderData } = useQuery<Explanation>({
     queryKey: [momentKey(at), "explanation", subject],
     queryFn: () => explain(namespace, object, at),
     // The answer for the last moment stays until the next one arrives, as the rows of a list do.
@@ -134,6 +137,7 @@ export function useExplanation(namespace: string | undefined, object?: string, i
     staleTime: at ? Infinity : FRESH_MS,
     enabled: isAvailable === true,
   });
+  useReportStale(isAvailable === true && isPlaceholderData);
   const explanation = isAvailable ? data : undefined;
   const isPending = isAvailable !== false && !explanation && !error;
   return { isAvailable, isPending, explanation, error };

@@ -9,7 +9,9 @@ export function useWorkloads(namespace: string | undefined) {
     useObjects(STATEFUL_SETS, { namespace }),
     useObjects(DAEMON_SETS, { namespace }),
   ];
-  const isLoaded = lists.every(({ items, error }) => items || error);
+  const isLoaded = lists.every(
+    ({ items, remaining, error }) => (items && remaining === 0) || error,
+  );
   const error = lists.every((list) => list.error) ? lists[0]?.error : undefined;
   const workloads = isLoaded && !error ? lists.flatMap(({ items }) => items ?? []) : undefined;
   return { workloads, error };

@@ -5,11 +5,12 @@ import { RestoreButton } from "../actions/buttons";
 import { isConnected, recordingGaps } from "../api/client";
 import { useMoment } from "../api/history";
 import { useSession } from "../api/session";
-import { dateAndClock, localizeTimes } from "../model/format";
+import { dateAndClock } from "../model/format";
 import { keepScope, useScope } from "../model/scope";
 import { useTravel } from "../model/travel";
 import { Button, Key, buttonClass } from "../ui/controls";
 import { HealthIcon } from "../ui/health";
+import { Sentence } from "../ui/sentence";
 
 const BAND = "tinted flex shrink-0 flex-wrap items-center gap-x-2 gap-y-1 border-x-0! border-t-0!";
 
@@ -95,7 +96,9 @@ export function GapsBand() {
   return (
     <section aria-label="Gaps" className={`${BAND} px-4 py-2 text-warn`}>
       <HealthIcon level="warn" />
-      <p className="flex-1">{localizeTimes(gaps)}</p>
+      <p className="flex-1">
+        <Sentence text={gaps} />
+      </p>
     </section>
   );
 }

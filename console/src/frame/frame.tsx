@@ -6,6 +6,7 @@ import { useRefresh } from "../api/refresh";
 import { onDemand } from "../model/on-demand";
 import { useScope } from "../model/scope";
 import { useShortcuts } from "../model/shortcuts";
+import { useIsPageStale } from "../model/stale";
 import { useMomentError } from "../model/travel";
 import { MomentFailure } from "../ui/notices";
 import { Toasts } from "../ui/toasts";
@@ -23,6 +24,7 @@ export function Frame() {
   const momentError = useMomentError();
   const overlay = openOverlay.use();
   const action = openAction.use();
+  const isStale = useIsPageStale();
   useRefresh(namespace, !isStopped);
   useShortcuts({
     "Ctrl+k": () => openOverlay.set("palette"),
@@ -43,7 +45,11 @@ export function Frame() {
         {!momentError && <PastBand />}
         <ConnectionBand />
         <GapsBand />
-        <main className="flex min-h-0 flex-1 flex-col">
+        <main
+          aria-busy={isStale}
+          className="flex min-h-0 flex-1 flex-col aria-busy:opacity-50 aria-busy:transition-opacity
+            aria-busy:delay-150"
+        >
           {momentError ? <MomentFailure error={momentError} /> : <Outlet />}
         </main>
         <TimeBar />

@@ -5,10 +5,10 @@ import { ArchiveRestore, Clock, Folder, Folders, Undo2 } from "lucide-react";
 import { useState } from "react";
 import { openAction } from "../actions/action";
 import { useMayWrite } from "../actions/buttons";
-import { request } from "../api/client";
+import { hasCode, request } from "../api/client";
 import { useTable } from "../api/collections";
 import { useHistory } from "../api/history";
-import { NAMESPACES, resourcePath, useKinds } from "../api/kinds";
+import { NAMESPACES, kindName, resourcePath, useKinds, type Kind } from "../api/kinds";
 import { parseReference, type KubeObject } from "../api/objects";
 import {
   ALL_NAMESPACES,
@@ -29,7 +29,7 @@ const MOMENT = /^(\d+|(\d+[dhms])+|\d\d?:\d\d(:\d\d)?|\d{4}-\d\d-\d\d.+|yesterda
 export function Palette() {
   const [text, setText] = useState("");
   const navigate = useNavigate();
-  const { data: kinds = [] } = useKinds();
+  const { data: kinds = [], isPending } = useKinds();
   const pages = PAGES.map(({ to, title, icon }) => ({
     title,
     icon,
@@ -42,23 +42,31 @@ export function Palette() {
     icon: iconOf(id),
     run: () => navigate(toList(id)),
   }));
+  const searched = text.trim() === "" ? [] : kinds.filter(({ plural }) => plural !== "events");
+  // The usual kinds are few, so their objects need not wait for all the others.
+  const usual = useObjectChoices(searched.filter(({ id }) => isUsual(id)));
+  const others = useObjectChoices(searched.filter(({ id }) => !isUsual(id)));
   const deleted = useDeletedChoices();
-  const sections = {
-    Pages: matching(pages, text),
-    Kinds: text ? matching(lists, text) : [],
-    Objects: matching(useObjectChoices(text !== ""), text),
-    "Deleted objects": matching(deleted.choices, text),
-    Actions: matching(useActionChoices(text.trim()), text),
-    "Not searched": deleted.omitted,
-  };
+  const found = (choices: Choice[] | undefined) => choices && matching(choices, text);
+  const sections = [
+    { title: "Moment", choices: useMomentChoices(text.trim()) },
+    { title: "Pages", choices: found(pages) },
+    { title: "Kinds", choices: text ? found(isPending ? undefined : lists) : [] },
+    { title: "Objects", choices: found(usual.choices) },
+    { title: "Other objects", choices: found(others.choices) },
+    { title: "Actions", choices: found(useActionChoices()) },
+    { title: "Deleted objects", choices: found(deleted.choices) },
+  ];
+  const omitted = [usual, others, deleted].flatMap(({ omitted }) => omitted);
   const placeholder = "Find a kind or an object, or type a moment such as 15m";
-  return <SearchMenu label="Search" {...{ placeholder, text, setText, sections }} />;
+  return <SearchMenu label="Search" {...{ placeholder, text, setText, sections, omitted }} />;
 }
 
 export function NamespacePicker() {
   const [text, setText] = useState("");
   const setParameters = useSetParameters();
-  const { items = [] } = useTable(NAMESPACES);
+  const { items = [], columns, remaining, error } = useTable(NAMESPACES);
+  const isLoaded = Boolean(error) || (columns !== undefined && remaining === 0);
   const choice = (ns: string, title = ns, icon = Folder) => ({
     title,
     icon,
@@ -68,66 +76,95 @@ export function NamespacePicker() {
   const all = choice(ALL_NAMESPACES, "All namespaces", Folders);
   // A user may have rights in a namespace without the right to list namespaces.
   const isOther = NAMESPACE_NAME.test(text) && !known.some(({ title }) => title === text);
-  const sections = {
-    Namespaces: matching([all, ...known], text, 100),
-    "By name": isOther ? [choice(text)] : [],
-  };
+  const sections = [
+    {
+      title: "Namespaces",
+      choices: isLoaded ? matching([all, ...known], text) : undefined,
+      shown: 100,
+    },
+    { title: "By name", choices: isOther ? [choice(text)] : [] },
+  ];
   const placeholder = "Choose a namespace, or type its name";
   return <SearchMenu label="Namespace" {...{ placeholder, text, setText, sections }} />;
 }
 
-function useObjectChoices(enabled: boolean): Choice[] {
+interface Found {
+  /** Absent while they load. */
+  choices?: Choice[];
+  /** Each leads to a page with what was not searched. */
+  omitted: Choice[];
+}
+
+function useObjectChoices(kinds: Kind[]): Found {
   const { namespace, at } = useScope();
   const navigate = useNavigate();
-  const kinds = (useKinds().data ?? []).filter(({ id }) => isUsual(id) && id !== "events");
+  type List = { items: KubeObject[] | null; metadata: { continue?: string } };
   const lists = useQueries({
     queries: kinds.map((kind) => {
       const path = resourcePath(kind, { namespace, at });
-      const options = { accept: METADATA, query: { limit: SEARCHED_PER_KIND } };
-      const queryFn = () => request<{ items: KubeObject[] }>(path, options);
-      return { queryKey: ["names", path], queryFn, enabled, gcTime: 0 };
+      const query = { limit: SEARCHED_PER_KIND };
+      const queryFn = ({ signal }: { signal: AbortSignal }) =>
+        request<List>(path, { accept: METADATA, query, signal });
+      return { queryKey: ["names", path], queryFn, gcTime: 0, retry: false, refetchInterval: 0 };
     }),
   });
-  if (!enabled) return [];
-  return kinds.flatMap(({ id, singular }, index) =>
-    (lists[index]?.data?.items ?? []).map(({ metadata: { name, namespace } }) => ({
-      title: `${singular}/${name}`,
-      detail: namespace,
-      aliases: [name],
-      icon: iconOf(id),
-      run: () => navigate(toObject({ kind: singular, namespace, name })),
-    })),
-  );
+
+  const choices: Choice[] = [];
+  const omitted: Choice[] = [];
+  for (const [index, kind] of kinds.entries()) {
+    const { data, error } = lists[index] ?? {};
+    const icon = iconOf(kind.id);
+    const singular = isUsual(kind.id) ? kind.singular : kindName(kind);
+    for (const { metadata } of data?.items ?? []) {
+      const { name, namespace } = metadata;
+      const run = () => navigate(toObject({ kind: singular, namespace, name }));
+      choices.push({ title: `${singular}/${name}`, detail: namespace, aliases: [name], icon, run });
+    }
+
+    const run = () => navigate(toList(kind.id));
+    if (data?.metadata.continue) {
+      omitted.push({ title: `${kind.title} after the first ${SEARCHED_PER_KIND}`, icon, run });
+    } else if (error && !hasCode(error, 403)) {
+      omitted.push({ title: `${kind.title}, which could not be read`, icon, run });
+    }
+  }
+  return { choices: lists.some(({ isPending }) => isPending) ? undefined : choices, omitted };
 }
 
-function useDeletedChoices(): { choices: Choice[]; omitted: Choice[] } {
+function useDeletedChoices(): Found {
   const { namespace, at } = useScope();
   const navigate = useNavigate();
+  const mayTravel = useMayTravel(namespace);
   const question = { namespace, until: at, deleted: true, limit: 200 };
-  const pages = useHistory("changes", question, useMayTravel(namespace) === true);
+  const pages = useHistory("changes", question, mayTravel === true);
+  if (mayTravel !== false && pages.isPending) return { omitted: [] };
+
   const choices = (pages.data ?? []).map(({ object, namespace }) => ({
     title: object,
     detail: namespace,
     icon: ArchiveRestore,
     run: () => navigate(toObject(parseReference(object, namespace))),
   }));
-  const older = {
-    title: "Older deletions",
+  const rest = {
+    title: pages.isError ? "Deletions, which could not be read" : "Older deletions",
     icon: ArchiveRestore,
     run: () => navigate({ to: "/deleted", search: keepScope() }),
   };
-  return { choices, omitted: pages.hasNextPage ? [older] : [] };
+  return { choices, omitted: pages.hasNextPage || pages.isError ? [rest] : [] };
 }
 
-function useActionChoices(text: string): Choice[] {
+function useMomentChoices(text: string): Choice[] {
+  const travel = useTravel();
+  const mayTravel = useMayTravel(useScope().namespace);
+  if (!mayTravel || !MOMENT.test(text)) return [];
+  return [{ title: `Show the moment ${text}`, icon: Clock, run: () => travel.to(text) }];
+}
+
+function useActionChoices(): Choice[] {
   const { namespace, at, isLive } = useScope();
   const travel = useTravel();
-  const mayTravel = useMayTravel(namespace);
   const mayUndo = useMayWrite("transactions", namespace);
   const choices: Choice[] = [];
-  if (mayTravel && MOMENT.test(text)) {
-    choices.push({ title: `Show the moment ${text}`, icon: Clock, run: () => travel.to(text) });
-  }
   if (at) choices.push({ title: "Back to now", icon: Clock, run: travel.toNow });
   if (isLive && mayUndo) {
     const run = () => openAction.set({ type: "undo", namespace });

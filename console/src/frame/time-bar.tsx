@@ -1,12 +1,18 @@
 // The bar under every page. A click shows a moment, and a drag compares two.
-import { keepPreviousData, useQuery } from "@tanstack/react-query";
+import { useQuery } from "@tanstack/react-query";
 import { brushX, type D3BrushEvent } from "d3-brush";
 import { scaleTime, type ScaleTime } from "d3-scale";
 import { pointer, select } from "d3-selection";
 import { ChevronLeft, ChevronRight } from "lucide-react";
 import { useEffect, useEffectEvent, useRef, useState, type KeyboardEvent } from "react";
 import * as aria from "react-aria-components";
-import { PERIOD_PAGES_MAX, readHistory, useMoment, usePeriodChanges } from "../api/history";
+import {
+  PERIOD_PAGES_MAX,
+  isAboutSame,
+  readHistory,
+  useMoment,
+  usePeriodChanges,
+} from "../api/history";
 import { PRESENT } from "../api/queries";
 import { useSession } from "../api/session";
 import { SECOND, clock, dateAndClock } from "../model/format";
@@ -104,7 +110,7 @@ export function useActivity(namespace: string | undefined, { terms, start, end }
     queryKey: [PRESENT, "minutes", question],
     queryFn: ({ signal }) =>
       readHistory("timelines", question, { pagesMax: PERIOD_PAGES_MAX, signal }),
-    placeholderData: keepPreviousData,
+    placeholderData: (old, query) => (isAboutSame(query?.queryKey[2], question) ? old : undefined),
   });
 
   const oldestOf = (items: { time: string }[]) =>

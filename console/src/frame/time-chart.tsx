@@ -3,7 +3,7 @@ import type { ScaleTime } from "d3-scale";
 import type { Change, Minute } from "../api/history";
 import type { Mark } from "../api/session";
 import { MINUTE, clock, count, tickLabel } from "../model/format";
-import { VERBS } from "../model/operations";
+import { describeChange } from "../model/operations";
 import { HealthIcon } from "../ui/health";
 
 export const BAR_HEIGHT = 55;
@@ -140,6 +140,7 @@ export function Hint({ x, scale, minutes, changes, marks }: ChartProps & { x: nu
     scale(Date.parse(start)) - NEAR_PIXELS < x && x < scale(Date.parse(end ?? start)) + NEAR_PIXELS;
   const minute = minutes.find((one) => Date.parse(one.time) === time - (time % MINUTE));
   const { clients = 0, components = 0, warnings = 0 } = minute ?? {};
+  const nearMarks = marks.filter((mark) => isNear(mark.time, mark.endTime));
   const near = changes.filter((change) => isNear(change.time));
   const share = x / (scale.range()[1] ?? 1);
 
@@ -161,20 +162,18 @@ export function Hint({ x, scale, minutes, changes, marks }: ChartProps & { x: nu
             {warnings > 0 && ` and ${count(warnings, "warning")}`} in this minute
           </span>
         </p>
-        {marks
-          .filter((mark) => isNear(mark.time, mark.endTime))
-          .slice(0, 4)
-          .map((mark, index) => (
-            <p key={index} className="flex items-center gap-1.5">
-              <HealthIcon level={mark.type === "fault" ? "warn" : "bad"} />
-              <span className="truncate">
-                {mark.name}: {mark.text}
-              </span>
-            </p>
-          ))}
-        {near.slice(0, 3).map(({ revision, who, action, object }) => (
-          <p key={revision} className="truncate">
-            {who} {VERBS[action]} {object}
+        {nearMarks.slice(0, 4).map((mark, index) => (
+          <p key={index} className="flex items-center gap-1.5">
+            <HealthIcon level={mark.type === "fault" ? "warn" : "bad"} />
+            <span className="truncate">
+              {mark.name}: {mark.text}
+            </span>
+          </p>
+        ))}
+        {nearMarks.length > 4 && <p className="text-muted">and {nearMarks.length - 4} more</p>}
+        {near.slice(0, 3).map((change) => (
+          <p key={change.revision} className="truncate">
+            {describeChange(change)}
           </p>
         ))}
         {near.length > 3 && <p className="text-muted">and {near.length - 3} more</p>}

@@ -1,7 +1,7 @@
 // Derives a short state from the status of an object, or from a cell of its row.
 // `assess` in explanation.ts corrects it by the answer of `rutter why`.
 import { conditionsOf, isKind } from "../api/objects";
-import type { Condition, ContainerStatus, KubeObject } from "../api/objects";
+import type { Condition, ContainerStatus, KubeObject, Termination } from "../api/objects";
 
 export type Level = "good" | "warn" | "bad" | "idle";
 
@@ -14,6 +14,8 @@ export const STOPPED: Health = { level: "idle", text: "No pods" };
 export const CORDONED: Health = { level: "warn", text: "Cordoned" };
 const NOT_READY: Health = { level: "warn", text: "Not ready" };
 const WORST_FIRST: Level[] = ["bad", "warn", "good", "idle"];
+/** The exit codes after SIGKILL and SIGTERM. */
+const SIGNAL_CODES = [137, 143];
 const WORDS: [Level, RegExp][] = [
   ["bad", /Err|BackOff|Fail|NotReady|OOM|Evicted|Lost|Invalid|Unknown|ExitCode|CannotRun/],
   ["warn", /Pending|Creating|Init|Terminating|Disabled|Gated|Warning|Released|Unschedulable/],
@@ -65,14 +67,31 @@ export function replicasOf(object: KubeObject): { ready: number; wanted: number 
     : { ready: status?.readyReplicas ?? 0, wanted: spec?.replicas ?? 1 };
 }
 
-export function containerHealth({ state, ready }: ContainerStatus): Health {
+export function containerHealth({ state, ready }: ContainerStatus, pod: KubeObject): Health {
   if (state?.running) return ready ? named("Running") : NOT_READY;
-  if (state?.terminated) {
-    const { exitCode, reason = "Error" } = state.terminated;
-    return exitCode === 0 ? named("Completed") : { level: "bad", text: `${reason} (${exitCode})` };
+  if (state?.terminated && wasStopped(state.terminated, pod)) {
+    return { level: "idle", text: `Stopped (${state.terminated.exitCode})` };
   }
+  if (state?.terminated) return terminationHealth(state.terminated);
   const text = state?.waiting?.reason ?? "Waiting";
   return { level: levelOf(text) ?? "warn", text };
+}
+
+export function terminationHealth({ exitCode, reason = "Error" }: Termination): Health {
+  return exitCode === 0 ? named("Completed") : { level: "bad", text: `${reason} (${exitCode})` };
+}
+
+/** Whether the node has ended this run because its pod was deleted or had completed. */
+function wasStopped({ exitCode, reason, finishedAt = "" }: Termination, pod: KubeObject): boolean {
+  if (exitCode === 0 || reason === "OOMKilled") return false;
+  // Only a sidecar of a completed pod has another code than 0.
+  if (pod.status?.phase === "Succeeded") return true;
+
+  const { deletionTimestamp, deletionGracePeriodSeconds = 0 } = pod.metadata;
+  if (!deletionTimestamp) return false;
+  // A program may answer SIGTERM with any code. The signals' codes need no agreement of clocks.
+  const requested = Date.parse(deletionTimestamp) - deletionGracePeriodSeconds * 1_000;
+  return SIGNAL_CODES.includes(exitCode) || Date.parse(finishedAt) >= requested;
 }
 
 export function conditionHealth({ type, status }: Condition): Health {
@@ -87,7 +106,7 @@ export function containerStatuses({ status }: KubeObject): ContainerStatus[] {
 function podHealth(pod: KubeObject): Health {
   const { phase = "Pending", reason } = pod.status ?? {};
   if (phase === "Succeeded") return named("Completed");
-  const containers = containerStatuses(pod).map(containerHealth);
+  const containers = containerStatuses(pod).map((status) => containerHealth(status, pod));
   const worst = (level: Level) => containers.find((one) => one.level === level);
   if (phase === "Failed") return { level: "bad", text: reason ?? worst("bad")?.text ?? phase };
 

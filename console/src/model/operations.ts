@@ -11,6 +11,8 @@ export interface Operation {
   last: Change;
   /** It may have earlier changes, which were not read. */
   isCut?: boolean;
+  /** It is one change without the others of its operation, and of its request. */
+  isAlone?: boolean;
 }
 
 export const VERBS: Record<Difference["action"], string> = {
@@ -36,6 +38,12 @@ export function groupOperations(changes: Change[], { isCut = false } = {}): Oper
   const oldest = operations.at(-1);
   if (oldest) oldest.isCut = isCut;
   return operations;
+}
+
+/** Such as `bob changed configmap/web: data.MODE: good → fast`. */
+export function describeChange({ who, action, object, summary }: Change): string {
+  const values = action === "Updated" ? `: ${summary.replaceAll(" -> ", " → ")}` : "";
+  return `${who} ${VERBS[action]} ${object}${values}`;
 }
 
 /** A browser cannot choose its user agent, whose first word is always the same. */

@@ -3,6 +3,8 @@
 /** The most bytes of a word. */
 const WORD_BYTES_MAX = 512;
 const PLAIN = /^[\w./:=,@+-]+$/;
+const QUOTED = /'([^']*)'|"((?:[^"\\]|\\.)*)"|\\(.)/g;
+const WORD = new RegExp(`(?:${QUOTED.source}|[^\\s'"\\\\])+`, "g");
 const AGE = /^-(\d+[smhd])+$/;
 
 /** An argument that the console or its user supplies. Only it may begin with `-`. */
@@ -53,6 +55,18 @@ export function foreignWord(text: string): string {
   const { read } = new TextEncoder().encodeInto(whole, new Uint8Array(WORD_BYTES_MAX));
   const cut = read < whole.length ? `${whole.slice(0, read)}%` : whole;
   return quote(cut.replace(/^-/, "%2D").replace(/\n$/, "%0A"));
+}
+
+/**
+ * Splits a line into words at blanks, with the quotes and backslashes of a POSIX shell, and without
+ * its expansions. Returns nothing if a quote or an escape is unfinished.
+ */
+export function splitWords(line: string): string[] | undefined {
+  const words = line.match(WORD) ?? [];
+  if (line.replace(WORD, "").trim() !== "") return undefined;
+  const unquote = (_: string, single?: string, double?: string, escaped?: string) =>
+    single ?? double?.replace(/\\([$`"\\])/g, "$1") ?? escaped ?? "";
+  return words.map((word) => word.replace(QUOTED, unquote));
 }
 
 function argument(word: string | number | Flag): string {

@@ -1,5 +1,5 @@
 // Moves between moments, and says which period the time bar shows.
-import { useNavigate } from "@tanstack/react-router";
+import { useLocation, useNavigate } from "@tanstack/react-router";
 import { useMay } from "../api/access";
 import { hasCode } from "../api/client";
 import { readHistory, readMoment, useMoment, type Moment } from "../api/history";
@@ -63,6 +63,7 @@ export function useTravel() {
   const { namespace, at } = useScope();
   const navigate = useNavigate();
   const setParameters = useSetParameters();
+  const isComparing = useLocation({ select: ({ pathname }) => pathname === "/compare" });
 
   /** Returns the revision of a time or of the user's words; nothing for the present. */
   const resolve = async (when: number | string): Promise<string | undefined> => {
@@ -85,7 +86,10 @@ export function useTravel() {
   };
   const step = async (direction: "back" | "forward") => {
     const revision = await (direction === "back" ? changeBefore : changeAfter)(namespace, at);
-    if (revision || direction === "forward") show(revision?.toString());
+    if (!revision && direction === "back") return;
+    // On the page Compare, a step moves only the later end.
+    if (isComparing) setParameters({ at: revision?.toString() });
+    else show(revision?.toString());
   };
   return {
     toNow: () => show(undefined),

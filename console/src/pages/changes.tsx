@@ -23,11 +23,18 @@ export function Changes() {
   const { namespace, at } = useScope();
   const { filter = "" } = useParameters();
   const setParameters = useSetParameters();
-  const pages = useHistory("changes", { namespace, until: at, limit: 200 });
-  const all = groupOperations(pages.data ?? [], { isCut: pages.hasNextPage });
-  const isWanted = ({ who, object, summary }: Change) =>
-    `${who} ${object} ${summary}`.toLowerCase().includes(filter.toLowerCase());
-  const operations = all.filter(({ changes }) => changes.some(isWanted));
+  const search = filter.trim();
+  const pages = useHistory("changes", { namespace, until: at, search, limit: 200 });
+  const changes = pages.data ?? [];
+  // The Undo of an operation would also take back those of its changes that the filter hides.
+  const operations = search
+    ? changes.map((change): Operation => ({
+        changes: [change],
+        first: change,
+        last: change,
+        isAlone: true,
+      }))
+    : groupOperations(changes, { isCut: pages.hasNextPage });
   const days = Map.groupBy(operations, ({ last }) => date(Date.parse(last.time)));
 
   return (
@@ -49,8 +56,8 @@ export function Changes() {
     >
       {(!pages.data || pages.error) && <Pending error={pages.error} />}
       {pages.data && operations.length === 0 && !pages.hasNextPage && (
-        <Notice icon={History} title="No changes">
-          {filter
+        <Notice icon={History} title={search ? "No change matches the filter" : "No changes"}>
+          {search
             ? "Clear the filter to see all changes."
             : "Choose another namespace or a later moment."}
         </Notice>
@@ -61,7 +68,10 @@ export function Changes() {
             {members.map((operation) => (
               <OperationItem key={operation.last.revision} operation={operation} shownMax={5}>
                 <Fold title="What followed">
-                  <Consequences operation={operation} next={all[all.indexOf(operation) - 1]} />
+                  <Consequences
+                    operation={operation}
+                    next={search ? undefined : operations[operations.indexOf(operation) - 1]}
+                  />
                 </Fold>
               </OperationItem>
             ))}
@@ -70,7 +80,9 @@ export function Changes() {
       ))}
       {pages.data && pages.hasNextPage && (
         <Omission className="justify-center">
-          Only the newest {count(pages.data.length, "change")} were {filter ? "searched" : "read"}.
+          {search
+            ? "Older changes were not searched yet."
+            : `Only the newest ${count(changes.length, "change")} were read.`}
         </Omission>
       )}
       <MoreButton pages={pages} />
@@ -95,8 +107,13 @@ function Consequences({ operation, next }: { operation: Operation; next?: Operat
       if (at && Number(at) < Number(until ?? Infinity)) until = at;
       const question = { namespace, since: String(first.revision), until, all: true };
       const page = await readHistory("changes", question, { pagesMax: 4 });
+      // With a filter, the next operation is not known.
+      const isLater = ({ revision, who, author }: Change) =>
+        revision > last.revision && who !== first.who && !author.user.startsWith("system:");
+      const nextRevision = page.items.findLast(isLater)?.revision ?? Infinity;
       const changes = page.items.filter(
-        ({ who, resource }) => who !== first.who && !NOISE.test(resource),
+        ({ who, resource, revision }) =>
+          who !== first.who && !NOISE.test(resource) && revision < nextRevision,
       );
       return { changes, isCut: Boolean(page.next) };
     },

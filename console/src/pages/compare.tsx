@@ -18,7 +18,7 @@ import { Fold } from "../ui/fold";
 import { Switch } from "../ui/inputs";
 import { Card, Page, Tag } from "../ui/layout";
 import { ObjectLink } from "../ui/links";
-import { MoreButton, Notice, Pending } from "../ui/notices";
+import { Detail, MoreButton, Notice, Pending } from "../ui/notices";
 
 const ObjectDifference = onDemand(() => import("../editor/object-difference"));
 
@@ -47,12 +47,14 @@ export function Compare() {
     gcTime: 0,
   });
   const since = from ?? at ?? fallback?.revision;
+  // "Created", "Deleted" and Restore are right only if the earlier moment comes first.
+  if (from && at && Number(from) > Number(at)) return <Comparison since={at} until={from} />;
   if (since) return <Comparison since={since} until={from && at} />;
   return (
     <Page title="Compare" description="Drag across the time bar to choose two moments.">
       {hasCode(error, 410) ? (
         <Notice icon={ClockAlert} title="The history is shorter than the time bar">
-          Drag across a later part of the bar. <code className="mt-2 block">{error?.message}</code>
+          Drag across a later part of the bar. {error && <Detail error={error} />}
         </Notice>
       ) : (
         <Pending error={error} />

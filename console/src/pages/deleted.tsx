@@ -1,7 +1,7 @@
 // Deleted objects, each with its Restore.
 import { SearchX, Trash2 } from "lucide-react";
 import { RestoreButton } from "../actions/buttons";
-import { useHistory, usePeriodChanges, type Change } from "../api/history";
+import { momentBefore, useHistory, usePeriodChanges, type Change } from "../api/history";
 import { parseReference } from "../api/objects";
 import { iconOf } from "../frame/navigation";
 import { count } from "../model/format";
@@ -35,31 +35,32 @@ export function DeletedObjects({ resource, filter = "" }: { resource?: string; f
   const { namespace, at } = useScope();
   const question = { namespace, object: resource, until: at };
   const pages = useHistory("changes", { ...question, deleted: true, limit: 200 });
-  const oldest = pages.isPlaceholderData ? undefined : pages.data?.at(-1)?.revision;
+  const oldest = pages.data?.at(-1)?.revision;
   const since = oldest?.toString();
-  const { data: later } = usePeriodChanges({ ...question, since }, since !== undefined);
+  const later = usePeriodChanges({ ...question, since }, since !== undefined);
   if (!pages.data || pages.error) return <Pending error={pages.error} />;
 
-  // An object has a change for the request and one for the deletion, and the newest comes first.
-  const byObject = Map.groupBy(pages.data, (change) => `${change.namespace}/${change.object}`);
-  const deletions = [...byObject.values()]
-    .flatMap((changes) => changes.slice(0, 1))
+  const byObject = Map.groupBy(pages.data, idOf);
+  // The request for a deletion is listed only until that has finished.
+  const isNewest = (change: Change) => byObject.get(idOf(change))?.[0] === change;
+  const deletions = pages.data
+    .filter((change) => change.action === "Deleted" || isNewest(change))
     .filter(({ object }) => object.toLowerCase().includes(filter.trim().toLowerCase()));
-  const contentOf = (outer: Change) =>
-    deletions.filter(
-      ({ namespace, revision }) =>
-        outer.object === `namespace/${namespace}` && revision > (outer.requested ?? outer).revision,
-    );
   const namespaces = deletions.filter(({ resource }) => resource === "namespaces");
-  const contents = new Map(namespaces.map((outer) => [outer, contentOf(outer)]));
+  const contents = new Map(namespaces.map((outer) => [outer, contentOf(outer, deletions)]));
   const folded = new Set([...contents.values()].flat());
   const isCut = ({ requested }: Change) =>
     pages.hasNextPage && (requested?.revision ?? Infinity) < (oldest ?? 0);
-  const creations = (later?.items ?? []).filter(({ action }) => action === "Created");
-  const isBack = ({ object, namespace, revision }: Change) =>
-    creations.some(
-      (one) => one.object === object && one.namespace === namespace && one.revision > revision,
-    );
+
+  const creations = Map.groupBy(
+    (later.data?.items ?? []).filter(({ action }) => action === "Created"),
+    idOf,
+  );
+  const fateOf = (deletion: Change): Fate => {
+    const newest = byObject.get(idOf(deletion))?.[0] ?? deletion;
+    if ((creations.get(idOf(deletion))?.[0]?.revision ?? 0) > newest.revision) return "exists";
+    return later.isPending || later.isPlaceholderData ? "unknown" : "missing";
+  };
 
   return (
     <>
@@ -82,7 +83,8 @@ export function DeletedObjects({ resource, filter = "" }: { resource?: string; f
               deletion={deletion}
               content={contents.get(deletion)}
               isCut={isCut(deletion)}
-              isBack={isBack(deletion)}
+              fate={fateOf(deletion)}
+              isLast={!at && isNewest(deletion)}
             />
           ))}
       </ul>
@@ -90,7 +92,7 @@ export function DeletedObjects({ resource, filter = "" }: { resource?: string; f
         {pages.hasNextPage && (
           <Omission>Only the newest deletions were {filter ? "searched" : "read"}.</Omission>
         )}
-        {later?.isCut && (
+        {(later.data?.isCut || later.isError) && (
           <Omission>
             Not all later changes were read, so some of these objects may exist again.
           </Omission>
@@ -101,17 +103,35 @@ export function DeletedObjects({ resource, filter = "" }: { resource?: string; f
   );
 }
 
+function idOf({ namespace, object }: Change): string {
+  return `${namespace}/${object}`;
+}
+
+/** The deletions in a namespace between the request for its deletion and its end. */
+function contentOf(outer: Change, deletions: Change[]): Change[] {
+  const start = (outer.requested ?? outer).revision;
+  const end = outer.action === "Deleted" ? outer.revision : Infinity;
+  return deletions.filter(
+    ({ namespace, revision }) =>
+      outer.object === `namespace/${namespace}` && start < revision && revision < end,
+  );
+}
+
+/** Whether an object of this name exists at the shown moment. */
+type Fate = "exists" | "missing" | "unknown";
+
 interface DeletionProps {
   deletion: Change;
   /** The objects that were deleted with a namespace. */
   content?: Change[];
   /** The deletion began before the oldest change that was read. */
   isCut: boolean;
-  /** It was restored or created again. */
-  isBack: boolean;
+  fate: Fate;
+  /** No deletion of this name follows up to the present, so a restore needs no moment. */
+  isLast: boolean;
 }
 
-function Deletion({ deletion, content = [], isCut, isBack }: DeletionProps) {
+function Deletion({ deletion, content = [], isCut, fate, isLast }: DeletionProps) {
   const { resource, namespace, action, time } = deletion;
   const object = parseReference(deletion.object, namespace);
   const Icon = iconOf(resource);
@@ -130,8 +150,8 @@ function Deletion({ deletion, content = [], isCut, isBack }: DeletionProps) {
         {content.length > 0 && (
           <Fold title={`With ${isCut ? "at least " : ""}${count(content.length, "object")}`}>
             <ul className="mt-1 ml-0.5 space-y-1 border-l pl-3">
-              {content.map(({ object, namespace }) => (
-                <li key={object}>
+              {content.map(({ object, namespace, revision }) => (
+                <li key={revision}>
                   <ObjectLink to={parseReference(object, namespace)} />
                 </li>
               ))}
@@ -140,9 +160,14 @@ function Deletion({ deletion, content = [], isCut, isBack }: DeletionProps) {
         )}
       </div>
       <Ago time={time} />
-      {isBack && <Tag>Created again</Tag>}
-      {action === "Deleted" && !isBack && (
-        <RestoreButton object={object} resource={resource} className="-my-0.5 h-6! text-xs" />
+      {fate === "exists" && <Tag>Created again</Tag>}
+      {action === "Deleted" && fate === "missing" && (
+        <RestoreButton
+          object={object}
+          resource={resource}
+          at={isLast ? undefined : momentBefore(deletion)}
+          className="-my-0.5 h-6! text-xs"
+        />
       )}
     </li>
   );

@@ -12,6 +12,7 @@ import {
 import type { ReactNode } from "react";
 import { hasCode, isTransient } from "../api/client";
 import { Button, buttonClass } from "./controls";
+import { Sentence } from "./sentence";
 
 interface NoticeProps {
   icon: LucideIcon;
@@ -34,7 +35,7 @@ export function Notice({ icon: Icon, title, children, action }: NoticeProps) {
 }
 
 export function Failure({ error }: { error: Error }) {
-  const detail = <code className="mt-2 block">{error.message}</code>;
+  const detail = <Detail error={error} />;
   if (hasCode(error, 403)) {
     return (
       <Notice icon={Lock} title="You may not read this">
@@ -71,12 +72,21 @@ export function Failure({ error }: { error: Error }) {
   );
 }
 
+/** The server's own words, below the console's advice. */
+export function Detail({ error }: { error: Error }) {
+  return (
+    <span className="mt-2 block font-mono text-xs/5">
+      <Sentence text={error.message} />
+    </span>
+  );
+}
+
 /** The server refuses a revision in the future with 400. */
 export function MomentFailure({ error }: { error: Error }) {
   if (!hasCode(error, 400)) return <Failure error={error} />;
   return (
     <Notice icon={ClockAlert} title="There is no such moment" action={<NowLink />}>
-      Choose another one on the time bar. <code className="mt-2 block">{error.message}</code>
+      Choose another one on the time bar. <Detail error={error} />
     </Notice>
   );
 }
@@ -104,7 +114,9 @@ export function Omission({
   return (
     <p role="note" className={`flex gap-1.5 text-xs/5 text-muted ${className}`}>
       <Info className="mt-1 size-3!" />
-      <span className="min-w-0">{children}</span>
+      <span className="min-w-0">
+        {typeof children === "string" ? <Sentence text={children} /> : children}
+      </span>
     </p>
   );
 }

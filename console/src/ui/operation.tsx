@@ -23,12 +23,15 @@ interface OperationItemProps {
 }
 
 export function OperationItem({ operation, shownMax, children }: OperationItemProps) {
-  const { changes, first, last, isCut } = operation;
+  const { changes, first, last, isCut, isAlone } = operation;
+  const { namespace, revision, object } = last;
   const isSingle = changes.length === 1;
   const objects = new Set(changes.map(({ namespace, object }) => `${namespace}/${object}`));
   const verbs = new Set(changes.map(({ action }) => VERBS[action]));
   const verb = verbs.size === 1 ? VERBS[first.action] : "changed";
   const subject = objects.size === 1 ? first.object : count(objects.size, "object");
+  const work = { by: first.who, since: String(first.revision - 1) };
+  const names = [...new Set(changes.toReversed().map(({ object }) => object))];
   const list = (
     <ul className="mt-1.5 space-y-1 border-l pl-3">
       {changes.toReversed().map((change) => (
@@ -51,9 +54,7 @@ export function OperationItem({ operation, shownMax, children }: OperationItemPr
         {!isSingle && changes.length <= shownMax && list}
         {!isSingle && changes.length > shownMax && (
           <Fold
-            title={[...new Set(changes.toReversed().map(({ object }) => object))]
-              .slice(0, NAMED_MAX)
-              .join(", ")}
+            title={names.slice(0, NAMED_MAX).join(", ") + (names.length > NAMED_MAX ? ", …" : "")}
           >
             {list}
           </Fold>
@@ -65,7 +66,7 @@ export function OperationItem({ operation, shownMax, children }: OperationItemPr
       <UndoButton
         aria-label={`Undo: ${first.who} ${verb} ${subject}`}
         className="-my-0.5 h-6! text-xs"
-        undo={{ namespace: last.namespace, revision: last.revision, operation: !isSingle }}
+        undo={{ namespace, revision, ...(isAlone ? { object } : { operation: !isSingle, work }) }}
         change={last}
       />
     </li>
@@ -81,7 +82,7 @@ function Part({ change }: { change: Change }) {
         variant="quiet"
         aria-label={`Undo only revision ${revision} of ${object}`}
         className="ml-1 h-5! px-1! align-top text-xs font-normal"
-        undo={{ namespace, revision }}
+        undo={{ namespace, revision, object }}
         change={change}
       />
       <Fields of={change} shownMax={6} />

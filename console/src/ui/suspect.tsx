@@ -1,6 +1,6 @@
 // A change in an answer of `rutter why`, with its evidence and the button that takes it back.
 import clsx from "clsx";
-import { RestoreButton, UndoButton } from "../actions/buttons";
+import { RepairButton } from "../actions/buttons";
 import { findKind, useKinds } from "../api/kinds";
 import { parseReference } from "../api/objects";
 import type { Cause, Evidence, Suspect, TakeBack } from "../api/why";
@@ -18,12 +18,14 @@ const WEIGHTS: Record<Evidence["weight"], string> = {
 
 interface SuspectItemProps {
   suspect: Suspect;
+  /** What its button sends. */
+  request?: TakeBack | null;
   /** Whether a command stands in for a missing button. A blamed change has it in the repair. */
   showsCommand?: boolean;
 }
 
-export function SuspectItem({ suspect, showsCommand }: SuspectItemProps) {
-  const { request, command, release, reason, evidence = [] } = suspect;
+export function SuspectItem({ suspect, request, showsCommand }: SuspectItemProps) {
+  const { command, release, reason, evidence = [] } = suspect;
   return (
     <div className="space-y-1">
       <div className="flex items-start gap-3">
@@ -88,22 +90,16 @@ export function ChangeText({ cause, tag }: { cause: Cause; tag?: string }) {
 }
 
 function TakeBackButton({ suspect, request }: { suspect: Suspect; request: TakeBack }) {
-  const { undo, operation, force, restoreAt } = request;
-  const object = parseReference(suspect.object, suspect.namespace);
-  const { namespace } = object;
-  const resource = findKind(useKinds().data, object.kind)?.id ?? object.kind;
-  // A filled button invites a click without reading, so it needs a proof.
-  const variant = suspect.confirmed ? "primary" : "plain";
-  if (undo === null) {
-    const at = restoreAt?.toString();
-    return <RestoreButton variant={variant} object={object} resource={resource} at={at} />;
-  }
+  const { kind, namespace } = parseReference(suspect.object, suspect.namespace);
+  const resource = findKind(useKinds().data, kind)?.id ?? kind;
+  const isRestore = request.kind === "Restore";
   return (
-    <UndoButton
-      variant={variant}
-      aria-label={`Undo the suspect: ${suspect.text}`}
-      undo={{ namespace, revision: undo, operation, force }}
-      change={{ action: "Updated", resource, namespace }}
+    <RepairButton
+      // A filled button invites a click without reading, so it needs a proof.
+      variant={suspect.confirmed ? "primary" : "plain"}
+      aria-label={isRestore ? `Restore ${suspect.object}` : `Undo the suspect: ${suspect.text}`}
+      request={request}
+      target={{ resource, namespace }}
     />
   );
 }

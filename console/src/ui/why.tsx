@@ -1,8 +1,9 @@
 // The answer of `rutter why`: first what is wrong and why, then the evidence, and last revisions.
 import { Link } from "@tanstack/react-router";
 import type { ReactNode } from "react";
+import { RepairButton } from "../actions/buttons";
 import { parseReference } from "../api/objects";
-import type { Episode, Explanation, Finding, Repair } from "../api/why";
+import type { Episode, Explanation, Finding, Repair, Suspect, TakeBack } from "../api/why";
 import { blamedSuspects, verdictLevel } from "../model/explanation";
 import { count, localizeTimes } from "../model/format";
 import type { Level } from "../model/health";
@@ -12,6 +13,7 @@ import { HealthIcon } from "./health";
 import { Tag } from "./layout";
 import { ObjectLink } from "./links";
 import { Omission } from "./notices";
+import { Sentence } from "./sentence";
 import { ChangeText, EvidenceList, SuspectItem } from "./suspect";
 
 const BLAMED_TITLES: Partial<Record<string, string>> = {
@@ -48,7 +50,7 @@ export function Why({ explanation, level = verdictLevel(explanation), showsNames
         {warnings.map((warning) => (
           <p key={warning} className="flex gap-2">
             <HealthIcon level="warn" className="mt-0.75" />
-            {localizeTimes(warning)}
+            <Sentence text={warning} />
           </p>
         ))}
         <div className="space-y-1 border-t pt-2 empty:hidden">
@@ -119,7 +121,19 @@ function Candidates(explanation: Explanation) {
   const blamed = blamedSuspects(explanation);
   const others = suspects
     .filter((suspect) => !blamed.includes(suspect))
-    .map((suspect) => <SuspectItem key={suspect.revision} suspect={suspect} showsCommand />);
+    .map((suspect) => (
+      <SuspectItem
+        key={suspect.revision}
+        suspect={suspect}
+        // A member of an earlier version sends a request without its spec.
+        request={suspect.request?.spec && suspect.request}
+        showsCommand
+      />
+    ));
+  // The button of a blamed change sends a request of the repair, and never one of its own.
+  const requestOf = ({ command }: Suspect) =>
+    repair?.requests?.find((request) => request.command === command);
+  const offered = blamed.map(requestOf);
   const isRepeated = alternatives.some(
     ({ commands }) => commands.length > 0 && commands.join() === repair?.commands.join(),
   );
@@ -128,7 +142,7 @@ function Candidates(explanation: Explanation) {
       {blamed.length > 0 && (
         <Part title={BLAMED_TITLES[verdict] ?? "The cause"}>
           {blamed.map((suspect) => (
-            <SuspectItem key={suspect.revision} suspect={suspect} />
+            <SuspectItem key={suspect.revision} suspect={suspect} request={requestOf(suspect)} />
           ))}
         </Part>
       )}
@@ -140,7 +154,7 @@ function Candidates(explanation: Explanation) {
           <EvidenceList evidence={outside} />
         </Part>
       )}
-      {repair && !isRepeated && <Step {...repair} />}
+      {repair && !isRepeated && <Step {...repair} offered={offered} />}
       {alternatives.length > 0 && (
         <Part title="What else it may be">
           {alternatives.map((alternative, index) => (
@@ -172,23 +186,38 @@ function Sentences({ title, sentences }: { title: string; sentences: string[] })
     <Part title={title}>
       <ul className="list-disc pl-4 text-muted">
         {sentences.map((sentence) => (
-          <li key={sentence}>{localizeTimes(sentence)}</li>
+          <li key={sentence}>
+            <Sentence text={sentence} />
+          </li>
         ))}
       </ul>
     </Part>
   );
 }
 
-function Step({ text, commands }: Repair) {
+/** Each request has a button beside its command, unless it is `offered` further up. */
+function Step(step: Repair & { offered?: (TakeBack | undefined)[] }) {
+  const { text, commands, requests = [], offered = [] } = step;
+  const rest = requests.filter((request) => !offered.includes(request));
   return (
     <div className="space-y-1.5">
       <p>
-        {localizeTimes(text)}
-        {commands.length > 0 ? ":" : "."}
+        <Sentence text={text + (commands.length > 0 ? ":" : ".")} />
       </p>
-      {commands.map((line) => (
-        <Command key={line} line={line} />
-      ))}
+      {commands.map((line) => {
+        const request = rest.find(({ command }) => command === line);
+        return (
+          <div key={line} className="flex items-start gap-2 *:first:flex-1">
+            <Command line={line} />
+            {request && (
+              <RepairButton
+                request={request}
+                aria-label={`${request.kind === "Restore" ? "Restore" : "Undo"}: ${line}`}
+              />
+            )}
+          </div>
+        );
+      })}
     </div>
   );
 }

@@ -76,6 +76,7 @@ function KindList({ kind }: { kind: Kind }) {
             {rows &&
               !showsDeleted &&
               `${filter ? `${rows.length} of ` : ""}${count(size, "object")}`}
+            {filter && !showsDeleted && table.remaining > 0 && ", still searching"}
           </span>
           {!showsDeleted && table.columns?.some(({ priority }) => priority > 0) && (
             <Switch isSelected={isWide} onChange={setWide}>

@@ -3,7 +3,7 @@ import { useVirtualizer } from "@tanstack/react-virtual";
 import clsx from "clsx";
 import { memo, useMemo, useRef, useState } from "react";
 import type { CSSProperties, KeyboardEvent, MouseEvent } from "react";
-import { keyOf, type Collection, type Row } from "../../api/collections";
+import { isCreationAge, keyOf, type Collection, type Row } from "../../api/collections";
 import { useNow } from "../../api/session";
 import { SECOND, age } from "../../model/format";
 import { levelOf } from "../../model/health";
@@ -24,6 +24,8 @@ interface ShownColumn {
   name: string;
   /** The index of its cell, or -1 for the namespace. */
   cell: number;
+  /** It has the time since creation, which keeps counting. */
+  isAge?: boolean;
 }
 
 interface RowsProps {
@@ -145,7 +147,7 @@ interface RowViewProps extends Grid {
 const RowView = memo(function RowView(props: RowViewProps) {
   const { row, index, columns, layout, liveAge, isActive, isOpen } = props;
   const cell = (column: ShownColumn) => {
-    const text = (column.name === "Age" && liveAge) || cellText(row, column);
+    const text = (column.isAge && liveAge) || cellText(row, column);
     const level = HEALTH_COLUMNS.includes(column.name)
       ? (row.health?.level ?? levelOf(text))
       : undefined;
@@ -233,8 +235,10 @@ function useCursor(
 }
 
 function shownColumns({ columns = [] }: Collection<Row>, hasNamespaces: boolean, isWide: boolean) {
-  const shown: ShownColumn[] = columns.flatMap(({ name, priority }, cell) =>
-    priority === 0 || isWide ? [{ name, cell }] : [],
+  const shown: ShownColumn[] = columns.flatMap((column, cell) =>
+    column.priority === 0 || isWide
+      ? [{ name: column.name, cell, isAge: isCreationAge(column) }]
+      : [],
   );
   return hasNamespaces ? [{ name: "Namespace", cell: -1 }, ...shown] : shown;
 }

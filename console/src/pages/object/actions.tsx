@@ -4,9 +4,11 @@ import { Ban, ChartNoAxesGantt, Pencil, RotateCw, Scaling, Telescope, Trash2 } f
 import { openAction, type ObjectAction } from "../../actions/action";
 import { RestoreButton } from "../../actions/buttons";
 import { useMay } from "../../api/access";
+import { momentBefore, useHistory } from "../../api/history";
 import type { Kind } from "../../api/kinds";
 import { isKind, objectName, podTemplate, type KubeObject } from "../../api/objects";
 import { keepScope, useScope } from "../../model/scope";
+import { useIsPageStale } from "../../model/stale";
 import { useMayTravel } from "../../model/travel";
 import { Button, IconButton } from "../../ui/controls";
 import type { Subject } from "./object";
@@ -15,16 +17,27 @@ export function Actions({ reference, kind, object, isDeleted }: Subject) {
   const { at, isLive } = useScope();
   const navigate = useNavigate();
   const hasTimeline = useMayTravel(reference.namespace) && podTemplate(object);
+  const isStale = useIsPageStale();
+  // Without a moment, a restore would take the last deletion, which may be later than the shown one.
+  const isDeletedInPast = isDeleted && at !== undefined;
+  const question = { namespace: reference.namespace, object: objectName(reference), until: at };
+  const deletions = useHistory(
+    "changes",
+    { ...question, deleted: true, limit: 1 },
+    isDeletedInPast,
+  );
+  const deletion = deletions.data?.[0];
+  const isMomentKnown = !isDeletedInPast || deletion !== undefined;
   const workload = `${reference.namespace}/${objectName(reference)}`;
   return (
     <>
-      {isLive && !isDeleted && kind && <Writes kind={kind} object={object} />}
-      {(at || isDeleted) && (
+      {isLive && !isStale && !isDeleted && kind && <Writes kind={kind} object={object} />}
+      {(at || isDeleted) && isMomentKnown && (
         <RestoreButton
           variant="primary"
           object={reference}
           resource={kind?.id ?? reference.kind}
-          at={isDeleted ? undefined : at}
+          at={isDeletedInPast ? deletion && momentBefore(deletion) : at}
         />
       )}
       {hasTimeline && (

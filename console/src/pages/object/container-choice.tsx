@@ -4,9 +4,10 @@ import { useState } from "react";
 import { useTable } from "../../api/collections";
 import { PODS, resourcePath } from "../../api/kinds";
 import { podSelector, podTemplate, type KubeObject } from "../../api/objects";
+import { count } from "../../model/format";
 import { isProblem, worstFirst } from "../../model/health";
 import { Select } from "../../ui/inputs";
-import { Notice, Pending } from "../../ui/notices";
+import { Notice, Omission, Pending } from "../../ui/notices";
 
 const PODS_MAX = 100;
 /** No pod or container has this name, since names are in lower case. */
@@ -18,6 +19,8 @@ export interface Target {
   container: string;
   /** The pod's path. */
   path: string;
+  /** The pod's revision, which changes when a container starts or ends. */
+  revision?: string;
 }
 
 /** Returns the choice with its controls, or else a notice. It starts at the least healthy pod. */
@@ -52,7 +55,9 @@ export function useContainerChoice(object: KubeObject, { offersAll = false } = {
   const targets = (pod === ALL ? pods : [pod]).flatMap((pod) => {
     const path = resourcePath(PODS, { namespace, name: pod });
     const chosen = container === ALL ? names : [container];
-    return chosen.map((container): Target => ({ namespace, pod, container, path }));
+    const row = rows?.find(({ metadata }) => metadata.name === pod);
+    const revision = (row ?? object).metadata.resourceVersion;
+    return chosen.map((container): Target => ({ namespace, pod, container, path, revision }));
   });
   const describe = (pod: string) => {
     const health = rows?.find((row) => row.metadata.name === pod)?.health;
@@ -75,6 +80,9 @@ export function useContainerChoice(object: KubeObject, { offersAll = false } = {
         options={containerOptions}
         onChange={setContainer}
       />
+      {items && items.length > PODS_MAX && (
+        <Omission>{`The ${PODS_MAX} least healthy of ${count(items.length, "pod")}`}</Omission>
+      )}
     </>
   );
   return { targets, choice: { pod, container }, controls };

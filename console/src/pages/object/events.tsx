@@ -71,22 +71,27 @@ function useEvents(object: KubeObject) {
   const labelSelector = podSelector(object);
   const isWorkload = Boolean(labelSelector) || isKind(object, "CronJob");
   const own = fieldSelector({ "involvedObject.kind": object.kind, "involvedObject.name": name });
-  const { items, error } = useObjects<KubeEvent>(EVENTS, {
+  const events = useObjects<KubeEvent>(EVENTS, {
     namespace,
     fieldSelector: isWorkload ? undefined : own,
   });
   const childKind = isWorkload ? CHILD_KINDS[object.kind] : undefined;
-  const { items: candidates = [] } = useObjects(childKind, { namespace, labelSelector });
-  const { items: pods = [] } = useTable(labelSelector ? PODS : undefined, {
+  const candidates = useObjects(childKind, { namespace, labelSelector });
+  const pods = useTable(labelSelector ? PODS : undefined, {
     namespace,
     labelSelector,
   });
+  // "No Events" and "the newest" are true only when all lists are whole.
+  const lists = [events, ...(childKind ? [candidates] : []), ...(labelSelector ? [pods] : [])];
+  const isLoaded = lists.every((list) => list.error || (list.items && list.remaining === 0));
+  const items = isLoaded ? events.items : undefined;
+  const { error } = events;
   if (!isWorkload) return { items, error };
 
-  const children = candidates.filter(({ metadata }) =>
+  const children = (candidates.items ?? []).filter(({ metadata }) =>
     metadata.ownerReferences?.some((owner) => owner.uid === uid),
   );
-  const podNames = new Set(pods.map(({ metadata }) => metadata.name));
+  const podNames = new Set(pods.items?.map(({ metadata }) => metadata.name));
   const podOwners = new Set((childKind ? children : [object]).map(({ metadata }) => metadata.name));
   const belongs = ({ involvedObject: { kind, name = "" } }: KubeEvent) => {
     // Only its name tells the owner of a deleted pod.

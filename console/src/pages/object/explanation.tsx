@@ -26,7 +26,7 @@ export function FullExplanation({ reference, object }: ExplanationProps) {
       {isPending && <Pending />}
       <div className="space-y-2 p-3 empty:hidden">
         {explanation && <Why explanation={explanation} level={level} />}
-        {error && <Omission>The object could not be examined: {error.message}</Omission>}
+        {error && <Omission>{`The object could not be examined: ${error.message}`}</Omission>}
       </div>
     </div>
   );

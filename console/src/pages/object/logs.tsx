@@ -3,7 +3,7 @@ import { ScrollText, SearchX } from "lucide-react";
 import { memo, useLayoutEffect, useRef, useState } from "react";
 import { hasCode } from "../../api/client";
 import { podSelector } from "../../api/objects";
-import { useOutputs, type Source } from "../../api/output";
+import { KEPT_LINES, useOutputs, type Source } from "../../api/output";
 import { clock, count, dateAndClock } from "../../model/format";
 import { commandLine, flag } from "../../model/shell";
 import { searchLines, type Line } from "../../model/output";
@@ -88,7 +88,9 @@ function Output({ sources, ...display }: Display & { sources: Source[] }) {
   if (found.length === 0) {
     return (
       <Notice icon={SearchX} title="No line matches the search">
-        The search covers the last {count(all.length, "line")}. Clear it with Esc.
+        The search covers the last {count(all.length, "line")}
+        {all.some(({ omitted }) => omitted > 0) && ", without the ends of very long ones"}. Clear it
+        with Esc.
       </Notice>
     );
   }
@@ -107,6 +109,12 @@ function Output({ sources, ...display }: Display & { sources: Source[] }) {
       }}
       className="min-h-0 flex-1 overflow-y-auto bg-inset px-4 py-3"
     >
+      {outputs.some(({ lines }) => lines.length === KEPT_LINES) && (
+        <p className="text-muted">
+          Only the last {count(KEPT_LINES, "line")} of a container are read.{" "}
+          <code>kubectl logs</code> prints the earlier ones.
+        </p>
+      )}
       {found.length > SHOWN_LINES_MAX && (
         <p className="text-muted">Earlier lines are left out. Search, or choose one container.</p>
       )}
@@ -137,7 +145,12 @@ const LineView = memo(function LineView(props: Display & { line: Line; origin: s
       {origin && <span className="text-accent">{origin} </span>}
       {line.text.slice(0, start)}
       {search && <mark className="bg-accent/25 text-text">{line.text.slice(start, end)}</mark>}
-      {line.text.slice(end) || "\n"}
+      {line.text.slice(end) || (line.omitted === 0 && "\n")}
+      {line.omitted > 0 && (
+        <span className="font-sans text-muted">
+          … and {count(line.omitted, "more character")}, which <code>kubectl logs</code> prints
+        </span>
+      )}
     </pre>
   );
 });

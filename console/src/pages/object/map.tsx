@@ -1,14 +1,20 @@
 // The tab Map: owners, owned objects, references, and what a workload needs.
-import { keepPreviousData, useQuery } from "@tanstack/react-query";
+import { useQuery } from "@tanstack/react-query";
 import { Background, Handle, Position, ReactFlow, type Node, type NodeProps } from "@xyflow/react";
 import "@xyflow/react/dist/base.css";
 import clsx from "clsx";
 import { Waypoints } from "lucide-react";
 import { useMemo } from "react";
-import { hasCode, request } from "../../api/client";
+import { fieldSelector, hasCode, request } from "../../api/client";
 import { itemsOf } from "../../api/collections";
 import * as kinds from "../../api/kinds";
-import { objectName, parseReference, podTemplate, type KubeObject } from "../../api/objects";
+import {
+  isKind,
+  objectName,
+  parseReference,
+  podTemplate,
+  type KubeObject,
+} from "../../api/objects";
 import { momentKey } from "../../api/queries";
 import { useExplanation, type Explanation, type Need } from "../../api/why";
 import { iconOf } from "../../frame/navigation";
@@ -49,22 +55,31 @@ export default function ObjectMap(subject: Subject) {
   const { object } = subject;
   const { namespace } = object.metadata;
   const { at } = useScope();
-  const { data: others, error } = useQuery({
-    queryKey: [momentKey(at), "related", namespace],
-    queryFn: () => (namespace ? readRelated(namespace, at) : []),
-    placeholderData: keepPreviousData,
+  const node = isKind(object, "Node") ? object.metadata.name : undefined;
+  const { data, error } = useQuery({
+    queryKey: [momentKey(at), "related", namespace, node],
+    queryFn: () => readRelated(namespace, node, at),
   });
-  const { explanation: answer } = useExplanation(namespace, objectName(subject.reference));
+  const others = data?.objects;
+  const { explanation: answer, isPending } = useExplanation(
+    namespace,
+    objectName(subject.reference),
+  );
   const needs = useNeeded(subject);
   const map = useMemo(
     () => others && mapAround(object, others, needs ?? []),
     [object, others, needs],
   );
   if (!map) return <Pending error={error} />;
+  const unread = data?.unread.length
+    ? ` Not all of these were read: ${data.unread.join(", ")}.`
+    : "";
   if (map.relations.length === 0) {
+    if (isPending || !needs) return <Pending />;
     return (
-      <Notice icon={Waypoints} title="No related objects">
-        It has no owner, and no workload refers to it. Open a workload to see what that uses.
+      <Notice icon={Waypoints} title="No relation is known">
+        The map knows owners, and the references of workloads, Services, Ingresses and claims.
+        {unread}
       </Notice>
     );
   }
@@ -75,7 +90,7 @@ export default function ObjectMap(subject: Subject) {
       type: "object",
       ...NODE_SIZE,
       position: { x: node.column * PITCH.x, y: (row - members.length / 2) * PITCH.y },
-      data: { node, namespace, isSubject: node.id === idOf(object), answer },
+      data: { node, namespace, isSubject: node.id === idOf(object, namespace), answer },
     })),
   );
   const edges = map.relations.map(({ source, target, isOwnership }) => ({
@@ -105,6 +120,7 @@ export default function ObjectMap(subject: Subject) {
       <p className="absolute bottom-2 left-4 text-xs text-muted">
         A solid line leads to an owned object, a dashed one to a reference or a need.
         {map.omitted > 0 && ` Left out: ${count(map.omitted, "object")}.`}
+        {unread}
       </p>
     </div>
   );
@@ -175,18 +191,26 @@ function useNeeded({ reference, object }: Subject): Needed[] | undefined {
     queryKey: [momentKey(at), "needed", reference.namespace, needs],
     queryFn: () => Promise.all(needs.map(read)),
     enabled: known !== undefined,
-    placeholderData: keepPreviousData,
   }).data;
 }
 
-async function readRelated(namespace: string, at: string | undefined): Promise<KubeObject[]> {
-  const read = (resource: kinds.Resource) =>
-    request<KubeObject>(kinds.resourcePath(resource, { namespace, at }), {
-      query: { limit: READ_PER_KIND },
-    }).then(itemsOf, (error) => {
+/** Reads the objects of a namespace, or the pods of a node. `unread` has the incomplete kinds. */
+async function readRelated(namespace?: string, node?: string, at?: string) {
+  type List = KubeObject & { metadata: { continue?: string } };
+  const query = { limit: READ_PER_KIND, fieldSelector: fieldSelector({ "spec.nodeName": node }) };
+  const read = async (resource: kinds.Resource) => {
+    const path = kinds.resourcePath(resource, { namespace, at });
+    const list = await request<List>(path, { query }).catch((error) => {
       // The map has what the user may read.
       if (!hasCode(error, 403)) throw error;
-      return [];
     });
-  return (await Promise.all(RELATED.map(read))).flat();
+    const isWhole = list && !list.metadata.continue;
+    return { objects: list ? itemsOf(list) : [], unread: isWhole ? [] : [resource.plural] };
+  };
+  const ofCluster = node ? [kinds.PODS] : [];
+  const lists = await Promise.all((namespace ? RELATED : ofCluster).map(read));
+  return {
+    objects: lists.flatMap(({ objects }) => objects),
+    unread: lists.flatMap(({ unread }) => unread),
+  };
 }

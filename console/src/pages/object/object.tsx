@@ -1,9 +1,10 @@
 // One object, which may be deleted: its state, why it is so, its actions and its tabs.
 import { useParams } from "@tanstack/react-router";
 import { SearchX } from "lucide-react";
-import { Suspense, type ComponentType, type ReactNode } from "react";
+import { Suspense, useState, type ComponentType, type ReactNode } from "react";
 import * as aria from "react-aria-components";
 import { useMay } from "../../api/access";
+import { hasCode } from "../../api/client";
 import { nameSelection, useObjects } from "../../api/collections";
 import { useHistory } from "../../api/history";
 import { findKind, useKinds, type Kind } from "../../api/kinds";
@@ -128,12 +129,13 @@ function useSubject(reference: Reference) {
   const versions = useHistory("versions", question, isAbsent && mayTravel === true);
 
   const object = isAbsent ? versions.data?.[0]?.content : items?.[0];
-  const isSearched = mayTravel === false || versions.isSuccess || versions.isError;
+  const isUnknown = versions.isError && !hasCode(versions.error, 400, 403, 404);
+  const isSearched = mayTravel === false || (!versions.isPending && !isUnknown);
   return {
     kind,
     subject: object && { reference, kind, object, isDeleted: isAbsent },
     isMissing: isIncomplete || (isAbsent && !object && isSearched),
-    error: error ?? kinds.error,
+    error: error ?? kinds.error ?? (isUnknown ? versions.error : undefined),
   };
 }
 
@@ -153,6 +155,9 @@ function Tabs(subject: Subject) {
   };
   const tabs = Object.entries(TABS).filter(([title]) => offered[title] ?? true);
   const selected = tabs.find(([title]) => title.toLowerCase() === tab)?.[0] ?? "Summary";
+  // A shell's session lasts while the user looks at the other tabs.
+  const [hasShell, setHasShell] = useState(false);
+  if (selected === "Shell" && !hasShell) setHasShell(true);
 
   return (
     <aria.Tabs
@@ -176,8 +181,13 @@ function Tabs(subject: Subject) {
         ))}
       </aria.TabList>
       {tabs.map(([title, Tab]) => (
-        <aria.TabPanel key={title} id={title} className="flex min-h-0 flex-1 flex-col">
-          {title !== "Summary" && <FoldedExplanation {...subject} />}
+        <aria.TabPanel
+          key={title}
+          id={title}
+          shouldForceMount={title === "Shell" && hasShell}
+          className="flex min-h-0 flex-1 flex-col data-inert:hidden"
+        >
+          {title === selected && title !== "Summary" && <FoldedExplanation {...subject} />}
           <Suspense fallback={<Pending />}>
             <Tab {...subject} />
           </Suspense>

@@ -30,33 +30,41 @@ export interface MapNode {
 
 export type Needed = Omit<MapNode, "column">;
 
-export function idOf(object: KubeObject): string {
-  return objectName(referenceTo(object));
+/** `home` is the namespace of the subject. */
+export function idOf(object: KubeObject, home: string | undefined): string {
+  return qualify(referenceTo(object), home);
+}
+
+function qualify(reference: Reference, home: string | undefined): string {
+  const { namespace = home } = reference;
+  return objectName(reference) + (namespace === home ? "" : `/${namespace}`);
 }
 
 /** Returns the objects that lead to the subject or follow from it, in columns. */
 export function mapAround(subject: KubeObject, others: KubeObject[], needs: Needed[]) {
+  const home = subject.metadata.namespace;
+  const subjectId = idOf(subject, home);
   const isRetired = (object: KubeObject) =>
     isKind(object, "ReplicaSet") && !object.spec?.replicas && !object.status?.replicas;
   const objects = new Map(
-    [...others.filter((one) => !isRetired(one)), subject].map((one) => [idOf(one), one]),
+    [...others.filter((one) => !isRetired(one)), subject].map((one) => [idOf(one, home), one]),
   );
   const all = [...objects.values()];
   const needed = new Map(needs.map((need) => [need.id, need]));
   // A backend has its own map, which shows its pods and its configuration.
   const isOfBackend = ({ source }: Relation) =>
-    source !== idOf(subject) && needed.get(source)?.role === "Backend";
+    source !== subjectId && needed.get(source)?.role === "Backend";
   const relations = [
-    ...all.flatMap((object) => relationsOf(object, object === subject, all)),
-    ...needs.flatMap((need) => relationsTo(need, idOf(subject), needs)),
+    ...all.flatMap((object) => relationsOf(object, subject, all)),
+    ...needs.flatMap((need) => relationsTo(need, subjectId, needs)),
   ].filter((relation) => !isOfBackend(relation));
 
-  const columns = new Map([[idOf(subject), 0]]);
+  const columns = new Map([[subjectId, 0]]);
   for (const [from, to, step] of [
     ["source", "target", 1],
     ["target", "source", -1],
   ] as const) {
-    const queue = [idOf(subject)];
+    const queue = [subjectId];
     for (const id of queue) {
       for (const relation of relations.filter((one) => one[from] === id)) {
         if (columns.has(relation[to])) continue;
@@ -92,19 +100,27 @@ function relationsTo({ id, role, object }: Needed, subject: string, needs: Neede
   return sources.map((source) => ({ source, target: id, isOwnership: false }));
 }
 
-function relationsOf(object: KubeObject, isSubject: boolean, all: KubeObject[]): Relation[] {
-  const id = idOf(object);
-  const owners = object.metadata.ownerReferences ?? [];
-  // An owned pod would repeat the references of its workload.
-  const used = isSubject || owners.length === 0 ? referencesOf(object, all) : [];
-  return [
+function relationsOf(object: KubeObject, subject: KubeObject, all: KubeObject[]): Relation[] {
+  const home = subject.metadata.namespace;
+  const id = idOf(object, home);
+  const { namespace, ownerReferences: owners = [] } = object.metadata;
+  // An owned pod would repeat the references of its workload, but only the pod knows its node.
+  const hasOwnReferences = object === subject || owners.length === 0 || isKind(subject, "Node");
+  const used = hasOwnReferences ? referencesOf(object, all) : [];
+  const relations = [
     ...owners.map((owner) => ({
-      source: `${kindName(owner)}/${owner.name}`,
+      source: qualify({ kind: kindName(owner), name: owner.name, namespace }, home),
       target: id,
       isOwnership: true,
     })),
-    ...used.map((target) => ({ source: id, target: objectName(target), isOwnership: false })),
+    ...used.map((target) => ({ source: id, target: qualify(target, home), isOwnership: false })),
   ];
+  const claim = isKind(object, "PersistentVolume") ? object.spec?.claimRef : undefined;
+  if (claim) {
+    const source = qualify({ ...claim, kind: "persistentvolumeclaim" }, home);
+    relations.push({ source, target: id, isOwnership: false });
+  }
+  return relations;
 }
 
 function referencesOf(object: KubeObject, all: KubeObject[]): Reference[] {
@@ -117,15 +133,18 @@ function referencesOf(object: KubeObject, all: KubeObject[]): Reference[] {
   if (isKind(object, "Ingress")) {
     const backends =
       spec?.rules?.flatMap((rule) => rule.http?.paths.map((path) => path.backend)) ?? [];
-    return [spec?.defaultBackend, ...backends].flatMap((one) =>
-      named("service", one?.service?.name),
-    );
+    return [
+      ...[spec?.defaultBackend, ...backends].flatMap((one) => named("service", one?.service?.name)),
+      ...(spec?.tls ?? []).flatMap(({ secretName }) => named("secret", secretName)),
+    ];
   }
 
   const {
     containers = [],
     initContainers = [],
     volumes = [],
+    imagePullSecrets = [],
+    serviceAccountName,
     nodeName,
   } = podTemplate(object)?.spec ?? {};
   const sources = [...initContainers, ...containers].flatMap(({ env = [], envFrom = [] }) => [
@@ -145,6 +164,16 @@ function referencesOf(object: KubeObject, all: KubeObject[]): Reference[] {
       ...named("secret", one.secret?.secretName),
       ...named("persistentvolumeclaim", one.persistentVolumeClaim?.claimName),
     ]),
+    ...volumes
+      .flatMap(({ projected }) => projected?.sources ?? [])
+      // Each pod gets the cluster's certificate with its token.
+      .filter(({ configMap }) => configMap?.name !== "kube-root-ca.crt")
+      .flatMap((one) => [
+        ...named("configmap", one.configMap?.name),
+        ...named("secret", one.secret?.name),
+      ]),
+    ...imagePullSecrets.flatMap(({ name }) => named("secret", name)),
+    ...(serviceAccountName === "default" ? [] : named("serviceaccount", serviceAccountName)),
     ...named("node", nodeName),
   ];
 }

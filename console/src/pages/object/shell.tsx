@@ -6,7 +6,7 @@ import { Play, SquareTerminal } from "lucide-react";
 import { useEffect, useRef, useState } from "react";
 import * as aria from "react-aria-components";
 import { openSocket } from "../../api/client";
-import { commandLine, flag } from "../../model/shell";
+import { commandLine, flag, splitWords } from "../../model/shell";
 import { styleNonce } from "../../model/nonce";
 import { Command } from "../../ui/command";
 import { Button } from "../../ui/controls";
@@ -31,7 +31,7 @@ export default function Shell({ object }: Subject) {
   if (!target) return notice;
 
   const { namespace, pod, container } = target;
-  const command = text.trim().split(/\s+/);
+  const command = splitWords(text);
   const isShown = connection?.target.pod === pod && connection.target.container === container;
   const line = commandLine(
     "kubectl exec",
@@ -41,7 +41,7 @@ export default function Shell({ object }: Subject) {
     flag("-c"),
     container,
     flag("--"),
-    ...command.map(flag),
+    ...(command ?? []).map(flag),
   );
   return (
     <>
@@ -51,16 +51,21 @@ export default function Shell({ object }: Subject) {
           className="flex gap-2"
           onSubmit={(event) => {
             event.preventDefault();
-            setConnection({ target, command });
+            if (command?.length) setConnection({ target, command });
           }}
         >
           <aria.TextField aria-label="Command" value={text} onChange={setText} isRequired>
-            <aria.Input className="field w-40 font-mono text-xs" />
+            <aria.Input className="field w-64 font-mono text-xs" />
           </aria.TextField>
           <Button type="submit" variant={isShown ? "plain" : "primary"} icon={Play}>
             Connect
           </Button>
         </form>
+        {!command && (
+          <span role="alert" className="text-bad">
+            A quotation mark is not closed.
+          </span>
+        )}
         {isShown && (
           <span className="ml-auto text-xs text-muted">Shift+Tab leaves the terminal</span>
         )}
@@ -99,7 +104,8 @@ function Screen({ connection }: { connection: Connection }) {
     applyTheme(terminal);
     fit.fit();
     terminal.focus();
-    const observer = new ResizeObserver(() => fit.fit());
+    // Behind another tab, the terminal has no size.
+    const observer = new ResizeObserver(() => element.clientWidth > 0 && fit.fit());
     observer.observe(element);
     const socket = connect(terminal, connection);
     return () => {
@@ -117,7 +123,8 @@ function Screen({ connection }: { connection: Connection }) {
 }
 
 function connect(terminal: Terminal, { target: { path, container }, command }: Connection) {
-  const query = { container, command, stdin: true, stdout: true, tty: true };
+  // Without `hangUp`, the command would outlive the socket, as it does in Kubernetes.
+  const query = { container, command, stdin: true, stdout: true, tty: true, hangUp: true };
   const socket = openSocket(`${path}/exec`, query, "v5.channel.k8s.io");
   socket.binaryType = "arraybuffer";
   const send = (channel: number, text: string) => {

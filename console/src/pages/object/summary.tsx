@@ -1,6 +1,6 @@
 // The tab Summary: an object's explanation, row, resources, containers, pods, conditions and data.
 import type { ReactNode } from "react";
-import { nameSelection, useTable, type Selection } from "../../api/collections";
+import { isCreationAge, nameSelection, useTable, type Selection } from "../../api/collections";
 import { PODS, kindName } from "../../api/kinds";
 import { LAST_APPLIED, conditionsOf, isKind, podSelector, podTemplate } from "../../api/objects";
 import { objectName, type KubeObject, type Reference } from "../../api/objects";
@@ -56,6 +56,9 @@ export function Summary(subject: Subject) {
           {isKind(object, "ConfigMap", "Secret") && (
             <Pairs title="Data" pairs={values(object.data ?? {}, isSecret)} />
           )}
+          {isKind(object, "ConfigMap") && (
+            <Pairs title="Binary data" pairs={sizes(object.binaryData ?? {})} />
+          )}
         </div>
       </div>
     </Scroller>
@@ -73,10 +76,11 @@ function podsOf(object: KubeObject): Selection | undefined {
 function Details({ kind, object: { metadata } }: Subject) {
   const { namespace, name, ownerReferences = [], finalizers = [] } = metadata;
   const { columns = [], items = [] } = useTable(kind, nameSelection(namespace, name));
-  const cells = columns.flatMap(({ name }, index): Pair[] => {
+  const cells = columns.flatMap((column, index): Pair[] => {
+    const { name } = column;
     const cell = items[0]?.cells[index] ?? "";
-    const isShown =
-      !["Name", "Age", "Created At"].includes(name) && cell !== "" && cell !== "<none>";
+    const isRepeated = ["Name", "Created At"].includes(name) || isCreationAge(column);
+    const isShown = !isRepeated && cell !== "" && cell !== "<none>";
     return isShown ? [[name, valueText(cell)]] : [];
   });
   const owners = ownerReferences.map((owner): Pair => [
@@ -160,7 +164,7 @@ function Containers({ object }: { object: KubeObject }) {
               {status && (
                 <span className="text-muted">{count(status.restartCount, "restart")}</span>
               )}
-              {status && <HealthLabel {...containerHealth(status)} />}
+              {status && <HealthLabel {...containerHealth(status, object)} />}
             </li>
           );
         })}
@@ -192,5 +196,12 @@ function Conditions({ object }: { object: KubeObject }) {
 }
 
 function shorten(value: string): string {
-  return value.length > VALUE_CHARACTERS_MAX ? `${value.slice(0, VALUE_CHARACTERS_MAX)}…` : value;
+  const rest = value.length - VALUE_CHARACTERS_MAX;
+  if (rest <= 0) return value;
+  return `${value.slice(0, VALUE_CHARACTERS_MAX)}… The tab YAML has ${count(rest, "more character")}.`;
+}
+
+/** The values are in base64. */
+function sizes(map: Record<string, string>): Pair[] {
+  return Object.entries(map).map(([key, value]) => [key, count(atob(value).length, "byte")]);
 }

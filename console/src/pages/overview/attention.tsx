@@ -5,7 +5,7 @@ import { objectName } from "../../api/objects";
 import { useSession } from "../../api/session";
 import type { Finding } from "../../api/why";
 import { isAbout } from "../../model/explanation";
-import { count, localizeTimes } from "../../model/format";
+import { count } from "../../model/format";
 import { flag, scopedCommand } from "../../model/shell";
 import { CORDONED, healthOf, isProblem, type Level } from "../../model/health";
 import { keepScope, useScope } from "../../model/scope";
@@ -13,6 +13,7 @@ import { HealthIcon } from "../../ui/health";
 import { Card, Tag } from "../../ui/layout";
 import { ObjectLink } from "../../ui/links";
 import { Omission, Pending } from "../../ui/notices";
+import { Sentence } from "../../ui/sentence";
 import { FindingText, Similar, Why } from "../../ui/why";
 import type { ClusterStatus } from "./cluster";
 import type { Assessed, Survey } from "./survey";
@@ -42,7 +43,9 @@ export function Attention({ survey, status }: { survey: Survey; status?: Cluster
               <span className="font-medium">
                 {[members.join(", "), text].filter(Boolean).join(": ")}
               </span>
-              <span className="block text-muted first-letter:uppercase">{remedy}</span>
+              <span className="block text-muted first-letter:uppercase">
+                <Sentence text={remedy} />
+              </span>
             </p>
           </Item>
         ))}
@@ -55,7 +58,9 @@ export function Attention({ survey, status }: { survey: Survey; status?: Cluster
           <Item key={`${finding.namespace}/${finding.object}`} level={finding.level}>
             <FindingText finding={finding} />
             <Similar finding={finding} />
-            {!namespace && finding.namespace && <Tag className="ml-auto">{finding.namespace}</Tag>}
+            {!namespace && finding.namespace && (
+              <Tag className="ml-auto max-w-1/4 truncate">{finding.namespace}</Tag>
+            )}
           </Item>
         ))}
         {affected.length > 0 && <Affected objects={affected} />}
@@ -76,7 +81,7 @@ export function Attention({ survey, status }: { survey: Survey; status?: Cluster
         )}
         {explanation?.healthy &&
           [...(explanation.warnings ?? []), ...explanation.omissions].map((text) => (
-            <Omission key={text}>{localizeTimes(text)}</Omission>
+            <Omission key={text}>{text}</Omission>
           ))}
         {explanation && isComplete && unexamined > 0 && (
           <Omission>
@@ -156,9 +161,7 @@ export function Violations() {
           <Item key={index} level="bad">
             <div className="min-w-0">
               <p className="font-medium">The invariant {name} is broken</p>
-              <code className="line-clamp-6 wrap-anywhere whitespace-pre-wrap text-muted">
-                {text}
-              </code>
+              <code className="block wrap-anywhere whitespace-pre-wrap text-muted">{text}</code>
             </div>
           </Item>
         ))}

@@ -93,7 +93,8 @@ function useAnswers(examined: Assessed[] | undefined, named: Finding[]) {
       }
       return answers;
     },
-    placeholderData: (old, query) => (query?.queryKey[2] === visit ? old : undefined),
+    placeholderData: (old, query) =>
+      query?.queryKey[0] === momentKey(at) && query.queryKey[2] === visit ? old : undefined,
     enabled: examined !== undefined,
   }).data;
 }

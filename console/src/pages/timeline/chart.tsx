@@ -18,7 +18,7 @@ import type { MouseEvent, ReactNode } from "react";
 import * as aria from "react-aria-components";
 import { useMoment, type Change } from "../../api/history";
 import { clock, count, tickLabel } from "../../model/format";
-import { VERBS, groupOperations, type Operation } from "../../model/operations";
+import { describeChange, groupOperations, type Operation } from "../../model/operations";
 import { useScope } from "../../model/scope";
 import { useWidth } from "../../model/size";
 import { useTravel, type Period } from "../../model/travel";
@@ -185,6 +185,8 @@ function ticksOf(scale: Scale): Date[] {
 }
 
 function Axis({ scale, changes }: { scale: Scale; changes: Change[] }) {
+  // The names of a mark's authors have the room up to the next mark.
+  const widthOf = (x: number, next?: { x: number }) => next && next.x - x - 1;
   return (
     <>
       {ticksOf(scale).map((tick, _index, ticks) => (
@@ -196,16 +198,19 @@ function Axis({ scale, changes }: { scale: Scale; changes: Change[] }) {
           {tickLabel(tick, ticks)}
         </time>
       ))}
-      {marksOf(scale, changes).map(({ x, first, operations }) => (
+      {marksOf(scale, changes).map(({ x, first, operations }, index, marks) => (
         <span
           key={first.revision}
           data-mark
           title={describe(operations)}
           className="absolute bottom-1.5 flex items-center gap-0.5 text-[10px] text-muted"
-          style={{ left: x - AVATAR_PIXELS / 2 + 1 }}
+          style={{ left: x - AVATAR_PIXELS / 2 + 1, maxWidth: widthOf(x, marks[index + 1]) }}
         >
           <Avatar who={first.who} />
           {operations.length > 1 && `+${operations.length - 1}`}
+          <span className="truncate">
+            {[...new Set(operations.map(({ first }) => first.who))].join(", ")}
+          </span>
         </span>
       ))}
     </>
@@ -232,8 +237,7 @@ function marksOf(scale: Scale, changes: Change[]) {
 
 function describe(operations: Operation[]): string {
   const changes = operations.flatMap((operation) => operation.changes.toReversed());
-  const toLine = ({ who, action, object, time }: Change) =>
-    `${clock(Date.parse(time))} ${who} ${VERBS[action]} ${object}`;
+  const toLine = (change: Change) => `${clock(Date.parse(change.time))} ${describeChange(change)}`;
   const lines = changes.slice(0, MARK_LINES_MAX).map(toLine);
   const more = changes.length - lines.length;
   if (more > 0) lines.push(`and ${count(more, "more change")}`);
@@ -353,18 +357,23 @@ function Lane({ track: { segments, points } }: { track: Track }) {
 }
 
 function Bar({ segment, scale }: { segment: Segment; scale: Scale }) {
-  const { start, end, level, text, isMark } = segment;
+  const { start, end, level, text, isMark, crashed } = segment;
   const laneWidth = scale.range()[1] ?? 0;
   const left = Math.max(scale(start), -4);
   const right = end === undefined ? laneWidth : Math.min(scale(end), laneWidth + 4);
   if (right < 0 || left > laneWidth) return null;
 
   const width = Math.max(right - left, isMark ? BAR_ICON_PIXELS : 0);
+  const x = crashed ? Math.max(left - width, 0) : Math.min(left, laneWidth - width);
   const hasIcon = width >= BAR_ICON_PIXELS;
   const hasText = width > BAR_ICON_PIXELS + Math.min(text.length, 18) * BAR_CHARACTER_PIXELS;
   return (
     <div
-      title={`${text}, from ${clock(start)}${end === undefined ? "" : ` to ${clock(end)}`}`}
+      title={
+        end === start
+          ? `${text}, at ${clock(start)}`
+          : `${text}, from ${clock(start)}${end === undefined ? "" : ` to ${clock(end)}`}`
+      }
       className={clsx(
         "absolute top-1.5 flex h-5 items-center gap-1 overflow-clip rounded-sm text-[11px]",
         LEVEL_COLOURS[level],
@@ -372,7 +381,7 @@ function Bar({ segment, scale }: { segment: Segment; scale: Scale }) {
         hasIcon && "px-1.25",
         level !== "good" && "border-dashed!",
       )}
-      style={{ left: Math.min(left, laneWidth - width), width: Math.max(width - 1, 2) }}
+      style={{ left: x, width: Math.max(width - 1, 2) }}
     >
       {hasIcon && <HealthIcon level={level} className="size-3!" />}
       <span className={hasText ? "truncate" : "sr-only"}>{text}</span>

@@ -13,14 +13,16 @@ export interface Interval {
 }
 
 /** From the blamed changes into the failure. Nothing if the failure began outside the period. */
-export function focusOf(answer: Explanation | undefined, period: Interval): Interval | undefined {
-  if (!answer?.episode) return undefined;
-  const { since, until } = answer.episode;
-  if (since.time < period.start || since.time > period.end) return undefined;
+export function focusOf(
+  failure: { start: number; end?: number } | undefined,
+  answer: Explanation | undefined,
+  period: Interval,
+): Interval | undefined {
+  if (!failure || failure.start < period.start || failure.start > period.end) return undefined;
 
-  const causes = blamedSuspects(answer).map(({ time }) => time);
-  const start = Math.min(since.time, ...causes.filter((time) => time >= period.start));
-  const end = Math.min(until?.time ?? Infinity, since.time + FAILURE_MS_MAX);
+  const causes = answer ? blamedSuspects(answer).map(({ time }) => time) : [];
+  const start = Math.min(failure.start, ...causes.filter((time) => time >= period.start));
+  const end = Math.min(failure.end ?? Infinity, failure.start + FAILURE_MS_MAX);
   const margin = Math.max((end - start) / 10, MARGIN_MS_MIN);
   return { start: start - margin, end: end + margin };
 }

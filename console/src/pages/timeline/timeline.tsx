@@ -1,8 +1,10 @@
 // The timeline of a workload, with what it needs, the nodes and the faults of a simulated run.
-import { keepPreviousData, useQuery } from "@tanstack/react-query";
+import { useQuery } from "@tanstack/react-query";
 import { ChartNoAxesGantt } from "lucide-react";
 import { useMemo, useState } from "react";
-import { useKinds } from "../../api/kinds";
+import { useObjects } from "../../api/collections";
+import { usePeriodChanges, type Change } from "../../api/history";
+import { CRON_JOBS, JOBS, useKinds } from "../../api/kinds";
 import { objectName, type KubeObject, type Reference } from "../../api/objects";
 import { PRESENT } from "../../api/queries";
 import { useSession } from "../../api/session";
@@ -19,41 +21,51 @@ import { Toolbar } from "../../ui/layout";
 import { Notice, Omission, Pending } from "../../ui/notices";
 import { Chart } from "./chart";
 import { focusOf } from "./focus";
-import { episodeTrack, markTracks, readNeeds, readTracks } from "./tracks";
+import { WORKLOADS, failureTrack, lastFailure, markTracks, readNeeds, readTracks } from "./tracks";
 
 export function Timeline() {
   const scope = useScope();
   const { marks } = useSession();
   const period = usePeriod();
   const setParameters = useSetParameters();
-  const { workloads, error: listError } = useWorkloads(scope.namespace);
-  const chosen = useChoice(workloads);
+  const { workloads, deleted, isCut, error: listError } = useSubjects(period);
+  const chosen = useChoice(workloads, deleted);
   const [namespace, kind = "", name = ""] = chosen?.split("/") ?? [];
   const workload = chosen ? { namespace, kind, name } : undefined;
   const { data, error } = useQuery({
     queryKey: [PRESENT, "tracks", chosen, period.terms],
     queryFn: ({ signal }) => readTracks(workload, { ...period.terms, signal }),
     enabled: Boolean(chosen) || workloads?.length === 0,
-    placeholderData: keepPreviousData,
+    // The period moves on each minute, and the chart must not flicker then.
+    placeholderData: (old, query) => (query?.queryKey[2] === chosen ? old : undefined),
   });
   // The requests for the needs would delay the workload's own tracks.
-  const { explanation, needs, needsError } = useNeeds(data && workload, period);
-  const episode = explanation?.episode;
+  const { explanation, isPending, needs, needsError } = useNeeds(data && workload, period);
+  const isDeleted = (id: string) => deleted?.includes(id) === true;
+  // The episode of a deleted workload is its deletion, which is no failure.
+  const episode = (chosen && !isDeleted(chosen) && explanation?.episode) || undefined;
+  const failure = useMemo(
+    () => (isPending ? undefined : lastFailure(episode, data?.tracks ?? [])),
+    [isPending, episode, data],
+  );
   const { changes, cutAt } = useActivity(namespace ?? scope.namespace, period);
   const tracks = useMemo(
     () => [
       ...markTracks(marks),
-      ...(episode ? [episodeTrack(episode)] : []),
+      ...(failure ? [failureTrack(failure)] : []),
       ...(data?.tracks ?? []),
       ...(needs?.tracks ?? []),
       ...(data?.nodes ?? []),
     ],
-    [marks, episode, data, needs],
+    [marks, failure, data, needs],
   );
 
   const omitted = (data?.omitted ?? 0) + (needs?.omitted ?? 0);
-  const options = [...new Set([...(workloads ?? []).map(idOf), ...(chosen ? [chosen] : [])])];
-  const describe = (id: string) => id.replace(/^(.*?)\/(.*)/, scope.namespace ? "$2" : "$2 in $1");
+  const listed = [...(workloads ?? []).map(idOf), ...(deleted ?? [])];
+  const options = [...new Set([...listed, ...(chosen ? [chosen] : [])])];
+  const describe = (id: string) =>
+    id.replace(/^(.*?)\/(.*)/, scope.namespace ? "$2" : "$2 in $1") +
+    (isDeleted(id) ? " (deleted)" : "");
   const picker = chosen && (
     <Select
       label="Workload"
@@ -71,7 +83,7 @@ export function Timeline() {
           key={chosen}
           tracks={tracks}
           changes={changes}
-          focus={focusOf(explanation, period)}
+          focus={focusOf(failure, explanation, period)}
           period={period}
         >
           {picker}
@@ -82,6 +94,7 @@ export function Timeline() {
           {(data?.isPartial || needs?.isPartial || cutAt !== undefined) && (
             <Omission>Only the newest changes are shown. Choose a shorter period below.</Omission>
           )}
+          {isCut && <Omission>Earlier deleted workloads are on the page Deleted.</Omission>}
           {omitted > 0 && <Omission>The chart leaves out {count(omitted, "object")}.</Omission>}
         </Chart>
       ) : (
@@ -104,19 +117,47 @@ function useNeeds(workload: Reference | undefined, { terms }: Period) {
   const { data: kinds } = useKinds();
   const namespace = workload?.namespace;
   const object = workload && objectName(workload);
-  const { explanation } = useExplanation(namespace, object, workload !== undefined);
+  const { explanation, isPending } = useExplanation(namespace, object, workload !== undefined);
   const { needs = [] } = explanation ?? {};
   const { data, error } = useQuery({
-    queryKey: [PRESENT, "needs", namespace, needs, terms],
+    queryKey: [PRESENT, "needs", `${namespace}/${object}`, needs, terms],
     queryFn: ({ signal }) => readNeeds(needs, kinds ?? [], { ...terms, namespace, signal }),
     enabled: kinds !== undefined,
-    placeholderData: keepPreviousData,
+    placeholderData: (old, query) =>
+      query?.queryKey[2] === `${namespace}/${object}` ? old : undefined,
   });
-  return { explanation, needs: data, needsError: error };
+  return { explanation, isPending, needs: data, needsError: error };
+}
+
+/** The workloads of the shown moment, and the ids of those that were deleted within the period. */
+function useSubjects({ terms }: Period) {
+  const { namespace } = useScope();
+  const { workloads: lasting, error } = useWorkloads(namespace);
+  const batch = [useObjects(CRON_JOBS, { namespace }), useObjects(JOBS, { namespace })];
+  const deletions = usePeriodChanges({ namespace, ...terms, deleted: true });
+  if (!lasting || batch.some(({ items, error }) => !items && !error)) return { error };
+
+  // The Jobs of a CronJob are among its tracks.
+  const jobs = batch
+    .flatMap(({ items }) => items ?? [])
+    .filter(({ metadata }) => !metadata.ownerReferences?.some(({ kind }) => kind === "CronJob"));
+  const workloads = [...lasting, ...jobs];
+  const present = new Set(workloads.map(idOf));
+  const isWorkload = ({ resource }: Change) =>
+    WORKLOADS.some(
+      ({ apiVersion, plural }) => resource === `${plural}.${apiVersion.split("/")[0]}`,
+    );
+  const deleted = (deletions.data?.items ?? [])
+    .filter(isWorkload)
+    .map(({ namespace, object }) => `${namespace}/${object}`)
+    .filter((id) => !present.has(id));
+  // Without a workload, a deleted one is shown, so that list must be there first.
+  if (workloads.length === 0 && deletions.isPending) return { error };
+  return { workloads, deleted, isCut: deletions.data?.isCut };
 }
 
 /** Without a choice in the URL, an unhealthy workload is shown, and stays when it recovers. */
-function useChoice(workloads: KubeObject[] | undefined): string | undefined {
+function useChoice(workloads?: KubeObject[], deleted: string[] = []): string | undefined {
   const { workload } = useParameters();
   const [suggested, setSuggested] = useState<string>();
   const { explanation, isPending } = useExplanation(useScope().namespace, undefined, !workload);
@@ -128,7 +169,7 @@ function useChoice(workloads: KubeObject[] | undefined): string | undefined {
     workloads?.find((one) => idOf(one) === suggested) ??
     workloads?.find(isUnhealthy) ??
     workloads?.[0];
-  const id = best && idOf(best);
+  const id = best ? idOf(best) : deleted[0];
   if (id !== suggested) setSuggested(id);
   return workload ?? id;
 }

@@ -12,7 +12,7 @@ import type { Episode, Need } from "../../api/why";
 import { referenceTo } from "../../api/workloads";
 import { localizeTimes } from "../../model/format";
 import { conditionHealth, containerHealth, containerStatuses, healthOf } from "../../model/health";
-import type { Health } from "../../model/health";
+import { terminationHealth, type Health } from "../../model/health";
 import type { Period } from "../../model/travel";
 
 /** Of each kind, this many pages of the newest versions are read. */
@@ -20,7 +20,17 @@ const PAGES_MAX = 4;
 /** Of the objects of one owner, the newest are shown. */
 const CHILDREN_MAX = 60;
 const NEEDS_MAX = 30;
-const WORKLOADS = [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, CRON_JOBS, JOBS, REPLICA_SETS, PODS];
+/** An episode begins when a node reports a crash, which may be this much later than the crash. */
+const REPORT_DELAY_MS = 10_000;
+export const WORKLOADS = [
+  DEPLOYMENTS,
+  STATEFUL_SETS,
+  DAEMON_SETS,
+  CRON_JOBS,
+  JOBS,
+  REPLICA_SETS,
+  PODS,
+];
 
 export interface Segment extends Health {
   start: number;
@@ -28,6 +38,8 @@ export interface Segment extends Health {
   end?: number;
   /** It is drawn wide enough for its icon, however short it is. */
   isMark?: boolean;
+  /** The container whose crash it marks. It is drawn before its time, over the run that it ends. */
+  crashed?: string;
 }
 
 export interface Point {
@@ -48,6 +60,8 @@ export interface Track {
   isOpen?: boolean;
   /** The number of the objects that it owns, but that have no track. */
   omitted?: number;
+  /** The newest crash of a container in it, or in what it owns. */
+  lastCrash?: Segment;
 }
 
 /** An object from some time on. */
@@ -122,17 +136,25 @@ export async function readNeeds(needs: Need[], kinds: Kind[], terms: Question & 
   return { tracks, isPartial, omitted: needs.length - tracks.length };
 }
 
-export function episodeTrack({ since, until, text }: Episode): Track {
-  const period = { start: since.time, end: until?.time };
-  const segments: Segment[] = [{ ...period, level: "bad", text: localizeTimes(text) }];
-  return {
-    id: "episode",
-    type: "Episode",
-    name: "Last failure",
-    segments,
-    points: [],
-    children: [],
-  };
+/** The episode of `rutter why`, or a later crash that was too short to be an episode. */
+export function lastFailure(episode: Episode | undefined, tracks: Track[]): Segment | undefined {
+  const crash = newestCrash(tracks.map(({ lastCrash }) => lastCrash));
+  if (!episode || (crash && crash.start > (episode.until?.time ?? Infinity))) return crash;
+  const { since, until, text } = episode;
+  const last = crash && crash.start >= since.time - REPORT_DELAY_MS ? ` ${crash.text}` : "";
+  return { start: since.time, end: until?.time, level: "bad", text: localizeTimes(text) + last };
+}
+
+export function failureTrack(failure: Segment): Track {
+  const name = "Last failure";
+  return { id: "episode", type: "Episode", name, segments: [failure], points: [], children: [] };
+}
+
+function newestCrash(crashes: (Segment | undefined)[]): Segment | undefined {
+  return crashes
+    .filter((crash) => crash !== undefined)
+    .sort((a, b) => a.start - b.start)
+    .at(-1);
 }
 
 function versionSegments(samples: Sample[]): Segment[] {
@@ -268,28 +290,58 @@ function toTrack(life: Life, others: Life[], events: Sample[]): Track {
       text: `${event.reason}: ${event.message}`,
       isWarning: event.type === "Warning",
     }));
+  const crashes = isKind(object, "Pod") ? crashesOf(life) : [];
+  const children = isKind(object, "Pod", "Node")
+    ? partsOf(life, crashes)
+    : owned.map((child) => toTrack(child, rest, events));
   return {
     id: uid,
     type: object.kind,
     name,
     reference: referenceTo(object),
-    segments: toSegments(life, healthOf),
+    segments: [...toSegments(life, healthOf), ...crashes],
     points,
-    children: isKind(object, "Pod", "Node")
-      ? partsOf(life)
-      : owned.map((child) => toTrack(child, rest, events)),
+    children,
     isOpen: owned.length > 0,
     omitted: used.length - owned.length,
+    lastCrash: newestCrash([...crashes, ...children.map(({ lastCrash }) => lastCrash)]),
   };
 }
 
+/**
+ * The runs of a pod's containers that have failed. A container that starts again at once is running
+ * in each version of its pod, and only `lastState` tells of its crash.
+ */
+function crashesOf(life: Life): Segment[] {
+  const crashes = new Map<string, Segment>();
+  for (const { time, object, change } of life) {
+    for (const status of containerStatuses(object)) {
+      const { name, state, lastState } = status;
+      const hasFailed = containerHealth(status, object).level === "bad";
+      for (const run of [lastState?.terminated, hasFailed ? state?.terminated : undefined]) {
+        if (!run || run.exitCode === 0) continue;
+        const start = Date.parse(run.finishedAt ?? "") || time;
+        const id = `${name} ${run.containerID} ${run.finishedAt}`;
+        // The state at the start of the period tells of a crash before it.
+        if (crashes.has(id) || (change === undefined && start < time)) continue;
+        const text = `Container ${name} of ${object.metadata.name}: ${terminationHealth(run).text}`;
+        crashes.set(id, { crashed: name, level: "bad", text, start, end: start, isMark: true });
+      }
+    }
+  }
+  return [...crashes.values()];
+}
+
 /** The containers and the conditions of a pod or a node. */
-function partsOf(life: Life): Track[] {
+function partsOf(life: Life, crashes: Segment[]): Track[] {
   const part = (type: string, name: string, read: (object: KubeObject) => Health | undefined) => ({
     id: `${life[0].object.metadata.uid} ${type} ${name}`,
     type,
     name,
-    segments: toSegments(life, read),
+    segments: [
+      ...toSegments(life, read),
+      ...crashes.filter(({ crashed }) => type === "Container" && crashed === name),
+    ],
     points: [],
     children: [],
   });
@@ -307,7 +359,7 @@ function partsOf(life: Life): Track[] {
         (object) =>
           containerStatuses(object)
             .filter((one) => one.name === name)
-            .map(containerHealth)[0],
+            .map((status) => containerHealth(status, object))[0],
       ),
     ),
     ...[...conditions].map((type) =>
