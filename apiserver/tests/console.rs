@@ -103,7 +103,7 @@ async fn the_audit_log_has_no_body_of_a_call_about_yaml() {
     let (api, audited) = crate::audit::server("[{level: RequestResponse}]").await;
     let text = "apiVersion: v1\nkind: Secret\nstringData: {password: swordfish}";
     let read = ask(&api, "POST", "/rutter/v1/yaml/read", &[], json!({"text": text}).to_string());
-    assert!(String::from_utf8_lossy(&read.await.body).contains("swordfish"));
+    assert!(read.await.body.contains("swordfish"));
     let malformed = json!({"object": {}, "masked": "swordfish"}).to_string();
     assert_eq!(ask(&api, "POST", "/rutter/v1/yaml/print", &[], malformed).await.code, 400);
 
@@ -116,7 +116,7 @@ async fn the_author_of_a_conflict_needs_the_rights_to_the_object_and_its_changes
     let (api, _) = crate::audit::server("[{level: None}]").await;
     let call = async |method, path: &str, headers: &[&str], body: Value| {
         let answer = ask(&api, method, path, headers, body.to_string()).await;
-        let body: Value = serde_json::from_slice(&answer.body).expect("JSON");
+        let body: Value = serde_json::from_str(&answer.body).expect("JSON");
         assert!(answer.code < 300, "{body}");
         body
     };
@@ -133,11 +133,11 @@ async fn the_author_of_a_conflict_needs_the_rights_to_the_object_and_its_changes
     let edit = json!({"opened": opened, "present": present, "text": map("mine").to_string()});
 
     let rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/default";
-    for (user, resources, author) in [
-        ("ann", ["configmaps", "moments", "changes"], json!("bob")),
-        ("cleo", ["secrets", "moments", "changes"], Value::Null),
-        ("dan", ["configmaps", "versions", "changes"], Value::Null),
-        ("eve", ["configmaps", "moments", "versions"], Value::Null),
+    for (user, resources, learns_author) in [
+        ("ann", ["configmaps", "moments", "changes"], true),
+        ("cleo", ["secrets", "moments", "changes"], false),
+        ("dan", ["configmaps", "versions", "changes"], false),
+        ("eve", ["configmaps", "moments", "versions"], false),
     ] {
         let rule = json!({"apiGroups": ["*"], "resources": resources, "verbs": ["get", "list"]});
         let role = json!({"metadata": {"name": user}, "rules": [rule]});
@@ -151,6 +151,6 @@ async fn the_author_of_a_conflict_needs_the_rights_to_the_object_and_its_changes
         let as_user = format!("Impersonate-User: {user}");
         let merged = call("POST", "/rutter/v1/yaml/merge", &[&as_user], edit.clone()).await;
         assert_eq!(merged["conflicts"][0]["theirs"]["new"], "fast");
-        assert_eq!(merged["conflicts"][0]["origin"]["who"], author, "{user}");
+        assert_eq!(merged.to_string().contains("bob"), learns_author, "{user}: {merged}");
     }
 }

@@ -34,6 +34,7 @@ export function kubectlWithInput(line: string, input: string): string {
     input,
     encoding: "utf8",
     stdio: "pipe",
+    maxBuffer: Infinity,
   });
 }
 

@@ -97,7 +97,7 @@ test("a conflict names its author, and only a value that was shown is overwritte
   patchAsBob("configmap/contested", { data: { MODE: "fast", OTHER: "kept" } });
   await button(dialog, "Save").click();
   const conflict = dialog.getByRole("alert").getByRole("listitem").first();
-  await expect(conflict).toContainText(/^bob, on .*data\.MODE.*old.*fast.*Your text.*old.*mine/);
+  await expect(conflict).toContainText(/ bob, on .*data\.MODE.*old.*fast.*Your text.*old.*mine/);
 
   await dialog.getByText("Overwrite these changes").click();
   patchAsBob("configmap/contested", { data: { MODE: "slow" } });
