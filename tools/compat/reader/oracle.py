@@ -30,7 +30,12 @@ def read_with_kubectl(path: Path) -> tuple[list[Any], str]:
     done = subprocess.run(line, capture_output=True, check=False)
     # Only the braces of whole objects have no indentation.
     texts = re.findall(r"^\{\n.*?^\}$", done.stdout.decode(), re.DOTALL | re.MULTILINE)
-    return [json.loads(text) for text in texts], done.stderr.decode(errors="replace")
+    objects = [json.loads(text) for text in texts]
+    for item in objects:
+        # That has left an empty map.
+        if item["metadata"].get("annotations") == {}:
+            del item["metadata"]["annotations"]
+    return objects, done.stderr.decode(errors="replace")
 
 
 def expected(cases: list[Case], directory: Path) -> Results:

@@ -233,7 +233,8 @@ class Comparison:
 
     def console(self) -> None:
         lines = []
-        for case in sample(self.without_differences("console", self.cases)):
+        # A dialog takes a second of CPU time. Other seeds take other cases.
+        for case in sample(self.without_differences("console", self.cases))[SEED % 3 :: 3]:
             # An editor has no encodings, and changes line ends.
             text = case.content.decode(errors="replace")
             if any(character in text for character in "\r\0\ufffd"):
