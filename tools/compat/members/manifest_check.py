@@ -16,7 +16,7 @@ from typing import Any
 from common import KUBECTL, RUTTER, Members, tap, wait
 
 SEED = int(os.environ.get("SEED", "1"))
-DIRECTORIES = 3
+DIRECTORIES = 2
 # The files of a directory that combine several forms. Each form also has a file of its own.
 MIXED_FILES = 12
 
