@@ -5,7 +5,6 @@
 //!
 //! Each kubeconfig gets a new account and a new binding. A token names the uid of its account, so
 //! earlier tokens end, and none of them gains the new role.
-use super::yaml;
 use crate::client::{ApiClient, Connection};
 use crate::failure::{Failure, Output};
 use crate::flags::cluster::ClusterFlags;
@@ -105,7 +104,8 @@ pub(super) async fn run(
         "users": [{"name": context, "user": {"token": issued["token"]}}],
         "clusters": [cluster],
     });
-    output::print(output, &config, yaml);
+    let format = if output == Output::Text { Output::Yaml } else { output };
+    output::print(format, &config, |_| String::new());
 
     let revoke = Command::new("rutter kubeconfig --revoke --user").word(name);
     let revoke = if is_cluster_wide { revoke.flags(&["-A"]) } else { revoke.namespace(home) };
