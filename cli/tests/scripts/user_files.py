@@ -99,7 +99,7 @@ def kinds_of_files():
     keys = f"[{{name: a, secret: {base64.b64encode(bytes(32)).decode()}}}]"
     resources = f"resources: [{{resources: [secrets], providers: [{{aesgcm: {{keys: {keys}}}}}]}}]"
     policy = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: None}]\n"
-    registries = "mirrors:\n  a.test:\n    endpoint: [b.test]\n    grüße: 1\n"
+    registries = "mirrors:\n  a.test:\n    endpoint: [b.test]\n    endpoint: [c.test]\n"
     serves, runs_pods = clusters.READY["control"], clusters.READY["node"]
     stored = "kubectl get configmap m -o jsonpath={.data.a} && kubectl delete configmap m"
     return [
@@ -135,7 +135,7 @@ def kinds_of_files():
         (
             registries,
             f"RUTTER_TOKEN=$(rutter token) {NODE} --private-registry file",
-            "line 4: an unknown key",
+            "line 3: this entry has no effect",
         ),
     ]
 

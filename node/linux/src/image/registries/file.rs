@@ -1,7 +1,8 @@
 //! Reads `registries.yaml`, and the certificates that it names (k3s: wharfie's `registries`).
 //!
-//! A node starts with each file that k3s starts with, so only invalid YAML and a value of the wrong
-//! type are errors. Whatever else the node cannot act on is left out, with a warning.
+//! The node accepts the ways of writing that k3s accepts, such as a repeated key, and warns of each
+//! line that they leave without effect. Unlike k3s, it refuses a mistake such as an invalid
+//! endpoint, because pulls would then bypass a mirror or its settings for TLS.
 //!
 //! The file has passwords, and messages end up in logs. So they name a line and at most a host.
 mod section;
@@ -13,7 +14,7 @@ use base64::Engine as _;
 use https::{Identity, Tls, TlsError, Trust};
 use node::runtime::Credentials;
 use regex::Regex;
-use section::{Section, Warnings, WrongType, text_of};
+use section::{Mistake, Section, Warnings, text_of};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -25,9 +26,7 @@ pub enum RegistriesError {
     #[error(transparent)]
     Syntax(#[from] YamlError),
     #[error(transparent)]
-    Type(#[from] WrongType),
-    #[error("cannot prepare TLS: {0}")]
-    Tls(#[from] TlsError),
+    Mistake(#[from] Mistake),
 }
 
 /// The content of a `registries.yaml`.
@@ -38,7 +37,7 @@ pub struct RegistriesFile {
     pub warnings: Vec<String>,
 }
 
-/// Why a section `tls` has no effect.
+/// Why a section `tls` cannot be used.
 #[derive(Debug, thiserror::Error)]
 enum TlsProblem {
     /// It leaves out the path, because somebody may have written a key itself there.
@@ -64,7 +63,7 @@ impl RegistriesFile {
     /// Reads a file in the format of k3s' `registries.yaml`.
     ///
     /// # Errors
-    /// If it cannot be read, is no YAML, or has a value of the wrong type.
+    /// If it cannot be read, is no YAML, or has anything on which the node would not act.
     pub fn read(path: &Path) -> Result<Self, RegistriesError> {
         Self::parse(&rt::input::read_text(path)?)
     }
@@ -74,7 +73,7 @@ impl RegistriesFile {
         let root = yaml::parse_texts(text)?;
         warn_of_later_documents(text, &root, &mut warnings);
         let top = Section::of(&root, "the file")?;
-        top.expect_keys(&["mirrors", "configs"], &mut warnings);
+        top.expect_keys(&["mirrors", "configs"])?;
 
         let mut registries = Registries::default();
         for (host, entry) in hosts(&top, "mirrors", &mut warnings)? {
@@ -116,7 +115,7 @@ fn hosts<'a>(
     top: &Section<'a>,
     key: &str,
     warnings: &mut Warnings,
-) -> Result<BTreeMap<&'a str, Section<'a>>, RegistriesError> {
+) -> Result<BTreeMap<&'a str, Section<'a>>, Mistake> {
     let mut entries = BTreeMap::new();
     let Some(section) = top.section(key)? else { return Ok(entries) };
     for (host, node) in section.distinct(warnings) {
@@ -124,55 +123,48 @@ fn hosts<'a>(
             entries.insert(host, Section::of(node, &format!("an entry of `{key}`"))?);
             continue;
         }
-        // It has none in k3s either. To give it one could switch off the check of a certificate.
         let meant = host.split_once("://").map_or(host, |(_, rest)| rest).trim_end_matches('/');
-        let remedy = match is_host(meant) {
-            true => format!("write {meant} without a scheme or a slash"),
-            false => "write \"*\" or a host with an optional port".into(),
-        };
+        if !is_host(meant) {
+            let problem =
+                format!("each key of `{key}` must be \"*\" or a host with an optional port");
+            return Err(Mistake { line: node.line, problem });
+        }
+        // It has no effect in k3s either. To give it one could end the check of a certificate.
         let text = format!("this entry of `{key}` has no effect, because its key is no host");
-        warnings.add(node.line, format!("{text}; {remedy}"));
+        warnings.add(node.line, format!("{text}; write {meant} without a scheme or a slash"));
     }
     Ok(entries)
 }
 
-fn mirror(
-    host: &str,
-    entry: &Section<'_>,
-    warnings: &mut Warnings,
-) -> Result<Mirror, RegistriesError> {
-    entry.expect_keys(&["endpoint", "rewrite", "forward_pull_secrets"], warnings);
+fn mirror(host: &str, entry: &Section<'_>, warnings: &mut Warnings) -> Result<Mirror, Mistake> {
+    entry.expect_keys(&["endpoint", "rewrite", "forward_pull_secrets"])?;
 
     let mut endpoints = Vec::new();
     for node in entry.list("endpoint", warnings)? {
-        let remedy = "it must look like https://mirror.example:5000, and credentials belong below \
-            `configs`";
-        match RegistryEndpoint::of_mirror(host, text_of(node, "an endpoint")?) {
-            Some(endpoint) => endpoints.push(endpoint),
-            None => warnings.add(node.line, without_effect("an endpoint", host, remedy)),
-        }
+        let problem = "an endpoint must look like https://mirror.example:5000; credentials belong \
+            below `configs`";
+        let endpoint = RegistryEndpoint::of_mirror(host, text_of(node, "an endpoint")?);
+        endpoints.push(endpoint.ok_or_else(|| invalid(node.line, host, problem))?);
     }
 
     let mut rewrites = Vec::new();
     let patterns = entry.section("rewrite")?.map(|section| section.distinct(warnings));
     for (pattern, node) in patterns.unwrap_or_default() {
-        let replacement = text_of(node, "the replacement of a rewrite")?;
-        let remedy = match Regex::new(pattern) {
-            Ok(_) if endpoints.is_empty() => "it applies only to listed endpoints, so add one",
-            Ok(pattern) => {
-                rewrites.push((pattern, replacement.to_owned()));
-                continue;
-            }
-            Err(_) => "its key must be a regular expression",
-        };
-        warnings.add(node.line, without_effect("a rewrite", host, remedy));
+        if endpoints.is_empty() {
+            let problem = "a rewrite applies only to listed endpoints, so add one";
+            return Err(invalid(node.line, host, problem));
+        }
+        // The library's message would quote the pattern.
+        let problem = "the key of a rewrite must be a regular expression";
+        let pattern = Regex::new(pattern).map_err(|_| invalid(node.line, host, problem))?;
+        rewrites.push((pattern, text_of(node, "the replacement of a rewrite")?.to_owned()));
     }
 
-    let mut gets_pull_secrets = entry.is_on("forward_pull_secrets", warnings)?;
+    let gets_pull_secrets = entry.is_on("forward_pull_secrets", warnings)?;
     if gets_pull_secrets && !endpoints.iter().all(|endpoint| has_tls(&endpoint.origin)) {
-        let remedy = "it would send passwords without TLS, so use https:// for each endpoint";
-        warnings.add(entry.line, without_effect("`forward_pull_secrets`", host, remedy));
-        gets_pull_secrets = false;
+        let problem = "forward_pull_secrets would send passwords without TLS; use https:// for \
+            each endpoint";
+        return Err(invalid(entry.line, host, problem));
     }
     Ok(Mirror { endpoints, rewrites, gets_pull_secrets })
 }
@@ -181,8 +173,8 @@ fn server_access(
     host: &str,
     entry: &Section<'_>,
     warnings: &mut Warnings,
-) -> Result<ServerAccess, RegistriesError> {
-    entry.expect_keys(&["auth", "tls"], warnings);
+) -> Result<ServerAccess, Mistake> {
+    entry.expect_keys(&["auth", "tls"])?;
     let mut access = ServerAccess { credentials: None, tls: None };
     if let Some(auth) = entry.section("auth")? {
         access.credentials = credentials(host, &auth, warnings)?;
@@ -197,34 +189,35 @@ fn credentials(
     host: &str,
     auth: &Section<'_>,
     warnings: &mut Warnings,
-) -> Result<Option<Credentials>, RegistriesError> {
-    auth.expect_keys(&["username", "password", "auth", "identity_token"], warnings);
-    if auth.text("identity_token", warnings)?.is_some() {
-        let remedy = "it is not supported, so use username and password";
-        warnings.add(auth.line, without_effect("`identity_token`", host, remedy));
+) -> Result<Option<Credentials>, Mistake> {
+    let wrong = |problem| invalid(auth.line, host, problem);
+    // Tools that generate the file write each of these names of a token, with an empty text.
+    let tokens = ["identity_token", "identitytoken", "token"];
+    auth.expect_keys(&[["username", "password", "auth"], tokens].concat())?;
+    for token in tokens {
+        if auth.text(token, warnings)?.is_some() {
+            return Err(wrong("an identity token is not supported; use username and password"));
+        }
     }
 
     let user = auth.text("username", warnings)?;
     let password = auth.text("password", warnings)?;
     let credentials = match (user, password, auth.text("auth", warnings)?) {
         (None, None, None) => return Ok(None),
-        _ if host == WILDCARD => Err("any pod could make the node send these credentials to a \
-            server of its choice, so name each registry instead"),
         (Some(user), Some(password), _) => {
-            Ok(Credentials { user: user.into(), password: password.into() })
+            Credentials { user: user.into(), password: password.into() }
         }
-        (_, _, Some(encoded)) => {
-            decode(encoded).ok_or("its key `auth` must be username:password in Base64")
+        (None, None, Some(encoded)) => {
+            decode(encoded).ok_or_else(|| wrong("`auth` must be username:password in Base64"))?
         }
-        _ => Err("give both username and password"),
+        _ => return Err(wrong("give both username and password")),
     };
-    match credentials {
-        Ok(credentials) => Ok(Some(credentials)),
-        Err(remedy) => {
-            warnings.add(auth.line, without_effect("`auth`", host, remedy));
-            Ok(None)
-        }
+    if host == WILDCARD {
+        let problem = "any pod could make the node send these credentials to a server of its \
+            choice; name each registry instead";
+        return Err(wrong(problem));
     }
+    Ok(Some(credentials))
 }
 
 fn decode(encoded: &str) -> Option<Credentials> {
@@ -233,19 +226,15 @@ fn decode(encoded: &str) -> Option<Credentials> {
     Some(Credentials { user: user.into(), password: password.into() })
 }
 
-fn tls(host: &str, section: &Section<'_>, warnings: &mut Warnings) -> Result<Tls, RegistriesError> {
-    section.expect_keys(&["ca_file", "cert_file", "key_file", "insecure_skip_verify"], warnings);
+fn tls(host: &str, section: &Section<'_>, warnings: &mut Warnings) -> Result<Tls, Mistake> {
+    section.expect_keys(&["ca_file", "cert_file", "key_file", "insecure_skip_verify"])?;
     let entry = TlsEntry {
         ca_file: section.text("ca_file", warnings)?,
         cert_file: section.text("cert_file", warnings)?,
         key_file: section.text("key_file", warnings)?,
         insecure_skip_verify: section.is_on("insecure_skip_verify", warnings)?,
     };
-    entry.load().or_else(|problem| {
-        warnings.add(section.line, without_effect("`tls`", host, &problem.to_string()));
-        // The server must still be called with TLS, also on loopback.
-        Ok(Tls::new(Trust::Machine, None)?)
-    })
+    entry.load().map_err(|problem| invalid(section.line, host, &problem.to_string()))
 }
 
 impl TlsEntry<'_> {
@@ -277,6 +266,6 @@ fn read_pem(field: &'static str, path: Option<&str>) -> Result<Option<Vec<u8>>, 
     path.map(rt::input::read_pem).transpose().map_err(|source| TlsProblem::File { field, source })
 }
 
-fn without_effect(subject: &str, host: &str, remedy: &str) -> String {
-    format!("{subject} of {host} has no effect; {remedy}")
+fn invalid(line: usize, host: &str, problem: &str) -> Mistake {
+    Mistake { line, problem: format!("{host}: {problem}") }
 }

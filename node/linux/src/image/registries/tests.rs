@@ -137,20 +137,7 @@ fn a_repeated_section_is_merged_and_a_repeated_host_is_replaced() {
 }
 
 #[test]
-fn an_unsafe_entry_sends_no_password() {
-    let text = "mirrors: {a.test: {endpoint: ['http://m'], forward_pull_secrets: true}}\n\
-        configs: {'*': {auth: {username: node, password: p}}, 'localhost:5000': {tls: {ca_file: /}}}";
-    let registries = RegistriesFile::parse(text).expect("parses").registries;
-    let of_pod = Credentials { user: "pod".into(), password: "p".into() };
-    assert_eq!(
-        attempts(&registries, "a.test/i", Some(&of_pod)),
-        ["http://m/v2/i/x?ns=a.test", "https://a.test/v2/i/x pod:p"]
-    );
-    assert_eq!(attempts(&registries, "localhost:5000/i", None), ["https://localhost:5000/v2/i/x"]);
-}
-
-#[test]
-fn what_k3s_refuses_is_an_error_with_its_line_but_no_password() {
+fn a_mistake_is_an_error_with_its_line_but_no_password() {
     assert!(parse("# nothing yet\n").is_default());
     assert!(parse("# nothing yet\n---\nmirrors:\nconfigs:\n---\n").is_default());
     for (text, expected) in [
@@ -159,26 +146,13 @@ fn what_k3s_refuses_is_an_error_with_its_line_but_no_password() {
         ("configs: {a: {auth: {password: [SECRET]}}}", "line 1: `password` must be a text"),
         ("configs: {a: {tls: {insecure_skip_verify: SECRET}}}", "must be true or false"),
         ("mirrors:\n  a:\n    endpoint: https://a:SECRET@b", "line 3: `endpoint` must be a list"),
-        ("SECRET", "line 1: the file must be a map"),
-    ] {
-        let error = RegistriesFile::parse(text).expect_err(text).to_string();
-        assert!(error.contains(expected) && !error.contains("SECRET"), "{text}: {error}");
-    }
-}
-
-#[test]
-fn each_entry_without_effect_has_one_warning_without_its_password() {
-    for (text, expected) in [
         ("configs: {a: {auth: {password:SECRET}}}", "unknown key"),
         ("configs: {a: {auth: {password: SECRET}}}", "both username and password"),
         ("configs: {a: {auth: {auth: SECRET}}}", "Base64"),
         ("configs: {a: {auth: {identity_token: SECRET}}}", "not supported"),
         ("configs: {'*': {auth: {username: a, password: SECRET}}}", "name each registry"),
-        ("configs: {'a:SECRET@b': {}}", "its key is no host"),
+        ("configs: {'a:SECRET@b': {}}", "each key of `configs`"),
         ("configs: {'https://a:SECRET@b': {}}", "a host with an optional port"),
-        ("configs:\n  https://a.test/: {}", "line 2: this entry of `configs` has no effect"),
-        ("mirrors: {'http://a.test:5000': {}}", "write a.test:5000 without"),
-        ("configs:\n  registry-1.docker.io:\n  docker.io:", "line 3: this entry has no effect"),
         ("configs: {a: {tls: {ca_file: /none}}}", "ca_file must be the path of a file"),
         ("configs: {a: {tls: {ca_file: /dev/null}}}", "no certificate authority"),
         ("configs: {a: {tls: {key_file: /dev/null}}}", "both cert_file and key_file"),
@@ -189,15 +163,29 @@ fn each_entry_without_effect_has_one_warning_without_its_password() {
         ("mirrors: {a: {endpoint: ['https://a:SECRET/c@b']}}", "belong below `configs`"),
         ("mirrors: {a: {endpoint: ['https://b:SECRET']}}", "must look like"),
         ("mirrors: {a: {endpoints: [b]}}", "use one of: endpoint,"),
-        ("mirrors:\n  a:\n    endpoint: [b]\n    endpoint: [c]", "line 3: this entry has no"),
         ("mirrors: {a: {endpoint: [b, 'http://c'], forward_pull_secrets: true}}", "without TLS"),
         ("mirrors: {a: {rewrite: {b: c}}}", "so add one"),
         ("mirrors: {a: {endpoint: [b], rewrite: {'(SECRET': c}}}", "a regular expression"),
         ("auths: {a: {password: SECRET}}", "use one of: mirrors, configs"),
+        ("SECRET", "line 1: the file must be a map"),
+    ] {
+        let error = RegistriesFile::parse(text).expect_err(text).to_string();
+        assert!(error.starts_with("line "), "{text}: {error}");
+        assert!(error.contains(expected) && !error.contains("SECRET"), "{text}: {error}");
+    }
+}
+
+#[test]
+fn each_entry_without_effect_has_one_warning() {
+    for (text, expected) in [
+        ("configs:\n  https://a.test/: {}", "line 2: this entry of `configs` has no effect"),
+        ("mirrors: {'http://a.test:5000': {}}", "write a.test:5000 without"),
+        ("configs:\n  registry-1.docker.io:\n  docker.io:", "line 3: this entry has no effect"),
+        ("mirrors:\n  a:\n    endpoint: [b]\n    endpoint: [c]", "line 3: this entry has no"),
         ("---\nmirrors: {}\n---\nconfigs: {a: {}}\n", "line 3: a further document"),
     ] {
         let warnings = RegistriesFile::parse(text).expect(text).warnings;
         let [warning] = warnings.as_slice() else { panic!("{text}: {warnings:?}") };
-        assert!(warning.contains(expected) && !warning.contains("SECRET"), "{text}: {warning}");
+        assert!(warning.contains(expected), "{text}: {warning}");
     }
 }

@@ -2,13 +2,12 @@
 //! this leaves without effect.
 use api::codec::yaml::{self, Content, Node};
 
-/// A value that k3s refuses too.
+/// A line on which the node cannot act.
 #[derive(Debug, thiserror::Error)]
-#[error("line {line}: {name} must be {expected}")]
-pub struct WrongType {
-    line: usize,
-    name: String,
-    expected: &'static str,
+#[error("line {line}: {problem}")]
+pub struct Mistake {
+    pub(super) line: usize,
+    pub(super) problem: String,
 }
 
 /// The lines without effect, each with its cause and remedy.
@@ -36,7 +35,7 @@ impl Warnings {
 
 impl<'a> Section<'a> {
     /// A key without a value is an empty section. `name` is for the error.
-    pub(super) fn of(node: &'a Node, name: &str) -> Result<Self, WrongType> {
+    pub(super) fn of(node: &'a Node, name: &str) -> Result<Self, Mistake> {
         let entries = match &node.content {
             Content::Null => Vec::new(),
             Content::Map(entries) => entries.iter().map(|(key, node)| (&**key, node)).collect(),
@@ -45,13 +44,14 @@ impl<'a> Section<'a> {
         Ok(Self { line: node.line, entries })
     }
 
-    /// Warns of all other keys. It does not repeat them, because YAML reads `{password:hunter2}` as
+    /// Refuses all other keys. It does not repeat them, because YAML reads `{password:hunter2}` as
     /// one key.
-    pub(super) fn expect_keys(&self, known: &[&str], warnings: &mut Warnings) {
-        for (_, node) in self.entries.iter().filter(|(key, _)| !known.contains(key)) {
-            let known = known.join(", ");
-            warnings.add(node.line, format!("an unknown key has no effect; use one of: {known}"));
-        }
+    pub(super) fn expect_keys(&self, known: &[&str]) -> Result<(), Mistake> {
+        let Some((_, node)) = self.entries.iter().find(|(key, _)| !known.contains(key)) else {
+            return Ok(());
+        };
+        let problem = format!("unknown key; use one of: {}", known.join(", "));
+        Err(Mistake { line: node.line, problem })
     }
 
     /// Returns each key once, with its last value.
@@ -67,7 +67,7 @@ impl<'a> Section<'a> {
     }
 
     /// Returns the entries of all maps that `key` has, as after `cat more.yaml >> registries.yaml`.
-    pub(super) fn section(&self, key: &str) -> Result<Option<Self>, WrongType> {
+    pub(super) fn section(&self, key: &str) -> Result<Option<Self>, Mistake> {
         let mut merged: Option<Self> = None;
         for node in self.values(key).filter(|node| !matches!(node.content, Content::Null)) {
             let section = Self::of(node, &format!("`{key}`"))?;
@@ -79,7 +79,7 @@ impl<'a> Section<'a> {
         Ok(merged)
     }
 
-    pub(super) fn list(&self, key: &str, warnings: &mut Warnings) -> Result<&'a [Node], WrongType> {
+    pub(super) fn list(&self, key: &str, warnings: &mut Warnings) -> Result<&'a [Node], Mistake> {
         match self.last(key, warnings) {
             None | Some(Node { content: Content::Null, .. }) => Ok(&[]),
             Some(Node { content: Content::List(items), .. }) => Ok(items),
@@ -93,12 +93,12 @@ impl<'a> Section<'a> {
         &self,
         key: &str,
         warnings: &mut Warnings,
-    ) -> Result<Option<&'a str>, WrongType> {
+    ) -> Result<Option<&'a str>, Mistake> {
         let Some(node) = self.last(key, warnings) else { return Ok(None) };
         Ok(Some(text_of(node, &format!("`{key}`"))?).filter(|text| !text.is_empty()))
     }
 
-    pub(super) fn is_on(&self, key: &str, warnings: &mut Warnings) -> Result<bool, WrongType> {
+    pub(super) fn is_on(&self, key: &str, warnings: &mut Warnings) -> Result<bool, Mistake> {
         let Some(node) = self.last(key, warnings) else { return Ok(false) };
         let value = match &node.content {
             Content::Null => Some(false),
@@ -121,7 +121,7 @@ impl<'a> Section<'a> {
 }
 
 /// Returns a scalar as it is written, so the password `0123` is no number. `name` is for the error.
-pub(super) fn text_of<'a>(node: &'a Node, name: &str) -> Result<&'a str, WrongType> {
+pub(super) fn text_of<'a>(node: &'a Node, name: &str) -> Result<&'a str, Mistake> {
     match &node.content {
         Content::Null => Ok(""),
         Content::Text(text) => Ok(text),
@@ -133,6 +133,6 @@ fn replaced_by(later: &Node) -> String {
     format!("this entry has no effect, because line {} has the same key; keep one", later.line)
 }
 
-fn wrong_type(node: &Node, name: &str, expected: &'static str) -> WrongType {
-    WrongType { line: node.line, name: name.into(), expected }
+fn wrong_type(node: &Node, name: &str, expected: &str) -> Mistake {
+    Mistake { line: node.line, problem: format!("{name} must be {expected}") }
 }
