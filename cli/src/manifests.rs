@@ -74,7 +74,7 @@ impl ManifestFlags {
             let next = "name a manifest, or add -R for the subdirectories";
             return Err(Failure::new("the files have no objects", next));
         }
-        require_room_in_one_request(&objects)?;
+        require_size_of_one_request(&objects)?;
         Ok(objects.into_iter().map(|manifest| manifest.value).collect())
     }
 }
@@ -148,7 +148,7 @@ fn require_well_formed(manifests: &Manifests) -> Result<(), Failure> {
 }
 
 /// The reader's count leaves out some quotes and escapes, so that it never refuses too early.
-fn require_room_in_one_request(objects: &[Manifest]) -> Result<(), Failure> {
+fn require_size_of_one_request(objects: &[Manifest]) -> Result<(), Failure> {
     let mut bytes = 0;
     for object in objects {
         bytes += object.value.to_string().len() + ",".len();

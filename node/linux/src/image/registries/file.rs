@@ -18,6 +18,9 @@ use section::{Mistake, Section, Warnings, text_of};
 use std::collections::BTreeMap;
 use std::path::Path;
 
+/// A key of k3s' section `auth`. It is not the field of Kubernetes, so it has no typed view.
+const USERNAME: &str = "username";
+
 /// Why a `registries.yaml` cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum RegistriesError {
@@ -193,14 +196,14 @@ fn credentials(
     let wrong = |problem| invalid(auth.line, host, problem);
     // Tools that generate the file write each of these names of a token, with an empty text.
     let tokens = ["identity_token", "identitytoken", "token"];
-    auth.expect_keys(&[["username", "password", "auth"], tokens].concat())?;
+    auth.expect_keys(&[[USERNAME, "password", "auth"], tokens].concat())?;
     for token in tokens {
         if auth.text(token, warnings)?.is_some() {
             return Err(wrong("an identity token is not supported; use username and password"));
         }
     }
 
-    let user = auth.text("username", warnings)?;
+    let user = auth.text(USERNAME, warnings)?;
     let password = auth.text("password", warnings)?;
     let credentials = match (user, password, auth.text("auth", warnings)?) {
         (None, None, None) => return Ok(None),
