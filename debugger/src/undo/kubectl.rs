@@ -20,7 +20,7 @@ use api::kinds::registry::KindRegistry;
 use api::status::Status;
 use api::typed::AnyObject;
 use api::typed::apps_v1::{Deployment, ReplicaSet};
-use api::typed::core_v1::{ConfigMap, Secret};
+use api::typed::core_v1::{ConfigMap, PersistentVolumeClaim, Secret};
 use api::unstructured::{annotation, items, unset};
 use model::object::key::Key;
 use model::object::{Object, Uid};
@@ -51,7 +51,7 @@ pub fn describe(
     let mut commands = Vec::new();
     // Whether each written object has owners.
     let mut written = BTreeMap::new();
-    for step in steps {
+    for step in in_script_order(steps) {
         let (key, value) = match step {
             Step::Put(key, value) | Step::PutVolume(key, value) => (key.clone(), Some(value)),
             Step::Delete(key) => (key.clone(), None),
@@ -107,6 +107,18 @@ pub fn describe(
     }
     status.commands = Some(commands.into_iter().map(String::from).collect());
     Ok(())
+}
+
+/// Controllers run between the commands of a script. So a volume is reserved or retained before its
+/// claim goes, and a claim is deleted before the pod that a StatefulSet would make anew with it.
+fn in_script_order(steps: &[Step]) -> Vec<&Step> {
+    let mut steps = Vec::from_iter(steps);
+    steps.sort_by_key(|step| match step {
+        Step::PutVolume(..) => 0,
+        Step::Delete(key) if &*key.resource == PersistentVolumeClaim::RESOURCE => 1,
+        _ => 2,
+    });
+    steps
 }
 
 /// Returns the command that gives a dependent the uid of its new owner. If the owner is missing,
