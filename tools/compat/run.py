@@ -50,6 +50,9 @@ SUITES = {
     ],
     "languages": [str(HERE.parent / "scripts/isolated"), PYTHON, str(HERE / "languages/run.py")],
     "manifests": [sys.executable, str(HERE / "members/manifests.py")],
+    "manifest-check": [sys.executable, str(HERE / "members/manifest_check.py")],
+    "reader": [PYTHON, str(HERE / "reader/run.py")],
+    "mcp": [str(HERE.parent / "scripts/isolated"), PYTHON, str(HERE / "assistant/run.py")],
     "otlp": [str(HERE.parent / "scripts/isolated"), PYTHON, str(HERE / "members/otlp.py")],
     "pods": [PYTHON, str(HERE / "kubelet/compare.py")],
     "application": [sys.executable, str(HERE / "application/run.py")],
@@ -80,6 +83,8 @@ LONG_SUITES = (
     "recorded-incidents",
     "test-command",
     "kubelet",
+    "mcp",
+    "reader",
 )
 
 

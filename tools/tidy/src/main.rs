@@ -38,6 +38,7 @@ mod texts;
 mod tokens;
 mod typed_views;
 #[cfg(test)]
+mod user_files;
 mod validated_writes;
 
 use std::path::{Path, PathBuf};
