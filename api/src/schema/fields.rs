@@ -289,7 +289,9 @@ impl FieldChecker {
 
     fn bad_bytes(&self, value: &Value, owner: &Message) -> String {
         match value {
-            Value::String(_) => "illegal base64 data at input byte 0".into(),
+            Value::String(text) => {
+                format!("illegal base64 data at input byte {}", base64_error_offset(text))
+            }
             _ => self.mismatch(value, owner.short(), "[]uint8"),
         }
     }
@@ -421,11 +423,22 @@ fn is_base64(value: &Value) -> bool {
     value.as_str().is_some_and(|text| base64::decode(text).is_some())
 }
 
+/// The first byte that is no part of base64, or else the start of the incomplete last group.
+fn base64_error_offset(text: &str) -> usize {
+    let is_foreign = |byte: u8| !byte.is_ascii_alphanumeric() && !b"+/=\r\n".contains(&byte);
+    text.bytes().position(is_foreign).unwrap_or(text.len() / 4 * 4)
+}
+
 #[cfg(test)]
 mod tests {
     use super::check;
     use crate::schema::structure::message;
     use serde_json::json;
+
+    #[test]
+    fn the_error_of_base64_names_the_wrong_byte() {
+        assert_eq!(["aGVsbG8gd29y!GQ=", "aGVsbG"].map(super::base64_error_offset), [12, 4]);
+    }
 
     #[test]
     fn unknown_fields_are_reported_and_dropped() {
