@@ -13,7 +13,7 @@ export interface Undo {
   operation?: boolean;
   /** Takes back only this object, as `KIND/NAME`, although its request may have written more. */
   object?: string;
-  /** The author, and the revision before the operation. The user may add all their later changes. */
+  /** The author, and the revision before the operation. The user may add their later changes. */
   work?: { by: string; since: string };
 }
 

@@ -18,7 +18,7 @@ export function Actions({ reference, kind, object, isDeleted }: Subject) {
   const navigate = useNavigate();
   const hasTimeline = useMayTravel(reference.namespace) && podTemplate(object);
   const isStale = useIsPageStale();
-  // Without a moment, a restore would take the last deletion, which may be later than the shown one.
+  // Without a moment, a restore would take the last deletion, which may not be the shown one.
   const isDeletedInPast = isDeleted && at !== undefined;
   const question = { namespace: reference.namespace, object: objectName(reference), until: at };
   const deletions = useHistory(

@@ -198,7 +198,8 @@ function Conditions({ object }: { object: KubeObject }) {
 function shorten(value: string): string {
   const rest = value.length - VALUE_CHARACTERS_MAX;
   if (rest <= 0) return value;
-  return `${value.slice(0, VALUE_CHARACTERS_MAX)}… The tab YAML has ${count(rest, "more character")}.`;
+  const shown = value.slice(0, VALUE_CHARACTERS_MAX);
+  return `${shown}… The tab YAML has ${count(rest, "more character")}.`;
 }
 
 /** The values are in base64. */

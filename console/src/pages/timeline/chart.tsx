@@ -185,7 +185,7 @@ function ticksOf(scale: Scale): Date[] {
 }
 
 function Axis({ scale, changes }: { scale: Scale; changes: Change[] }) {
-  // The names of a mark's authors have the room up to the next mark.
+  // The names of a mark's authors have the width up to the next mark.
   const widthOf = (x: number, next?: { x: number }) => next && next.x - x - 1;
   return (
     <>

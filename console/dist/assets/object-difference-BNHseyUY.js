@@ -1,2 +1,0 @@
-import{Mi as e,Nt as t,Wi as o,ei as r,la as i,lt as a}from"./index-C7nQcF8S.js";import{n}from"./editor-DmcW3_bF.js";var s=i();function c(i){let{object:c,since:l,until:u,action:d,withStatus:f}=i,p=async e=>{let t={namespace:c.namespace,object:a(c),all:f},{items:o}=await r(`blames`,{...t,until:e});return o.flatMap(({lines:e})=>e.map(({text:e})=>e)).join(`
-`)},{data:m,error:h}=o({queryKey:[e(u),`texts`,i],queryFn:()=>Promise.all([d===`Created`?``:p(l),d===`Deleted`?``:p(u)])});return m?s.jsx(n,{before:m[0],after:m[1]}):s.jsx(t,{error:h})}export{c as default};
