@@ -33,7 +33,6 @@
 //! - `state` has `ServerState`, which owns the components, and chooses the views for reads.
 //!
 //! **Components** do not know `ServerState`. They get what they need as arguments.
-//! - `accesses` writes execs, reads of Secrets and issued tokens to the log.
 //! - `discovery` knows the served kinds and the aggregated API servers, and their documents.
 //! - `authentication` finds the user of a certificate or a token, and issues tokens.
 //! - `authorizers` has the rules of RBAC and of the Node authorizer.
@@ -49,7 +48,6 @@
 //! - `http` has requests and responses without sockets.
 //! - `limits` has all limits and timeouts, and names the clients that share them.
 #![cfg_attr(not(test), warn(clippy::let_underscore_must_use, clippy::unused_result_ok))]
-pub mod accesses;
 pub mod admission;
 pub mod aggregation;
 mod attempt;

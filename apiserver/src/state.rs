@@ -3,11 +3,11 @@
 //! The objects themselves are only in the member's view. The kinds, routes and roles here are
 //! caches that are derived from a view, so a restart loses nothing, and members need not share
 //! them.
+pub mod accesses;
 pub(crate) mod consistency;
 pub(crate) mod scopes;
 pub(crate) mod worker_threads;
 
-use crate::accesses::AccessRecorder;
 use crate::authentication::cluster_keys::{ClusterKeys, SharedKeys};
 use crate::authentication::front_proxy::FrontProxy;
 use crate::authentication::union::{AuthenticationConfig, TokenAuthenticators};
@@ -34,6 +34,7 @@ use crate::limits::{
     WATCH_SHARDS, WATCHES_MAX,
 };
 use crate::metrics::{Metrics, monitored};
+use accesses::AccessRecorder;
 use api::kinds::registry::KindRegistry;
 use api::status::{Reason, Status};
 use api::validation::errors::RuleSet;

@@ -5,7 +5,7 @@
 //!
 //! For the same reason, the end of a budget must never look like the end of the history. As an
 //! iterator, a scan ends with `None` only if it has read all matches, and otherwise with an error.
-//! A caller that can use a part of them takes [`ScanStep`]s, and says in its answer where it stopped.
+//! A caller that can use a part of them takes [`ScanStep`]s, and says where it has stopped.
 use crate::limits::{SCAN_BYTES_MAX, SCAN_FIRST_PAGE, SCAN_PAGES_MAX, SCAN_SHORT_PAGES_MAX};
 use crate::past::Past;
 use api::status::{Reason, Status};

@@ -13,7 +13,7 @@ pub mod edit;
 mod consequences;
 mod differences;
 pub(crate) mod helm;
-mod kinds;
+pub(crate) mod kinds;
 pub mod kubectl;
 pub mod messages;
 pub mod plan;
@@ -31,7 +31,7 @@ mod version;
 mod volumes;
 
 pub use conflicts::of_apply as conflicts_of_apply;
-pub(crate) use kinds::{gitops_tool, is_derived, is_initial};
+pub(crate) use kinds::gitops_tool;
 pub use kinds::{NAMESPACE_LIMITS, gives_access};
 pub(crate) use reversal::LAST_APPLIED;
 pub use reversal::plan;

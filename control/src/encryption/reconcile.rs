@@ -254,5 +254,5 @@ fn take_batch(secrets: &mut Vec<Arc<Object>>) -> Vec<Arc<Object>> {
 
 /// A batch of accesses must not make the leader examine all Secrets again.
 fn is_no_access(object: &Object) -> bool {
-    !apiserver::accesses::is_batch(object)
+    !apiserver::state::accesses::is_batch(object)
 }

@@ -15,7 +15,7 @@ use crate::moment;
 use crate::operation::change_at;
 use crate::past::Past;
 use crate::scan::{Scan, ScanStep, describe_damage};
-use crate::undo::is_initial;
+use crate::undo::kinds::is_initial;
 use api::status::{Reason, Status};
 use model::object::Object;
 use model::revision::Revision;
@@ -101,7 +101,13 @@ pub fn list(
         && let ScanStep::Change(change) = Scan::step_of(&mut scans)?
     {
         if let Some(words) = &selection.search
-            && !search::matches(past, &change, words, selection.detail())
+            && !search::matches(
+                past,
+                &change,
+                versions(&change).action(),
+                words,
+                selection.detail(),
+            )
         {
             continue;
         }

@@ -1,6 +1,6 @@
 //! The term `search` of a list of changes: finds words in all that a change shows, and also in the
 //! fields and the parts of values that its item leaves out.
-use crate::changes::log::versions;
+use crate::changes::summary::Action;
 use crate::describe::{self, Author, Detail, VisibleField};
 use crate::past::Past;
 use store::history::query::RecordedChange;
@@ -10,13 +10,13 @@ use store::history::query::RecordedChange;
 pub(super) fn matches(
     past: Past<'_>,
     change: &RecordedChange,
+    action: Action,
     words: &str,
     detail: Detail,
 ) -> bool {
     let key = &change.event.object.key;
     let author = Author::of(&change.command);
     let name = describe::short_name(past.kinds, key);
-    let action = versions(change).action();
     let mut text = format!("{author} {} {action:?} {name} {}", author.program, key.namespace);
 
     let fields = describe::fields(past, change, detail);

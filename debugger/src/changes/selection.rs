@@ -3,7 +3,7 @@ use crate::changes::accesses::AccessList;
 use crate::describe::{Detail, NOISE};
 use crate::limits::{PAGE_BYTES_MAX, PAGE_ITEMS_MAX};
 use crate::past::Past;
-use crate::undo::is_derived;
+use crate::undo::kinds::is_derived;
 use crate::{moment, reference};
 use api::selector::{FieldSelector, LabelSelector};
 use api::server_side_apply::difference::FieldPath;

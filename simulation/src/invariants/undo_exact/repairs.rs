@@ -81,7 +81,9 @@ fn content(object: &Object) -> Value {
         owners.extend(references.iter().map(|owner| &owner["name"]));
     }
     let spec = &value["spec"];
-    json!({"data": data, "owners": owners, "replicas": spec["replicas"], "volume": spec["volumeName"]})
+    json!({
+        "data": data, "owners": owners, "replicas": spec["replicas"], "volume": spec["volumeName"],
+    })
 }
 
 #[cfg(test)]

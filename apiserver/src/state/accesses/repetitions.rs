@@ -96,6 +96,7 @@ impl SubjectRecords {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeSet;
 
     const START: u64 = 1_800_000_000_000;
     const DAY: u64 = 24 * 60 * 60 * 1_000;
@@ -143,7 +144,8 @@ mod tests {
             records.extend(repetitions.admit(read.clone(), time, Revision(1)));
             assert!(records.iter().rev().any(|record| covers(record, &read, time)), "{read:?}");
         }
-        assert!(records.len() < 3 * NAMED_OBJECTS_MAX, "{} records", records.len());
+        let subjects = BTreeSet::from_iter(records.iter().map(|record| &record.subject));
+        assert_eq!(subjects.len(), 2 * NAMED_OBJECTS_MAX + 1, "names, namespaces and the cluster");
 
         let time = Millis(START + 600_000);
         for other in [subject("flood", Act::Exec, 1, 1), subject("ana", Act::SecretRead, 1, 1)] {
