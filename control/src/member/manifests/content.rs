@@ -35,7 +35,8 @@ pub(super) struct FileContent {
 /// Whether the document is two objects without a `---` between them. Its value would be the second
 /// one, with those fields of the first that it lacks.
 pub fn lacks_separator(manifest: &Manifest) -> bool {
-    ["kind", "metadata"].iter().all(|field| manifest.duplicates.iter().any(|path| path == field))
+    let is_repeated = |field: &str| manifest.duplicates.iter().any(|path| path == field);
+    is_repeated("kind") && is_repeated("metadata")
 }
 
 /// Removes the fields of a saved object that belong to the cluster from which it was saved.
