@@ -5,7 +5,6 @@
 //! conflict, and gets the typed value.
 use api::schema::structure::{OBJECT_META, message};
 use api::server_side_apply::difference::{FieldPath, children};
-use api::server_side_apply::list_order::{Origin, merge_order};
 use api::server_side_apply::schema_path::SchemaPath;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -142,11 +141,18 @@ impl<'s, 'v> Parts<'s, 'v> {
         } else {
             (&self.typed, &self.present)
         };
-        let part = |origin| match origin {
-            Origin::Left(at) => &other.parts[at],
-            Origin::Right(at) | Origin::Both(_, at) => &leading.parts[at],
-        };
-        Some(merge_order(&other.paths(), &leading.paths()).into_iter().map(part).collect())
+        // A part's rank is the number of leading parts up to it. An added item follows every item
+        // that preceded it on its own side, because a variable can only refer to earlier ones.
+        let mut ranked: Vec<(usize, _)> = (1..).zip(&leading.parts).collect();
+        let mut rank = 0;
+        for part in &other.parts {
+            match leading.positions.get(&part.path) {
+                Some(position) => rank = rank.max(position + 1),
+                None => ranked.push((rank, part)),
+            }
+        }
+        ranked.sort_by_key(|(rank, _)| *rank);
+        Some(ranked.into_iter().map(|(_, part)| part).collect())
     }
 }
 
@@ -169,10 +175,6 @@ impl<'s, 'v> Side<'s, 'v> {
 
     fn value(&self, path: &FieldPath) -> Option<&'v Value> {
         self.positions.get(path).map(|at| self.parts[*at].value)
-    }
-
-    fn paths(&self) -> Vec<&FieldPath> {
-        self.parts.iter().map(|part| &part.path).collect()
     }
 
     /// Whether the parts that both sides have are in the same order.

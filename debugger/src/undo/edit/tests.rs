@@ -103,6 +103,28 @@ fn changes_of_different_fields_are_merged() {
 }
 
 #[test]
+fn an_added_item_stays_after_every_item_that_preceded_it() {
+    // The opened, the typed, the present and the merged variables, with one letter for each.
+    let cases = [
+        ["AB", "BA", "ABC", "BAC"],
+        ["AB", "BA", "CAB", "CBA"],
+        ["AB", "BA", "ACB", "BAC"],
+        ["AB", "BA", "ABCD", "BACD"],
+        ["ABC", "CA", "ABCD", "CAD"],
+        ["ABC", "BAC", "ABDC", "BADC"],
+        ["AB", "ABC", "BA", "BAC"],
+        ["A", "AB", "AC", "ABC"],
+    ];
+    for case in cases {
+        let [opened, typed, present, merged] = case.map(|names| {
+            let items = Vec::from_iter(names.chars().map(|name| format!("{{name: {name}}}")));
+            pod(&format!("env: [{}]", items.join(", ")))
+        });
+        assert_eq!(written(&edit(&opened, printed(&typed), &present)), merged, "{case:?}");
+    }
+}
+
+#[test]
 fn a_field_that_both_have_changed_is_a_conflict_until_it_is_overwritten() {
     // The opened, the typed and the present container, and the field in conflict.
     let cases = [
