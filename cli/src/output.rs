@@ -30,10 +30,16 @@ pub fn columns(rows: &[Vec<String>]) -> String {
     };
     let count = rows.iter().map(Vec::len).max().unwrap_or(0);
     let widths: Vec<usize> = (0..count).map(width).collect();
+    // A width in a format string must fit into 16 bits, but a cell can be as long as an object.
     let line = |row: &Vec<String>| {
-        let cells: Vec<String> =
-            row.iter().zip(&widths).map(|(cell, &width)| format!("{cell:<width$}")).collect();
-        cells.join("  ").trim_end().to_owned() + "\n"
+        let mut line = String::new();
+        let mut padding = 0;
+        for (cell, width) in row.iter().zip(&widths) {
+            line.extend(std::iter::repeat_n(' ', padding));
+            line += cell;
+            padding = width - cell.chars().count() + 2;
+        }
+        line.trim_end().to_owned() + "\n"
     };
     rows.iter().map(line).collect()
 }
@@ -151,6 +157,14 @@ mod tests {
         let json = super::escape(&serde_json::json!(hostile).to_string());
         assert_eq!(serde_json::from_str::<String>(&json).expect("JSON"), hostile);
         assert!(!crate::failure::Failure::new(hostile, "").to_string().contains('\u{1b}'));
+    }
+
+    #[test]
+    fn a_cell_may_be_longer_than_a_format_width() {
+        let long = "a".repeat(70_000);
+        let rows = [vec![long.clone(), long.clone()], vec!["b".to_owned(), "c".to_owned()]];
+        let gap = " ".repeat(70_001);
+        assert_eq!(super::columns(&rows), format!("{long}  {long}\nb{gap}c\n"));
     }
 
     #[test]

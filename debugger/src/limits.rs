@@ -209,6 +209,9 @@ pub const CASUALTY_TRIALS_MAX: usize = 64;
 pub const COLLECTION_DELAY_MAX: Duration = Duration::from_hours(1);
 /// The trials of a plan from which those steps are removed that would delete other people's work.
 pub const KEEPING_ROUNDS_MAX: usize = 4;
+/// The objects of new namespaces for which a preview still runs the controllers. For more, the
+/// trial would take seconds, and would only list the pods that they make.
+pub const TRIED_CREATIONS_MAX: usize = 256;
 /// The objects that come back in one command. It also has their addresses, volumes and quotas.
 pub const RESTORED_OBJECTS_MAX: usize = model::limits::COMMAND_WRITES_MAX / 2;
 /// Their bytes, without the last one. Encryption makes Secrets larger.

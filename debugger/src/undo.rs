@@ -17,6 +17,7 @@ pub(crate) mod kinds;
 pub mod kubectl;
 pub mod messages;
 pub mod plan;
+mod recorded;
 mod restarts;
 pub mod restore;
 pub mod retry;

@@ -1,10 +1,11 @@
 //! Says whose changes the undo of a period or of a list takes back, and what else its author did.
-use crate::changes::accesses::AccessList;
 use crate::changes::accesses::stored::Act;
+use crate::changes::accesses::{Access, AccessList};
 use crate::changes::limits::SELECTED_SHOWN_MAX;
 use crate::changes::log::{Change, Content, versions};
 use crate::changes::selection::Selection;
 use crate::describe::Author;
+use crate::limits::SENTENCE_FIELDS_MAX;
 use crate::past::Past;
 use api::server_side_apply::difference::FieldPath;
 use serde::{Deserialize, Serialize};
@@ -55,7 +56,36 @@ impl Selected {
     /// wrote as another user is not of that sort, because an undo by that name does.
     #[must_use]
     pub fn has_irreversible(&self) -> bool {
-        let mut accesses = self.accesses.iter().flat_map(|list| &list.items);
-        accesses.any(|access| access.act != Act::Impersonation)
+        self.irreversible().next().is_some()
+    }
+
+    /// Returns words such as `has seen the values of secret/db, and has run an exec in pod/db-0`.
+    #[must_use]
+    pub fn describe_irreversible(&self) -> Option<String> {
+        let shown = self.irreversible().take(SENTENCE_FIELDS_MAX);
+        let mut deeds =
+            Vec::from_iter(shown.map(|access| format!("{} {}", deed(access.act), access.object)));
+        match self.irreversible().count() - deeds.len() {
+            0 => {}
+            more => deeds.push(format!("has made {more} more accesses")),
+        }
+        (!deeds.is_empty()).then(|| deeds.join(", and "))
+    }
+
+    fn irreversible(&self) -> impl Iterator<Item = &Access> {
+        let accesses = self.accesses.iter().flat_map(|list| &list.items);
+        accesses.filter(|access| access.act != Act::Impersonation)
+    }
+}
+
+/// The words before the name of the accessed object.
+fn deed(act: Act) -> &'static str {
+    match act {
+        Act::Exec => "has run an exec in",
+        // The response to a write has them too, so the author need not have asked for them.
+        Act::SecretRead => "has seen the values of",
+        Act::Token => "has got a token of",
+        Act::Certificate => "has got the certificate of",
+        _ => "has accessed",
     }
 }

@@ -181,7 +181,11 @@ fn try_again(
 }
 
 /// Whether a client was faster than the controllers.
-fn is_deleted_by_client(past: Past<'_>, object: &Object, after: Revision) -> Result<bool, Status> {
+pub(super) fn is_deleted_by_client(
+    past: Past<'_>,
+    object: &Object,
+    after: Revision,
+) -> Result<bool, Status> {
     let query = ChangeQuery::newest(Scope::object(&object.key), usize::MAX);
     let begins_deletion = |change: &RecordedChange| {
         let before = change.event.before.as_ref();

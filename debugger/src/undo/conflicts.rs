@@ -147,6 +147,38 @@ impl<'a> Search<'a> {
         Ok(without_change(&name, None, &format!("{what} since")))
     }
 
+    /// Returns the conflict of a claim to which another client's object has referred since the
+    /// first selected change. Its pods may have written data, even if none runs today.
+    pub(super) fn explain_use(&self, claim: &Key) -> Result<Option<Conflict>, Status> {
+        let Some(&after) = self.selected.first() else { return Ok(None) };
+        let reference = format!(r#""claimName":"{}""#, claim.name);
+        let selected = &self.selected;
+        let refers = |change: &RecordedChange| {
+            let event = &change.event;
+            !selected.contains(&event.revision)
+                && !is_deletion(event)
+                && str::from_utf8(&event.object.bytes).is_ok_and(|json| json.contains(&reference))
+        };
+        let past = self.past;
+        let is_use = |change: &RecordedChange| refers(change) && can_be_undone(past, change);
+        let query = ChangeQuery {
+            after,
+            authors: Authors::Clients,
+            without_resources: describe::NOISE,
+            ..ChangeQuery::newest(Scope::namespace(&claim.namespace), 1)
+        };
+
+        let name = self.name(claim);
+        Ok(match Scan::filtered(past, query, &is_use).step()? {
+            ScanStep::Change(change) => {
+                let what = format!("used in {}", self.name(&change.event.object.key));
+                Some(by_change(&name, None, &what, &change))
+            }
+            ScanStep::End => None,
+            ScanStep::Cut(_) => Some(without_change(&name, None, "may have been used since")),
+        })
+    }
+
     fn read(
         &mut self,
         key: &Key,

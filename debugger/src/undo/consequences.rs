@@ -2,18 +2,20 @@
 //!
 //! The plan is written to a copy of the cluster, on which the real controllers run, so no rule here
 //! says what a kind deletes. Each object that goes there is listed. It is a conflict if it cannot
-//! be made again: a claim with data, or the work of a client.
+//! be made again: a claim or a volume with data, or the work of a client. So is the plan's own
+//! deletion of storage that others use.
 use super::conflicts::{self, Search};
 use super::messages::{Conflict, ObjectAction, ObjectChange, Topic};
 use super::plan::{OnConflict, Plan, Step};
 use super::version::essential;
-use super::{kinds, restarts, supposed};
+use super::{kinds, recorded, restarts, supposed, volumes};
 use crate::describe::{NOISE, short_name};
 use crate::forecast::effects::{Effects, ObjectEffect, effects};
-use crate::limits::{KEEPING_ROUNDS_MAX, TRANSACTION_EFFECTS_MAX};
+use crate::limits::{KEEPING_ROUNDS_MAX, TRANSACTION_EFFECTS_MAX, TRIED_CREATIONS_MAX};
 use crate::past::{FullAccess, Past};
+use api::kinds::core::persistent_volume::bound_claim;
 use api::status::Status;
-use api::volume_binding::objects::VOLUMES;
+use api::volume_binding::objects::{CLAIMS, VOLUMES, Volume};
 use model::object::key::Key;
 use model::object::{Object, Uid};
 use model::revision::Revision;
@@ -43,11 +45,18 @@ pub(super) fn add(
     is_late: &dyn Fn() -> bool,
     plan: &mut Plan,
 ) -> Result<(), Status> {
+    if plan.steps.len() > TRIED_CREATIONS_MAX && only_fills_new_namespaces(past, plan) {
+        let message = "what controllers then create in the new namespace is too much to list";
+        plan.status.remark(Topic::Note, message.into());
+        return Ok(());
+    }
+
     // The caller's rights decide what is named, but not what is protected.
     let unfiltered = Past { access: &FullAccess, ..past };
     let mut round = 0;
     let mut found = loop {
         round += 1;
+        plan.spare_initial_objects();
         let found = effects(unfiltered, supposed::writes(past, plan)?, is_late)?;
         let victims = guard.victims(past, plan, &found)?;
         let can_keep = plan.on_conflict == OnConflict::Keep
@@ -78,8 +87,25 @@ pub(super) fn add(
         }
         found.data = filtered.data;
     }
+    for data in &mut found.data {
+        volumes::name_newer(past, plan, data);
+    }
     plan.status.data = found.data;
     Ok(())
+}
+
+/// Whether the plan only creates namespaces with their content, and reserves the volumes of their
+/// claims. That cannot cost an existing object anything.
+fn only_fills_new_namespaces(past: Past<'_>, plan: &Plan) -> bool {
+    let is_new = |key: &Key| {
+        let name = if &*key.resource == kinds::NAMESPACES { &key.name } else { &key.namespace };
+        !name.is_empty() && past.present.get(kinds::NAMESPACES, "", name).is_none()
+    };
+    plan.steps.iter().all(|step| match step {
+        Step::Put(key, _) => is_new(key),
+        Step::PutVolume(..) => true,
+        Step::Delete(_) | Step::Apply(_) => false,
+    })
 }
 
 /// Removes the steps that lead to the deletion of the victims, and names both.
@@ -211,25 +237,82 @@ impl Guard<'_> {
     ) -> Result<Vec<Victim>, Status> {
         let deleted = plan.deleted_keys();
         let causes = Causes::new(plan, found);
+        let going = found.objects.iter().filter(|effect| effect.goes);
+        let going: BTreeSet<&Key> = going.map(|effect| &effect.key).collect();
         let mut victims = Vec::new();
-        for effect in found.objects.iter().filter(|effect| effect.goes) {
+        for key in &deleted {
+            if let Some(conflict) = self.conflict_of_step(past, key, found, &going)? {
+                victims.push(Victim { conflict, cause: Some(key.clone()) });
+            }
+        }
+
+        for effect in &found.objects {
             let Some(object) = &effect.before else { continue };
-            if deleted.contains(&effect.key) || is_expendable(object) {
+            let harm = harm_to_volume(past, effect, found, &going);
+            let is_collateral =
+                effect.goes && !deleted.contains(&effect.key) && !is_expendable(object);
+            if harm.is_none() && !is_collateral {
                 continue;
             }
             let cause = causes.of(effect);
-            let conflict = if past.access.may_read(object) {
-                self.conflict(past, object)?
-            } else {
+            let conflict = if !past.access.may_read(object) {
                 let name =
                     cause.as_ref().map_or("the plan".into(), |cause| self.search.name(cause));
                 let what = "would delete objects that you may not read";
-                let is_precious = kinds::has_data(object) || !kinds::has_controller(object);
+                let is_precious =
+                    harm.is_some() || kinds::has_data(object) || !kinds::has_controller(object);
                 is_precious.then(|| conflicts::without_change(&name, None, what))
+            } else if let Some(harm) = harm {
+                Some(conflicts::without_change(&self.search.name(&effect.key), None, harm))
+            } else {
+                self.conflict(past, object)?
             };
             victims.extend(conflict.map(|conflict| Victim { conflict, cause }));
         }
         Ok(victims)
+    }
+
+    /// Returns the conflict of a deletion by the plan itself. Others can work in a claim or in a
+    /// namespace without changing its object. `going` has all that goes on the copy.
+    fn conflict_of_step(
+        &self,
+        past: Past<'_>,
+        key: &Key,
+        found: &Effects,
+        going: &BTreeSet<&Key>,
+    ) -> Result<Option<Conflict>, Status> {
+        let conflict = |what: &str| conflicts::without_change(&self.search.name(key), None, what);
+        if recorded::lacks_content(past, key) {
+            return Ok(Some(conflict("would be deleted with content that was not recorded")));
+        }
+        let claim = past.present.get_key(key).expect("a plan deletes existing objects");
+        if !kinds::has_data(claim) {
+            return Ok(None);
+        }
+
+        let mut users = volumes::users(past, claim).into_iter();
+        if let Some(pod) =
+            users.find(|pod| pod.facet.deleting.is_none() && !going.contains(&pod.key))
+        {
+            let user =
+                if past.access.may_read(pod) { self.search.name(&pod.key) } else { "a pod".into() };
+            return Ok(Some(conflict(&format!("would be deleted, although {user} uses it"))));
+        }
+
+        let is_lost = found.data.iter().any(|data| {
+            data.fate.is_loss()
+                && data
+                    .claim
+                    .as_ref()
+                    .is_some_and(|name| Key::new(CLAIMS, &data.namespace, name) == *key)
+        });
+        if !is_lost {
+            return Ok(None);
+        }
+        Ok(self.search.explain_use(key)?.map(|conflict| Conflict {
+            message: format!("{}, would be deleted with its data", conflict.message),
+            ..conflict
+        }))
     }
 
     /// Returns the conflict of the deletion of `object`, unless a controller can make it again.
@@ -262,8 +345,39 @@ impl Guard<'_> {
     }
 }
 
-/// Whether the object is of no value without the objects that it serves. The fate of a volume is
-/// told with its claim.
+/// Says how the plan would harm a volume, unless it deletes the claim too, which is judged instead.
+fn harm_to_volume(
+    past: Past<'_>,
+    effect: &ObjectEffect,
+    found: &Effects,
+    going: &BTreeSet<&Key>,
+) -> Option<&'static str> {
+    let object = effect.before.as_ref()?;
+    if &*object.key.resource != VOLUMES || object.facet.deleting.is_some() {
+        return None;
+    }
+    let volume = Volume::new(object.clone());
+    let claim = bound_claim(&volume.value).and_then(|key| past.present.get_key(&key));
+    match claim.filter(|claim| volume.belongs_to(claim)) {
+        // The user who has deleted the claim counts on the policy.
+        Some(claim) if claim.facet.deleting.is_some() => {
+            return volumes::ends_retention(object, &effect.last)
+                .then_some("would lose its data, because its claim is being deleted");
+        }
+        Some(claim) if going.contains(&claim.key) => return None,
+        _ => {}
+    }
+
+    let mut losses = found.data.iter().filter(|data| data.fate.is_loss());
+    if losses.any(|data| data.volume.as_deref() == Some(&*object.key.name)) {
+        return Some("would be deleted with its data");
+    }
+    let is_bound = volume.value["status"]["phase"] == "Bound";
+    (effect.goes && is_bound).then_some("would be deleted, although a claim uses it")
+}
+
+/// Whether the object is of no value without the objects that it serves. `harm_to_volume` judges a
+/// volume.
 fn is_expendable(object: &Object) -> bool {
     object.facet.deleting.is_some()
         || kinds::is_derived(object)

@@ -55,6 +55,9 @@ pub struct Plan {
     pub on_conflict: OnConflict,
     /// The objects that controllers would delete, and would not make again.
     pub losses: Vec<Uid>,
+    /// For an object that each namespace has: the update in place of its deletion, should its
+    /// namespace stay.
+    pub initial_versions: BTreeMap<Key, Value>,
     /// For a Secret, the owners and the namespace with which it comes back.
     pub roots_of_secrets: BTreeMap<Key, BTreeSet<Key>>,
     /// The answer, without the parts that only the steps can show.
@@ -122,6 +125,19 @@ impl Plan {
     pub(super) fn deleted_keys(&self) -> BTreeSet<Key> {
         let deletions = self.steps.iter().filter(|step| matches!(step, Step::Delete(_)));
         deletions.filter_map(Step::key).cloned().collect()
+    }
+
+    /// Keeps the objects that each namespace has, unless the plan deletes their namespace. A new
+    /// service account `default` would end the tokens of all pods that use it.
+    pub(super) fn spare_initial_objects(&mut self) {
+        let deleted = self.deleted_keys();
+        let is_spared = |key: &Key| {
+            kinds::is_initial(key)
+                && !deleted.contains(&Key::new(kinds::NAMESPACES, "", &key.namespace))
+        };
+        self.steps.retain(|step| !matches!(step, Step::Delete(key) if is_spared(key)));
+        let updates = self.initial_versions.extract_if(.., |key, _| is_spared(key));
+        self.steps.extend(updates.map(|(key, value)| Step::Put(key, value)));
     }
 
     /// Puts deletions first, because they free quota and ports, and then what others depend on.

@@ -3,7 +3,7 @@
 //! The changes need not be adjacent, so other people's changes may lie between them. Each object
 //! starts from its present version, or from the one that comes back with its owner, and its changes
 //! are reversed from the newest to the oldest.
-use super::casualties::Casualties;
+use super::casualties::{Casualties, is_deleted_by_client};
 use super::conflicts::{self, Later, Search};
 use super::consequences::{self, Guard};
 use super::messages::{Conflict, Topic, UndoSpec};
@@ -120,6 +120,12 @@ fn was_deleted_by_others(past: Past<'_>, changes: &[&RecordedChange]) -> bool {
     !is_deletion(last) && present.is_none_or(|present| present.facet.deleting.is_some())
 }
 
+/// Whether the change lets the volume controller delete the data of a volume.
+fn ends_retention(change: &RecordedChange) -> bool {
+    let event = &change.event;
+    event.before.as_ref().is_some_and(|before| volumes::ends_retention(before, &event.object))
+}
+
 /// Whether administrators have decided all of `result`. Otherwise, taking back only the change that
 /// cost an object its approval would approve the commands that a tenant has written since.
 fn has_approved_content(
@@ -159,6 +165,8 @@ struct Rewinding {
     others: Later,
     /// The version and the revision before the oldest deletion that was reversed.
     deleted: Option<(Version, Revision)>,
+    /// The version just before its oldest creation was reversed.
+    created: Option<Version>,
     /// The updates that could not be reversed entirely.
     kept: BTreeSet<Revision>,
 }
@@ -171,7 +179,7 @@ impl Reversal<'_> {
         let key = &oldest.event.object.key;
         let stored = past.present.get_key(key).filter(|stored| stored.facet.deleting.is_none());
         let present = stored.map(|stored| revival::open_present(past, stored)).transpose()?;
-        let returning = self.returning_version(changes);
+        let returning = self.returning_version(changes)?;
 
         let is_newest = stored.is_some_and(|stored| stored.revision == oldest.event.revision);
         let others = if is_newest {
@@ -181,8 +189,14 @@ impl Reversal<'_> {
         };
         let version = present.clone().or(returning);
         let original = oldest.event.before.as_ref().and_then(|before| Version::open(past, before));
-        let mut object =
-            Rewinding { version, original, others, deleted: None, kept: BTreeSet::new() };
+        let mut object = Rewinding {
+            version,
+            original,
+            others,
+            deleted: None,
+            created: None,
+            kept: BTreeSet::new(),
+        };
         for change in changes.iter().rev() {
             if !self.reverse_change(change, &mut object)? {
                 return Ok(());
@@ -203,7 +217,15 @@ impl Reversal<'_> {
             (None, None) => {
                 self.revival.leave_out(changes.iter().map(|change| change.event.object.uid));
             }
-            (Some(_), None) => self.plan.steps.push(Step::Delete(key.clone())),
+            (Some(present), None) => {
+                self.plan.steps.push(Step::Delete(key.clone()));
+                if kinds::is_initial(key)
+                    && let Some(created) = object.created
+                    && let Some(update) = created.into_update(past, &present, &oldest.event.object)
+                {
+                    self.plan.initial_versions.insert(key.clone(), update);
+                }
+            }
             (None, Some(version)) => match object.deleted {
                 Some((_, moment)) => self.revival.add(version, moment)?,
                 None => self.revival.add_alone(version)?,
@@ -241,17 +263,26 @@ impl Reversal<'_> {
 
     /// Returns the last version of an object that one of the undone changes has deleted through a
     /// controller.
-    fn returning_version(&mut self, changes: &[&RecordedChange]) -> Option<Version> {
-        if !was_deleted_by_others(self.past, changes) {
-            return None;
+    fn returning_version(
+        &mut self,
+        changes: &[&RecordedChange],
+    ) -> Result<Option<Version>, Status> {
+        let past = self.past;
+        if !was_deleted_by_others(past, changes) {
+            return Ok(None);
         }
         let last = &changes[changes.len() - 1].event;
         let object = match self.revival.wanted(&last.object.key) {
-            Some(object) => object,
-            None if self.casualties.includes(&last.object) => &last.object,
-            None => return None,
+            Some(object) => Some(object.clone()),
+            None if self.casualties.includes(&last.object) => Some(last.object.clone()),
+            None if changes.iter().any(|change| ends_retention(change))
+                && !is_deleted_by_client(past, &last.object, last.revision)? =>
+            {
+                volumes::recoverable(past, &last.object)?
+            }
+            None => None,
         };
-        Version::open(self.past, object)
+        Ok(object.and_then(|object| Version::open(past, &object)))
     }
 
     /// Returns `false` if nothing is to be written for the object.
@@ -315,7 +346,7 @@ impl Reversal<'_> {
             found = vec![conflicts::by_change(&self.search.name(key), None, "created", again)];
         }
         if self.overrides(found) {
-            object.version = None;
+            object.created = object.version.take();
         }
         Ok(())
     }
@@ -415,6 +446,14 @@ impl Reversal<'_> {
     /// Reports an update whose object somebody else has deleted. Even `force` writes nothing.
     fn report_missing(&mut self, change: &RecordedChange) -> Result<(), Status> {
         let key = &change.event.object.key;
+        if ends_retention(change) {
+            let message = format!(
+                "the data of {}: the volume was deleted after revision {} had ended its retention",
+                self.search.name(key),
+                change.event.revision
+            );
+            self.plan.status.remark(Topic::Lost, message);
+        }
         let conflict = self.search.explain_existence(key, change.event.revision)?;
         if self.overrides(vec![conflict]) {
             let restore = Command::new("rutter restore").namespace(&key.namespace);

@@ -4,7 +4,7 @@ mod period;
 use super::messages::{Topic, TransactionStatus, UndoSpec};
 use super::plan::{COMPLETION, collect, too_large, transaction_of};
 use super::version::essential;
-use super::{helm, kinds, volumes};
+use super::{helm, kinds, recorded, volumes};
 use crate::changes::limits::LISTED_REVISIONS_MAX;
 use crate::changes::log::has_only_new_status;
 use crate::changes::selected::Selected;
@@ -88,7 +88,7 @@ fn of_period(
     let left_out = request.left_out(past, &changes)?;
     let accesses = request.accesses(past)?;
     if changes.is_empty() {
-        return Err(request.nothing(left_out.as_deref(), accesses.as_ref()));
+        return Err(request.nothing(past, left_out.as_deref(), accesses.as_ref()));
     }
 
     if let Some(left_out) = left_out {
@@ -360,6 +360,7 @@ pub(crate) fn can_be_undone(past: Past<'_>, change: &RecordedChange) -> bool {
         || kinds::is_never_undone(&event.object)
         || transaction.as_deref() == Some(COMPLETION)
         || transaction.is_some() && volumes::is_reserved_by_restore(&event.object)
+        || recorded::is_routine(past, change)
     {
         return false;
     }

@@ -2,11 +2,16 @@
 use super::messages::{ObjectAction, RestoreSpec, Topic, TransactionStatus, UndoSpec};
 use super::plan::{Options, Plan, Step};
 use super::{Caller, restore, supposed};
+use crate::past::ReadAccess;
 use crate::testing::{TestCluster, objects};
+use api::kinds::core::persistent_volume::{RECLAIMED, RESTORED};
 use api::volume_binding::objects::{CLAIMS, VOLUMES};
+use model::object::Object;
 use model::object::key::Key;
+use model::recording::{self, Recording, SOMEBODY, UNKNOWN};
 use model::revision::Revision;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::time::Duration;
 
 const CALLER: Caller<'static> = Caller { user: "root", namespace: "shop" };
@@ -115,6 +120,80 @@ fn deleted(status: &TransactionStatus) -> Vec<&str> {
     effects.map(|effect| &*effect.object).filter(|name| !name.contains("/pvc-")).collect()
 }
 
+fn conflicts(cluster: &TestCluster, spec: &UndoSpec) -> String {
+    let conflicts = plan(cluster, spec).status.conflicts;
+    Vec::from_iter(conflicts.into_iter().map(|conflict| conflict.message)).join("\n")
+}
+
+/// All that clients have changed in `shop` after a moment.
+fn of_period(since: Revision) -> UndoSpec {
+    UndoSpec { since: Some(since.to_string()), ..UndoSpec::default() }
+}
+
+fn claim(name: &str) -> Value {
+    json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+        "metadata": {"name": name, "namespace": "shop"},
+        "spec": {
+            "accessModes": ["ReadWriteOnce"], "storageClassName": "disk",
+            "resources": {"requests": {"storage": "1Gi"}},
+        },
+    })
+}
+
+/// Creates the Deployment `web`, whose pod mounts the claim `files`.
+fn mount_files(cluster: &mut TestCluster, user: &str) {
+    let mut web = objects::deployment("shop", "web", 1);
+    web["spec"]["template"]["spec"]["volumes"] =
+        json!([{"name": "files", "persistentVolumeClaim": {"claimName": "files"}}]);
+    cluster.apply(user, "kubectl", web);
+    rest(cluster);
+    assert_eq!(volumes(cluster).len(), 1);
+}
+
+fn first_volume(cluster: &TestCluster) -> Key {
+    Key::new(VOLUMES, "", volumes(cluster)[0].as_str().expect("a name"))
+}
+
+fn set_policy(cluster: &mut TestCluster, user: &str, volume: &Key, policy: &str) -> Revision {
+    let revision = cluster.edit(user, "kubectl", volume, |volume| {
+        volume["spec"]["persistentVolumeReclaimPolicy"] = policy.into();
+    });
+    rest(cluster);
+    revision
+}
+
+/// Reports, as the node would, that it has removed the directory of a volume.
+fn reclaim(cluster: &mut TestCluster, volume: &Key) {
+    cluster.overwrite("system:node:n1", "node", volume, |volume| {
+        volume["status"]["reason"] = RECLAIMED.into();
+    });
+    rest(cluster);
+    assert!(value(cluster, volume).is_null());
+}
+
+/// Makes the cluster a recording of the namespace `shop`.
+fn record_shop(cluster: &mut TestCluster) -> Revision {
+    let resources = api::kinds::builtin().iter().map(|kind| kind.resource.to_string());
+    let namespace = Some("shop".into());
+    let recording = Recording { namespace, resources: resources.collect(), ..Default::default() };
+    let write = model::cluster::write(recording::NAME, json!(recording), None);
+    cluster.write(recording::RECORDER, "", vec![write.expect("the object is valid")])
+}
+
+/// Hides the objects of one resource.
+struct Without(&'static str);
+
+impl ReadAccess for Without {
+    fn may_read(&self, object: &Object) -> bool {
+        &*object.key.resource != self.0
+    }
+
+    fn open(&self, object: &Arc<Object>) -> Option<Arc<Object>> {
+        Some(object.clone())
+    }
+}
+
 #[test]
 fn the_undo_of_a_scaling_down_brings_back_the_claims_with_their_volumes() {
     let mut cluster = shop(3);
@@ -189,6 +268,9 @@ fn a_stateful_set_gets_back_its_volume_and_the_newer_one_is_retained() {
     assert_eq!(volumes(&cluster), before);
     let name = newer[0].as_str().expect("a name");
     assert!(remarks(&status, Topic::Data).contains(name) && !status.partial, "{status:?}");
+    assert!(status.data[0].message.starts_with(&format!("today's persistentvolume/{name}: ")));
+    let earlier = format!("the earlier persistentvolume/{}: ", before[0].as_str().expect("a name"));
+    assert!(remarks(&status, Topic::Data).contains(&earlier), "{status:?}");
     let retained = value(&cluster, &Key::new(VOLUMES, "", name));
     assert_eq!(retained["spec"]["persistentVolumeReclaimPolicy"], "Retain");
     assert_eq!(retained["status"]["phase"], "Released");
@@ -309,4 +391,162 @@ fn the_last_remark_of_a_full_topic_says_that_there_are_more() {
     status.remark(Topic::Lost, "the data".into());
     assert!(remarks(&status, Topic::Note).ends_with("which this answer leaves out"));
     assert_eq!(remarks(&status, Topic::Lost), "the data");
+}
+
+#[test]
+fn a_range_of_a_recording_takes_neither_strangers_objects_nor_the_storage_of_controllers() {
+    let mut cluster = shop(0);
+    let moment = record_shop(&mut cluster);
+    add_map(&mut cluster, SOMEBODY, "web", None);
+    let created = cluster.apply(SOMEBODY, "kubectl", objects::namespace("other"));
+    cluster.apply(SOMEBODY, UNKNOWN, claim("data-db-0"));
+    let volume = json!({
+        "apiVersion": "v1", "kind": "PersistentVolume",
+        "metadata": {"name": "disk", "annotations": {"pv.kubernetes.io/provisioned-by": "csi"}},
+        "spec": {"capacity": {"storage": "1Gi"}, "hostPath": {"path": "/data"}},
+    });
+    cluster.apply(SOMEBODY, "csi-provisioner", volume);
+
+    let written = |spec| {
+        let steps = plan(&cluster, &spec).steps;
+        Vec::from_iter(steps.iter().filter_map(Step::key).map(|key| key.name.to_string()))
+    };
+    assert_eq!(written(of_period(moment)), ["web"]);
+    let everywhere = written(UndoSpec { all_namespaces: true, ..of_period(moment) });
+    assert!(!everywhere.iter().any(|name| name == "disk" || name == "data-db-0"), "{everywhere:?}");
+    assert_eq!(
+        conflicts(&cluster, &of_revision(created)),
+        "namespace/other  would be deleted with content that was not recorded"
+    );
+}
+
+#[test]
+fn a_claim_that_a_colleague_uses_or_has_used_stays() {
+    let mut cluster = shop(0);
+    let moment = cluster.view().revision();
+    let created = cluster.apply("agent", "kubectl", claim("files"));
+    mount_files(&mut cluster, "ana");
+    for reason in ["although pod/web-", "used in deployment/web by ana"] {
+        assert!(conflicts(&cluster, &of_revision(created)).contains(reason), "{reason}");
+        let kept = plan(&cluster, &of_author("agent", moment));
+        assert!(kept.steps.is_empty(), "{kept:?}");
+        assert!(remarks(&kept.status, Topic::Kept).contains(reason), "{kept:?}");
+
+        cluster.edit("ana", "kubectl", &key("deployments.apps", "web"), |web| {
+            web["spec"]["replicas"] = 0.into();
+        });
+        rest(&mut cluster);
+    }
+}
+
+#[test]
+fn a_claim_that_only_its_author_uses_is_deleted() {
+    let mut cluster = shop(0);
+    let moment = cluster.view().revision();
+    cluster.apply("agent", "kubectl", claim("files"));
+    mount_files(&mut cluster, "agent");
+    let status = undo(&mut cluster, &of_author("agent", moment));
+    assert!(!status.partial && volumes(&cluster).is_empty(), "{status:?}");
+}
+
+#[test]
+fn a_volume_keeps_the_policy_that_retains_the_data_of_a_deleted_claim() {
+    let mut cluster = shop(1);
+    let volume = first_volume(&cluster);
+    let moment = cluster.view().revision();
+    let retained = set_policy(&mut cluster, "agent", &volume, "Retain");
+    assert_eq!(conflicts(&cluster, &of_revision(retained)), "");
+
+    let assert_kept = |cluster: &TestCluster, reason: &str| {
+        assert!(conflicts(cluster, &of_revision(retained)).contains(reason), "{reason}");
+        let kept = plan(cluster, &of_author("agent", moment));
+        assert!(kept.steps.is_empty(), "{kept:?}");
+        assert!(remarks(&kept.status, Topic::Kept).contains(reason), "{kept:?}");
+    };
+    cluster.delete("ana", "kubectl", &key(CLAIMS, "data-db-0"));
+    rest(&mut cluster);
+    assert_kept(&cluster, "its claim is being deleted");
+    scale(&mut cluster, "ana", 0);
+    assert_kept(&cluster, "would be deleted with its data");
+}
+
+#[test]
+fn a_volume_that_a_new_policy_has_deleted_comes_back_or_its_data_is_named_as_lost() {
+    let mut cluster = shop(1);
+    let volume = first_volume(&cluster);
+    set_policy(&mut cluster, "root", &volume, "Retain");
+    scale(&mut cluster, "ana", 0);
+    let moment = cluster.view().revision();
+    set_policy(&mut cluster, "agent", &volume, "Delete");
+    reclaim(&mut cluster, &volume);
+
+    let spec = of_author("agent", moment);
+    let tomorrow = cluster.now() + Duration::from_hours(25);
+    let past = crate::past::Past { now: tomorrow, ..cluster.past() };
+    let options = Options { force: false, is_late: &|| false };
+    let late = super::plan(past, CALLER, &spec, options).expect("a plan");
+    assert!(remarks(&late.status, Topic::Lost).starts_with("the data of persistentvolume/"));
+
+    let status = undo(&mut cluster, &spec);
+    assert!(remarks(&status, Topic::Data).contains("comes back") && !status.partial, "{status:?}");
+    let restored = value(&cluster, &volume);
+    assert_eq!(restored["spec"]["persistentVolumeReclaimPolicy"], "Retain");
+    assert_eq!(restored["metadata"]["annotations"][RESTORED], "n1");
+}
+
+#[test]
+fn a_namespace_that_stays_keeps_its_service_account_without_the_authors_changes() {
+    let mut cluster = TestCluster::new(1);
+    let moment = cluster.view().revision();
+    let account = key("serviceaccounts", "default");
+    cluster.apply("agent", "kubectl", objects::namespace("shop"));
+    // The API server creates the account in the command of its namespace.
+    if value(&cluster, &account).is_null() {
+        let metadata = json!({"name": "default", "namespace": "shop"});
+        let object = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata});
+        cluster.apply("agent", "kubectl", object);
+    }
+    cluster.edit("agent", "kubectl", &account, |account| {
+        account["imagePullSecrets"] = json!([{"name": "wrong"}]);
+    });
+    add_map(&mut cluster, "ana", "hers", None);
+    rest(&mut cluster);
+    let before = value(&cluster, &account);
+
+    let status = undo(&mut cluster, &of_author("agent", moment));
+    assert!(remarks(&status, Topic::Kept).starts_with("namespace/shop stays as it is"));
+    let after = value(&cluster, &account);
+    assert_eq!(after["metadata"]["uid"], before["metadata"]["uid"]);
+    assert!(after["imagePullSecrets"].is_null());
+    let again = plan(&cluster, &of_author("agent", moment));
+    assert!(again.steps.is_empty(), "{again:?}");
+}
+
+#[test]
+fn a_preview_says_that_the_callers_rights_hide_something() {
+    let mut cluster = shop(1);
+    let scaled = scale(&mut cluster, "agent", 0);
+    let moment = cluster.view().revision();
+    add_map(&mut cluster, "agent", "web", None);
+    let options = Options { force: false, is_late: &|| false };
+    let preview =
+        |hidden, spec| super::plan(cluster.past_for(&Without(hidden)), CALLER, &spec, options);
+
+    let error = preview("configmaps", of_author("agent", moment)).expect_err("no readable change");
+    assert!(error.message.contains("has changed nothing that you may read"), "{error:?}");
+    let status = preview(VOLUMES, of_revision(scaled)).expect("a plan").status;
+    assert!(remarks(&status, Topic::Note).contains("which you may not read, is written too"));
+}
+
+#[test]
+fn the_restore_of_a_large_namespace_needs_no_trial() {
+    let mut cluster = shop(0);
+    for number in 0..crate::limits::TRIED_CREATIONS_MAX {
+        add_map(&mut cluster, "root", &format!("map-{number}"), None);
+    }
+    cluster.delete("ann", "kubectl", &Key::new("namespaces", "", "shop"));
+    rest(&mut cluster);
+    let spec = RestoreSpec { object: "ns/shop".into(), ..Default::default() };
+    let plan = restore::plan(cluster.past(), CALLER, &spec, &|| panic!("the trial runs"));
+    assert!(remarks(&plan.expect("a plan").status, Topic::Note).contains("too much to list"));
 }

@@ -10,8 +10,9 @@
 use super::messages::Topic;
 use super::plan::{Plan, Step};
 use super::version::Version;
-use super::{access, kinds};
+use super::{access, kinds, recorded};
 use crate::describe::short_name;
+use crate::forecast::effects::VolumeData;
 use crate::past::Past;
 use crate::reference::last_version;
 use crate::scan::{self, Scan};
@@ -63,8 +64,13 @@ pub(super) fn reconnect(
         return Ok(());
     }
     match fate(past, source, &key)? {
-        Fate::Free(volume) => remark_return(past, &source.key, &volume, plan),
-        Fate::Released(volume) => add_reservation(past, &source.key, &volume, plan),
+        Fate::Free(volume) => {
+            plan.status.remark(Topic::Data, describe_return(past, &source.key, &volume));
+        }
+        Fate::Released(volume) => {
+            plan.status.remark(Topic::Data, describe_return(past, &source.key, &volume));
+            add_reservation(past, &source.key, &volume, plan);
+        }
         Fate::Lost(reason) => {
             PersistentVolumeClaim::FIELD.spec().volume_name().remove(claim);
             for annotation in [BIND_COMPLETED, BOUND_BY_CONTROLLER, SELECTED_NODE] {
@@ -78,8 +84,8 @@ pub(super) fn reconnect(
 }
 
 /// Prepares the deleted volume `source` for its return. If its claim is gone, it is reserved for
-/// the claim's name, because its reclaim policy would delete it again, or because the claim is
-/// among the `returning` objects.
+/// the claim's name, because its reclaim policy would delete it again, because its node must bring
+/// back the data, or because the claim is among the `returning` objects.
 pub(super) fn keep_for_claim(
     past: Past<'_>,
     source: &Object,
@@ -94,7 +100,12 @@ pub(super) fn keep_for_claim(
         return Ok(());
     }
     let is_retained = spec.persistent_volume_reclaim_policy() == ReclaimPolicy::Retain;
-    if is_retained && !bound_claim(volume).is_some_and(|claim| returning.contains(&claim)) {
+    let has_claim = bound_claim(volume).is_some_and(|claim| returning.contains(&claim));
+    let deletion = past.changes(&ChangeQuery::newest(Scope::object(&source.key), 1))?.pop();
+    let is_reclaimed = deletion.as_ref().is_some_and(|deletion| {
+        PersistentVolume::new(&deletion.event.object.value()).status().reason() == RECLAIMED
+    });
+    if is_retained && !has_claim && !is_reclaimed {
         return Ok(());
     }
 
@@ -102,17 +113,12 @@ pub(super) fn keep_for_claim(
     let name = short_name(past.kinds, &source.key);
     let message = format!("{name}: it is reserved for a new claim with the name of its last one");
     plan.status.remark(Topic::Different, message);
-    let Some(deletion) = past.changes(&ChangeQuery::newest(Scope::object(&source.key), 1))?.pop()
-    else {
-        return Ok(());
-    };
+    let Some(deletion) = deletion else { return Ok(()) };
     let last = deletion.event.object.value();
-    if PersistentVolume::new(&last).status().reason() == RECLAIMED
-        && let Some(reason) = loss_of_deleted(past, &last, deletion.event.time)
-    {
+    if is_reclaimed && let Some(reason) = loss_of_deleted(past, &last, deletion.event.time) {
         plan.status.remark(Topic::Lost, format!("the data of {name}: {reason}"));
     } else {
-        remark_return(past, &source.key, &deletion.event.object, plan);
+        plan.status.remark(Topic::Data, describe_return(past, &source.key, &deletion.event.object));
     }
     Ok(())
 }
@@ -148,6 +154,9 @@ pub(super) fn exchange(
     add_reservation(past, key, &volume, plan);
 
     let name = short_name(past.kinds, key);
+    let volume_name = short_name(past.kinds, &volume.key);
+    let message = format!("the earlier {volume_name}: {}", describe_return(past, key, &volume));
+    plan.status.remark(Topic::Data, message);
     let message =
         format!("{name} is made anew by its StatefulSet, and then has its earlier volume");
     plan.status.remark(Topic::Data, message);
@@ -168,11 +177,23 @@ pub(super) fn exchange(
 
 /// Whether the object is a claim that a StatefulSet has made, and would make again.
 pub(super) fn is_made_by_stateful_set(past: Past<'_>, claim: &Object) -> Result<bool, Status> {
-    if &*claim.key.resource != CLAIMS {
+    if &*claim.key.resource != CLAIMS || !has_template(past, &claim.key) {
         return Ok(false);
     }
-    let Some((prefix, ordinal)) = claim.key.name.rsplit_once('-') else { return Ok(false) };
-    let has_template = |set: &Arc<Object>| {
+    let query = ChangeQuery::newest(Scope::object(&claim.key), 1);
+    let query = ChangeQuery { authors: Authors::Clients, ..query };
+    let creates = |change: &RecordedChange| {
+        change.event.before.is_none()
+            && change.event.object.uid == claim.uid
+            && !recorded::is_routine(past, change)
+    };
+    Ok(matches!(Scan::filtered(past, query, &creates).step()?, scan::ScanStep::End))
+}
+
+/// Whether a StatefulSet gives a claim this name.
+pub(super) fn has_template(past: Past<'_>, claim: &Key) -> bool {
+    let Some((prefix, ordinal)) = claim.name.rsplit_once('-') else { return false };
+    let names_claim = |set: &Arc<Object>| {
         let Some(template) = prefix.strip_suffix(&format!("-{}", set.key.name)) else {
             return false;
         };
@@ -180,17 +201,42 @@ pub(super) fn is_made_by_stateful_set(past: Past<'_>, claim: &Object) -> Result<
         let mut templates = StatefulSet::new(&value).spec().volume_claim_templates().iter();
         set.facet.deleting.is_none() && templates.any(|one| one.metadata().name() == template)
     };
-    let mut sets = past.present.list(StatefulSet::RESOURCE, Some(&claim.key.namespace));
-    if ordinal.parse::<u64>().is_err() || !sets.any(has_template) {
-        return Ok(false);
-    }
+    let mut sets = past.present.list(StatefulSet::RESOURCE, Some(&claim.namespace));
+    ordinal.parse::<u64>().is_ok() && sets.any(names_claim)
+}
 
-    let query = ChangeQuery::newest(Scope::object(&claim.key), 1);
-    let query = ChangeQuery { authors: Authors::Clients, ..query };
-    let creates = |change: &RecordedChange| {
-        change.event.before.is_none() && change.event.object.uid == claim.uid
+/// Whether `after` is a volume that has lost the policy `Retain` of `before`.
+pub(super) fn ends_retention(before: &Object, after: &Object) -> bool {
+    let retains = |volume: &Object| {
+        let value = volume.value();
+        PersistentVolume::new(&value).spec().persistent_volume_reclaim_policy()
+            == ReclaimPolicy::Retain
     };
-    Ok(matches!(Scan::filtered(past, query, &creates).step()?, scan::ScanStep::End))
+    &*after.key.resource == VOLUMES && retains(before) && !retains(after)
+}
+
+/// Returns the last version of a volume that its policy has deleted, if its node still has the
+/// data.
+pub(super) fn recoverable(past: Past<'_>, volume: &Object) -> Result<Option<Arc<Object>>, Status> {
+    if past.present.get_key(&volume.key).is_some() {
+        return Ok(None);
+    }
+    let deletion = past.changes(&ChangeQuery::newest(Scope::object(&volume.key), 1))?.pop();
+    let deletion = deletion.filter(|RecordedChange { event, .. }| {
+        event.object.uid == volume.uid
+            && loss_of_deleted(past, &event.object.value(), event.time).is_none()
+    });
+    Ok(deletion.map(|deletion| deletion.event.object.clone()))
+}
+
+/// Names the volume in what is said of a claim that `exchange` replaces, because that has two.
+pub(super) fn name_newer(past: Past<'_>, plan: &Plan, data: &mut VolumeData) {
+    let claim =
+        data.claim.as_ref().and_then(|name| past.present.get(CLAIMS, &data.namespace, name));
+    let Some(volume) = claim.map(|claim| key_of(&claim.value())) else { return };
+    if plan.steps.iter().any(|step| matches!(step, Step::PutVolume(key, _) if *key == volume)) {
+        data.message = format!("today's {}: {}", short_name(past.kinds, &volume), data.message);
+    }
 }
 
 /// The message for the claim `earlier` of `moment`, whose name another claim has taken.
@@ -234,7 +280,7 @@ pub(super) fn key_of(claim: &Value) -> Key {
 }
 
 /// The pods that refer to a claim.
-fn users<'v>(past: Past<'v>, claim: &'v Object) -> Vec<&'v Arc<Object>> {
+pub(super) fn users<'v>(past: Past<'v>, claim: &'v Object) -> Vec<&'v Arc<Object>> {
     let name = &claim.key.name;
     let pods = past.present.list(Pod::RESOURCE, Some(&claim.key.namespace));
     let pods = pods.filter(|pod| pod.mentions(&Pod::FIELD.spec().volumes(), name));
@@ -242,13 +288,17 @@ fn users<'v>(past: Past<'v>, claim: &'v Object) -> Vec<&'v Arc<Object>> {
 }
 
 fn add_reservation(past: Past<'_>, claim: &Key, volume: &Arc<Object>, plan: &mut Plan) {
-    remark_return(past, claim, volume, plan);
+    if !past.access.may_read(volume) {
+        let name = short_name(past.kinds, claim);
+        let message = format!("the volume of {name}, which you may not read, is written too");
+        plan.status.remark(Topic::Note, message);
+    }
     let version = Version::open(past, volume).expect("only Secrets are sealed");
     plan.steps.push(Step::PutVolume(volume.key.clone(), reserve(version.into_creation())));
 }
 
 /// Says that the data of `subject` comes back with `volume`, and what may prevent that.
-fn remark_return(past: Past<'_>, subject: &Key, volume: &Object, plan: &mut Plan) {
+fn describe_return(past: Past<'_>, subject: &Key, volume: &Object) -> String {
     let value = volume.value();
     let policy = PersistentVolume::new(&value).spec().persistent_volume_reclaim_policy();
     let is_bound_once = !PersistentVolume::new(&value).spec().claim_ref().uid().is_empty();
@@ -257,8 +307,7 @@ fn remark_return(past: Past<'_>, subject: &Key, volume: &Object, plan: &mut Plan
         Some(_) => ", unless its node was short of disk space",
         None => ", unless a provisioner has begun to delete it",
     };
-    let name = short_name(past.kinds, subject);
-    plan.status.remark(Topic::Data, format!("the data of {name} comes back{doubt}"));
+    format!("the data of {} comes back{doubt}", short_name(past.kinds, subject))
 }
 
 fn fate(past: Past<'_>, claim: &Object, key: &Key) -> Result<Fate, Status> {

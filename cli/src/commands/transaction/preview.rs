@@ -1,7 +1,9 @@
 //! Prints what a transaction would write, and what it has written.
 use crate::escape::escape;
+use crate::failure::Failure;
 use crate::local_time::localize;
 use api::format::shell;
+use debugger::changes::selected::Selected;
 use debugger::undo::messages::{ObjectAction, ObjectChange, Topic, TransactionStatus};
 
 const ACTIONS: [(ObjectAction, &str); 3] = [
@@ -60,6 +62,29 @@ pub(super) fn of(status: &TransactionStatus, namespace: &str) -> String {
 pub(super) fn is_all_left_out(status: &TransactionStatus) -> bool {
     status.commands.as_ref().is_some_and(Vec::is_empty)
         && status.remarks.iter().any(|remark| remark.topic == Topic::Lost)
+}
+
+/// The last line for a plan that cannot take back everything.
+pub(super) fn left_out(status: &TransactionStatus) -> Option<Failure> {
+    if !status.partial {
+        return None;
+    }
+    let accesses = status.selection.as_ref().and_then(Selected::describe_irreversible);
+    let mut topics = status.remarks.iter().map(|remark| remark.topic);
+    let lacks_changes =
+        topics.any(|topic| matches!(topic, Topic::Lost | Topic::Kept | Topic::Unknown));
+    let repair = "the plan names that part, which you must repair in another way";
+    Some(match accesses {
+        None => Failure::incomplete("a part of the change is left out", repair),
+        Some(accesses) if lacks_changes => Failure::incomplete(
+            format!("the author {accesses}; and a part of the change is left out"),
+            repair,
+        ),
+        Some(accesses) => Failure::incomplete(
+            format!("no change is left out, but the author {accesses}"),
+            "check these accesses, and rotate what the author must not know",
+        ),
+    })
 }
 
 /// The commands for the source of a recording, after `preview` as lines that do nothing.
@@ -138,5 +163,29 @@ fn name(object: &ObjectChange, namespace: &str) -> String {
     match object.namespace.as_deref().filter(|own| *own != namespace) {
         Some(own) => format!("{} in {own}", object.object),
         None => object.object.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_last_line_tells_accesses_from_changes_that_are_left_out() {
+        let read = json!({
+            "time": "", "act": "SecretRead", "object": "secret/db", "who": "bot", "count": 1,
+            "last": "", "summary": "",
+        });
+        let status = json!({"partial": true, "selection": {"accesses": {"items": [read]}}});
+        let mut status: TransactionStatus = serde_json::from_value(status).expect("a status");
+        let line = |status: &TransactionStatus| left_out(status).expect("it is partial").what;
+        assert_eq!(
+            line(&status),
+            "no change is left out, but the author has seen the values of secret/db"
+        );
+        status.remark(Topic::Kept, "configmap/web".into());
+        assert!(line(&status).ends_with("secret/db; and a part of the change is left out"));
+        assert!(left_out(&TransactionStatus::default()).is_none());
     }
 }

@@ -13,6 +13,7 @@ use crate::undo::messages::UndoSpec;
 use api::format::shell::Command;
 use api::status::{Reason, Status};
 use model::object::key::Key;
+use model::recording::SOMEBODY;
 use model::revision::Revision;
 use std::collections::BTreeSet;
 use store::history::query::{Authors, ChangeQuery, RecordedChange, Scope};
@@ -81,7 +82,9 @@ impl<'a> PeriodRequest<'a> {
         // A range also has what the same users did to objects without a namespace, such as the
         // roles of a chart. The work of one author has what `rutter log --by` lists.
         let mut changes = in_scope(Scope::namespace(namespace))?;
-        let users: BTreeSet<_> = changes.iter().map(|one| one.command.actor.clone()).collect();
+        let mut users: BTreeSet<_> = changes.iter().map(|one| one.command.actor.clone()).collect();
+        // Two unknown authors may be different people.
+        users.retain(|user| &**user != SOMEBODY);
         let own = Key::new(NAMESPACES, "", namespace);
         let is_related = |change: &RecordedChange| match &self.author {
             Some(author) => author.has_written(&change.command) && change.event.object.key == own,
@@ -147,10 +150,16 @@ impl<'a> PeriodRequest<'a> {
     }
 
     /// Returns the error for a period without changes. It names what the author did instead.
-    pub(super) fn nothing(&self, left_out: Option<&str>, accesses: Option<&AccessList>) -> Status {
+    pub(super) fn nothing(
+        &self,
+        past: Past<'_>,
+        left_out: Option<&str>,
+        accesses: Option<&AccessList>,
+    ) -> Status {
+        let readable = if past.access.may_read_all() { "" } else { " that you may read" };
         let subject = match &self.author {
-            Some(author) => format!("{author} has changed nothing"),
-            None => "no client has changed anything".into(),
+            Some(author) => format!("{author} has changed nothing{readable}"),
+            None => format!("no client has changed anything{readable}"),
         };
         let place = match (self.key, self.namespace) {
             (Some(_), _) => " of this object".into(),
