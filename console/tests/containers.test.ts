@@ -59,6 +59,15 @@ test("the timeline has each crash, and a shutdown is none", async ({ page }) => 
   await expect(container.getByTitle(/^Stopped \(137\)/)).toContainClass("text-muted");
   await expect(container.getByTitle(/^Container app/)).toHaveText([/\(3\)/, /\(4\)/]);
   await expect(page.getByTitle(/Error \(137\)/)).toHaveCount(0);
+  await test.step("no crash is drawn before its pod", async () => {
+    const leftEdge = (title: RegExp) =>
+      pod
+        .getByTitle(title)
+        .evaluateAll((bars) => Math.min(...bars.map((bar) => bar.getBoundingClientRect().left)));
+    const gap = async () =>
+      (await leftEdge(/^Container app .*, at /)) - (await leftEdge(/, from /));
+    await expect.poll(gap).toBeGreaterThan(-1);
+  });
   const mark = page.getByTitle(/bob changed deployment\/web: spec.replicas: 1 → 0/);
   await expect(mark).toContainText("bob");
 

@@ -107,6 +107,18 @@ export async function confirm(dialog: Locator, verb: string) {
   await expect(dialog).toBeHidden();
 }
 
+/** Cuts the answer to the next write of a dialog, or that write before it reaches the server. */
+export async function cutNextWrite(page: Page, cut: "answer" | "request" = "answer") {
+  await page.route(
+    (url) => url.searchParams.has("fieldManager"),
+    async (route) => {
+      if (cut === "answer") await route.fetch();
+      await route.abort();
+    },
+    { times: 1 },
+  );
+}
+
 function editorOf(page: Page): Locator {
   return page.getByRole("dialog").getByRole("textbox", { name: "YAML" });
 }

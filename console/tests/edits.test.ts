@@ -9,6 +9,7 @@ import {
   confirm,
   copyText,
   createRaw,
+  cutNextWrite,
   openEditor,
   parseRaw,
   pasteIntoCreate,
@@ -309,6 +310,117 @@ test("Create names the line of an error, and creates each object once", async ({
   await button(dialog, "Create").dblclick();
   await expect(dialog).toBeHidden();
   expect(count()).toBe(4);
+});
+
+test("Scale keeps the typed text, and refuses what is no whole number", async ({ page }) => {
+  createDeployment("typed");
+  await open(page, "/objects/deployment/edits/typed");
+  await button(page, "Scale").click();
+  const dialog = page.getByRole("dialog");
+  const field = dialog.getByRole("textbox", { name: "Replicas" });
+  for (const text of ["2.0", "2.7", "1e1", "-3", "1,0", "2147483648", ""]) {
+    await field.clear();
+    await field.pressSequentially(`${text}\n`);
+    await expect(field).toHaveValue(text);
+    await expect(dialog.getByText("Type a whole number")).toHaveCount(text ? 1 : 0);
+    await expect(dialog).toContainText("--replicas=COUNT");
+    await expect(button(dialog, "Scale")).toBeDisabled();
+  }
+  expect(read("deployment/typed", ".spec.replicas")).toBe("1");
+
+  await test.step("the first number can be set again after a lost answer", async () => {
+    await field.fill("1");
+    await field.press("ArrowUp");
+    await button(dialog, "Increase").click();
+    await cutNextWrite(page);
+    await button(dialog, "Scale").click();
+    await expect(dialog.getByRole("alert")).toContainText("may have been written");
+    expect(read("deployment/typed", ".spec.replicas")).toBe("3");
+    await field.fill("1");
+    await confirm(dialog, "Scale");
+    expect(read("deployment/typed", ".spec.replicas")).toBe("1");
+  });
+});
+
+test("after a write with an unknown result, Save gives what the text says", async ({ page }) => {
+  const dialog = page.getByRole("dialog");
+  const saveInVain = async (cut: "answer" | "request") => {
+    await cutNextWrite(page, cut);
+    const failure = page.waitForEvent("requestfailed", (request) => request.method() === "PUT");
+    await button(dialog, "Save").click();
+    await failure;
+    await expect(dialog.getByRole("alert")).toContainText("may have been written");
+  };
+  const begin = async (name: string, cut: "answer" | "request") => {
+    apply("edits", configMap(name, { a: "mine", b: "old" }));
+    await openEditor(page, `configmap/edits/${name}`);
+    await replaceInEditor(page, "a: mine", "a: v2");
+    await saveInVain(cut);
+    expect(read(`configmap/${name}`, ".data.a")).toBe(cut === "answer" ? "v2" : "mine");
+  };
+
+  await begin("lost", "answer");
+  await replaceInEditor(page, "a: v2", "a: mine");
+  await expect(button(dialog, "Save")).toBeEnabled();
+  await replaceInEditor(page, "b: old", "b: new");
+  patchAsBob("configmap/lost", { data: { c: "kept" } });
+  await confirm(dialog, "Save");
+  expect(read("configmap/lost", ".data")).toBe('{"a":"mine","b":"new","c":"kept"}');
+
+  await test.step("only the first of two attempts was written", async () => {
+    await begin("twice", "answer");
+    await replaceInEditor(page, "a: v2", "a: v3");
+    await saveInVain("request");
+    await replaceInEditor(page, "a: v3", "a: v4");
+    await confirm(dialog, "Save");
+    expect(read("configmap/twice", ".data.a")).toBe("v4");
+  });
+
+  await test.step("another user's value is still a conflict", async () => {
+    await begin("unsent", "request");
+    patchAsBob("configmap/unsent", { data: { a: "bobs" } });
+    await replaceInEditor(page, "a: v2", "a: v3");
+    await button(dialog, "Save").click();
+    await expect(dialog.getByRole("listitem").first()).toContainText(/ bob, on .*bobs/);
+    await dialog.getByText("Overwrite these changes").click();
+    await confirm(dialog, "Save");
+    expect(read("configmap/unsent", ".data.a")).toBe("v3");
+  });
+});
+
+test("a variable that another user has appended stays behind swapped ones", async ({ page }) => {
+  createDeployment("ordered");
+  kubectl("-n edits set env deployment/ordered MODE- A=1 B=1");
+  const dialog = await openEditor(page, "deployment/edits/ordered");
+  const swap = (line: string) => (line === "name: A" ? "name: B" : "name: A");
+  await pasteText(page, (await copyText(page)).replace(/name: [AB]$/gm, swap));
+  kubectl("-n edits --as bob set env deployment/ordered C=1");
+  await confirm(dialog, "Save");
+  expect(read("deployment/ordered", ".spec.template.spec.containers[0].env[*].name")).toBe("B A C");
+});
+
+test("Create says which objects an earlier attempt has or may have made", async ({ page }) => {
+  const manifest = (name: string) =>
+    `apiVersion: v1\nkind: ConfigMap\nmetadata: {${name}, labels: {again: a}}\ndata: {a: old}\n`;
+  const text = ["name: first", "generateName: second-", "name: Third"].map(manifest).join("---\n");
+  const dialog = await pasteIntoCreate(page, "edits", text);
+  const expectAlert = async (text: RegExp) => {
+    await button(dialog, "Create").click();
+    await expect(dialog.getByRole("alert")).toContainText(text);
+  };
+  await expectAlert(/Created configmap\/first, configmap\/second-/);
+  await pasteText(page, text.replaceAll("a: old", "a: new").replace("Third", "third"));
+  await expectAlert(/first was created with the earlier text.*use Edit.*second-\w+ was created/s);
+  expect(read("configmaps -l again", ".items[*].data.a")).toBe("old old new");
+
+  await pasteText(page, manifest("generateName: cut-"));
+  await cutNextWrite(page);
+  await expectAlert(/may have been written.*another Create makes a second object/);
+  await pasteText(page, manifest("name: cut"));
+  await cutNextWrite(page);
+  await expectAlert(/may have been written.*never creates it twice/);
+  await expectAlert(/already exists.*answer was lost/);
+  await button(dialog, "Cancel").click();
 });
 
 test("Restart refuses a paused Deployment, and Delete names a finalizer", async ({ page }) => {

@@ -120,14 +120,17 @@ test("an undo on the page Changes stops at a conflict until it is overwritten", 
   createNamespace("conflict");
   apply("conflict", configMap("settings", { MODE: "good" }));
   kubectl("-n conflict --as bob patch configmap settings -p", '{"data": {"MODE": "fast"}}');
-  kubectl("-n conflict patch configmap settings -p", '{"data": {"MODE": "slow"}}');
 
   await open(page, "/changes?ns=conflict");
   await button(page, /^Undo: .*bob changed configmap/).click();
   const dialog = page.getByRole("dialog");
-  await expect(dialog.getByRole("alert")).toContainText("fast -> slow");
+  await expect(button(dialog, "Undo")).toBeEnabled();
+  kubectl("-n conflict patch configmap settings -p", '{"data": {"MODE": "slow"}}');
+  await button(dialog, "Undo").click();
+  await expect(dialog.getByRole("alert")).toContainText(["fast -> slow", "Nothing was written"]);
+  await expect(dialog).not.toContainText("spec.force");
   await expect(button(dialog, "Undo")).toBeDisabled();
-  await dialog.getByText("Overwrite later changes").click();
+  await dialog.getByText("Overwrite later changes", { exact: true }).click();
   await expect(dialog).toContainText("--force");
   await button(dialog, "Undo").click();
   await expect(dialog).toBeHidden();

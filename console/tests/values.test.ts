@@ -1,6 +1,6 @@
 // What a user typed is what is stored, and what the user left alone stays as it is.
 import { readFileSync } from "node:fs";
-import { button, cellsOf, expect, open, test } from "./browser";
+import { button, cellsOf, chooseInPalette, expect, open, test } from "./browser";
 import { THING, confirm, createRaw, defineThings, kubectlWithInput, openEditor } from "./editing";
 import { parseRaw, pasteIntoCreate, pasteText, replaceInEditor, storedText } from "./editing";
 import { Generator, MARK } from "./generated";
@@ -152,6 +152,13 @@ test("Scale starts from the number of a custom object, and Enter confirms it", a
   await page.keyboard.type("12\n");
   await expect(dialog).toBeHidden();
   expect(storedText(`${THINGS}/sized`)).toContain('{"replicas":9,"size":12}');
+});
+
+test("the palette finds a custom object by its kind without the group", async ({ page }) => {
+  apply("values", { ...THING, metadata: { name: "sought" } });
+  await open(page, "/kinds/configmaps?ns=values");
+  await chooseInPalette(page, "thing/sou", "thing.tests.example.com/sought");
+  await expect(page.getByRole("heading", { level: 1 })).toHaveText("sought");
 });
 
 test("an edit of one field of a generated object leaves all others identical", async ({ page }) => {

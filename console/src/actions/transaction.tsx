@@ -15,6 +15,9 @@ import type { Repair, Restore, Undo } from "./action";
 import { Confirmation, Problem } from "./confirmation";
 import { Outcome, Preview, describeResult } from "./preview";
 
+const CONFLICTED =
+  'Nothing was written, because of a later change. Choose "Overwrite later changes" to go on.';
+
 export function UndoDialog(undo: Undo) {
   const { namespace } = useScope();
   const [isWidened, setWidened] = useState(false);
@@ -153,7 +156,9 @@ function usePlan({ kind, namespace: wanted, spec }: TakeBack) {
     try {
       return await ask<TransactionStatus>(kind, { namespace, spec: pinned });
     } catch (error) {
-      if (hasCode(error, 409)) await refetch();
+      const changedPlan = hasCode(error, 409) ? (await refetch()).data : undefined;
+      // The new plan shows the conflicts, and the server's advice is for clients of the API.
+      if (changedPlan?.conflicts.length) throw new Error(CONFLICTED);
       if (!(error instanceof ApiError) || !isTransient(error)) throw error;
       // The plan stays, so a second press repeats the request, which the server recognizes.
       const next = "It is not known whether it was written. Try again: that never writes twice.";

@@ -5,7 +5,7 @@ import { parseJson } from "./json";
 const TOKEN_KEY = "rutter-token";
 /** A member that has lost its majority may keep a read waiting. */
 const READ_TIMEOUT_MS = 30_000;
-const INCOMPLETE = "The answer is incomplete.";
+export const INCOMPLETE = "The answer is incomplete.";
 const API_ROOT = new URL("..", location.href).href.slice(0, -1);
 
 /** The bearer token of this tab. Behind `rutter console` there is none. */

@@ -1,5 +1,6 @@
 // What the dialogs' writes have in common.
-import { hasCode, readText, send, warningsOf, type RequestOptions } from "./client";
+import { INCOMPLETE, hasCode, isTransient, readText, send, warningsOf } from "./client";
+import type { RequestOptions } from "./client";
 import { parseJson } from "./json";
 import type { KubeObject } from "./objects";
 
@@ -11,11 +12,24 @@ export interface Written {
   warnings: string[];
 }
 
+/** The failure of a write that the server may have stored. */
+export class UnknownResult extends Error {
+  constructor(cause: Error) {
+    super(`${cause.message.replace(/\.?$/, ".")} It may have been written.`, { cause });
+  }
+}
+
 /** Writes an object. As with kubectl, an unknown field is an error. */
 export async function writeObject(path: string, options: RequestOptions): Promise<Written> {
   const query = { fieldManager: "rutter-console", fieldValidation: "Strict" };
-  const response = await send(path, { ...options, query });
-  return { object: parseJson(await readText(response)), warnings: warningsOf(response) };
+  const response = await send(path, { ...options, query }).catch((error) => {
+    throw isTransient(error) && !hasCode(error, 429) ? new UnknownResult(error) : error;
+  });
+  try {
+    return { object: parseJson(await readText(response)), warnings: warningsOf(response) };
+  } catch {
+    throw new UnknownResult(new Error(INCOMPLETE));
+  }
 }
 
 /** Runs a read and its conditional write again while another write comes between them. */

@@ -43,7 +43,7 @@ export interface Edit {
   overwrite?: string;
 }
 
-type Merged = { result: "object"; json: string } | ({ result: "conflicts" } & Conflicts);
+export type Merged = { result: "object"; json: string } | ({ result: "conflicts" } & Conflicts);
 
 /** Returns the YAML of an object's JSON, without the bookkeeping of the API server and kubectl. */
 export async function printYaml(json: string, printing: Printing = {}): Promise<string> {

@@ -115,10 +115,12 @@ function useObjectChoices(kinds: Kind[]): Found {
     const { data, error } = lists[index] ?? {};
     const icon = iconOf(kind.id);
     const singular = isUsual(kind.id) ? kind.singular : kindName(kind);
+    const kindNames = [kind.singular, kind.plural, kind.id, ...kind.shortNames];
     for (const { metadata } of data?.items ?? []) {
       const { name, namespace } = metadata;
       const run = () => navigate(toObject({ kind: singular, namespace, name }));
-      choices.push({ title: `${singular}/${name}`, detail: namespace, aliases: [name], icon, run });
+      const aliases = [name, ...kindNames.map((kindName) => `${kindName}/${name}`)];
+      choices.push({ title: `${singular}/${name}`, detail: namespace, aliases, icon, run });
     }
 
     const run = () => navigate(toList(kind.id));

@@ -16,7 +16,7 @@ const FURTHER_CHOICES = 100;
 export interface Choice {
   title: string;
   detail?: string;
-  /** Other exact names. */
+  /** Other exact names. Of one such as `deploy/web`, the beginning up to the slash is enough. */
   aliases?: string[];
   icon: LucideIcon;
   run(): unknown;
@@ -28,8 +28,11 @@ export function matching(choices: Choice[], text: string): Choice[] {
   const words = wanted.split(/\s+/);
   const isExact = ({ title, aliases }: Choice) =>
     title.toLowerCase() === wanted || Boolean(aliases?.includes(wanted));
-  const hasWords = ({ title, detail = "" }: Choice) =>
-    words.every((word) => title.toLowerCase().includes(word) || detail.startsWith(word));
+  const hasWord = ({ title, detail = "", aliases = [] }: Choice, word: string) =>
+    title.toLowerCase().includes(word) ||
+    detail.startsWith(word) ||
+    (word.includes("/") && aliases.some((alias) => alias.startsWith(word)));
+  const hasWords = (choice: Choice) => words.every((word) => hasWord(choice, word));
   const shortFirst = (a: Choice, b: Choice) => (wanted ? a.title.length - b.title.length : 0);
   const found = [...choices.filter(isExact), ...choices.filter(hasWords).sort(shortFirst)];
   return [...new Map(found.map((choice) => [idOf(choice), choice])).values()];

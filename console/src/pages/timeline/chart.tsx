@@ -357,14 +357,16 @@ function Lane({ track: { segments, points } }: { track: Track }) {
 }
 
 function Bar({ segment, scale }: { segment: Segment; scale: Scale }) {
-  const { start, end, level, text, isMark, crashed } = segment;
+  const { start, end, level, text, isMark, crashed, earliest = 0 } = segment;
   const laneWidth = scale.range()[1] ?? 0;
   const left = Math.max(scale(start), -4);
   const right = end === undefined ? laneWidth : Math.min(scale(end), laneWidth + 4);
   if (right < 0 || left > laneWidth) return null;
 
   const width = Math.max(right - left, isMark ? BAR_ICON_PIXELS : 0);
-  const x = crashed ? Math.max(left - width, 0) : Math.min(left, laneWidth - width);
+  const x = crashed
+    ? Math.max(left - width, scale(earliest), 0)
+    : Math.min(left, laneWidth - width);
   const hasIcon = width >= BAR_ICON_PIXELS;
   const hasText = width > BAR_ICON_PIXELS + Math.min(text.length, 18) * BAR_CHARACTER_PIXELS;
   return (

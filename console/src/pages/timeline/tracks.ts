@@ -40,6 +40,8 @@ export interface Segment extends Health {
   isMark?: boolean;
   /** The container whose crash it marks. It is drawn before its time, over the run that it ends. */
   crashed?: string;
+  /** The start of the pod's track, before which no part of a crash is drawn. */
+  earliest?: number;
 }
 
 export interface Point {
@@ -325,7 +327,8 @@ function crashesOf(life: Life): Segment[] {
         // The state at the start of the period tells of a crash before it.
         if (crashes.has(id) || (change === undefined && start < time)) continue;
         const text = `Container ${name} of ${object.metadata.name}: ${terminationHealth(run).text}`;
-        crashes.set(id, { crashed: name, level: "bad", text, start, end: start, isMark: true });
+        const mark = { start, end: start, earliest: life[0].time, isMark: true };
+        crashes.set(id, { ...mark, crashed: name, level: "bad", text });
       }
     }
   }

@@ -1,0 +1,2 @@
+import{Et as e,Ii as t,ba as o,dt as r,ni as i,ta as a}from"./index-CTjlGq4N.js";import{n}from"./editor-CbQgUBT0.js";var s=o();function c(o){let{object:c,since:l,until:u,action:d,withStatus:f}=o,p=async e=>{let t={namespace:c.namespace,object:r(c),all:f},{items:o}=await i(`blames`,{...t,until:e});return o.flatMap(({lines:e})=>e.map(({text:e})=>e)).join(`
+`)},{data:m,error:h}=a({queryKey:[t(u),`texts`,o],queryFn:()=>Promise.all([d===`Created`?``:p(l),d===`Deleted`?``:p(u)])});return m?s.jsx(n,{before:m[0],after:m[1]}):s.jsx(e,{error:h})}export{c as default};

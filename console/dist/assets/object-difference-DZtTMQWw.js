@@ -1,2 +1,0 @@
-import{Bi as e,Ca as t,Et as o,dt as r,ia as i,oi as a}from"./index-CBvUTsF9.js";import{n}from"./editor-8ZNr3Er6.js";var s=t();function c(t){let{object:c,since:l,until:u,action:d,withStatus:f}=t,p=async e=>{let t={namespace:c.namespace,object:r(c),all:f},{items:o}=await a(`blames`,{...t,until:e});return o.flatMap(({lines:e})=>e.map(({text:e})=>e)).join(`
-`)},{data:m,error:h}=i({queryKey:[e(u),`texts`,t],queryFn:()=>Promise.all([d===`Created`?``:p(l),d===`Deleted`?``:p(u)])});return m?s.jsx(n,{before:m[0],after:m[1]}):s.jsx(o,{error:h})}export{c as default};
