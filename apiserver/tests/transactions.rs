@@ -186,6 +186,29 @@ async fn apply_writes_nothing_if_one_object_is_refused() {
 }
 
 #[tokio::test]
+async fn a_refusal_names_the_position_of_its_object_in_the_request() {
+    let cluster = Cluster::new().await;
+    let good = map("m", json!({}));
+    // The plan puts this one first.
+    let namespace = object("Namespace", "new", json!({}));
+    for resource in ["transactions", "forecasts"] {
+        for refused in [
+            good.clone(),
+            map("Invalid Name", json!({})),
+            map("", json!({})),
+            map("number", json!({"k": 1})),
+            object("Unknown", "u", json!({})),
+        ] {
+            let body = json!({"spec": {"apply": [good, refused, namespace]}});
+            let reply = cluster.ask("root", "POST", &format!("{HISTORY}/{resource}"), body).await;
+            let status = reply.json();
+            let last = status["details"]["causes"].as_array().and_then(|causes| causes.last());
+            assert_eq!(last.expect("a cause")["field"], "spec.apply[1]", "{status}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn objects_may_depend_on_later_ones_and_a_dry_run_leaves_no_kind_behind() {
     let cluster = Cluster::new().await;
     let mut boat = object("Boat", "b", json!({"masts": 2}));

@@ -252,6 +252,28 @@ async fn unknown_fields_are_refused_warned_of_or_ignored() {
 }
 
 #[tokio::test]
+async fn the_error_for_a_malformed_body_has_no_excerpt_of_yaml_or_of_a_secret() {
+    let server = standalone().await;
+    let hexadecimal = "68756e74657232";
+    for (resource, media_type, body, has_excerpt) in [
+        ("configmaps", "json", "{hunter2", true),
+        ("configmaps", "json", "hunter2", true),
+        ("configmaps", "yaml", "{hunter2", false),
+        ("configmaps", "yaml", "hunter2: [", false),
+        ("secrets", "json", "{hunter2", false),
+        ("secrets", "json", "[\"hunter2\"]", false),
+        ("secrets", "yaml", "hunter2: [", false),
+        ("secrets", "vnd.kubernetes.protobuf", "hunter2", false),
+    ] {
+        let path = format!("/api/v1/namespaces/default/{resource}");
+        let header = format!("Content-Type: application/{media_type}");
+        let reply = ask(&server, "POST", &path, &[header.as_str()], body).await;
+        let is_repeated = reply.body.contains("hunter2") || reply.body.contains(hexadecimal);
+        assert_eq!((reply.code, is_repeated), (400, has_excerpt), "{}", reply.body);
+    }
+}
+
+#[tokio::test]
 async fn bodies_may_be_json_yaml_or_protobuf_and_names_can_be_generated() {
     let server = standalone().await;
     let path = "/api/v1/namespaces/default/configmaps";

@@ -12,6 +12,7 @@ mod tests;
 use crate::failure::Failure;
 use crate::redaction;
 use api::codec::yaml;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Command, FromArgMatches as _};
 use model::redaction::REDACTED;
@@ -112,7 +113,7 @@ pub(crate) fn add_settings(
 
     let defaults = flags.default.iter().map(|text| text.split_once('=').unwrap_or((text, "")));
     let defaults = defaults.map(|(key, value)| (key.to_owned(), value.into())).collect();
-    let mut settings = reader.level(&defaults)?;
+    let mut settings = reader.level(&defaults, |_, failure| failure)?;
     // A file that may exist but cannot be examined is read, so that the error shows.
     let default_file = flags.default_config.filter(|path| path.try_exists().unwrap_or(true));
     if let Some(path) = flags.config.or(default_file) {
@@ -149,54 +150,71 @@ impl Reader<'_> {
     fn file(&self, path: &Path) -> Result<Settings, Failure> {
         let text = rt::input::read_text(path)
             .map_err(|error| Failure::new(error, "give --config a readable file"))?;
-        let mut top = as_map(parse(&text)?, "the file")?;
+        let (value, document) = parse_document(&text)?;
+        let mut top = as_map(value, "the file").map_err(|failure| document.locate("", failure))?;
         let has_section = top.contains_key(self.command);
-        let section = top.remove(self.command).unwrap_or_default();
-        let section = as_map(section, &format!("the section `{}`", self.command))?;
+        let mut take_section = |name: &str| {
+            let keys =
+                as_map(top.remove(name).unwrap_or_default(), &format!("the section `{name}`"));
+            keys.map_err(|failure| document.locate(name, failure))
+        };
+        let section = take_section(self.command)?;
         // Each other command checks its own section, so that a mistake there stops only that one.
         for other in COMMANDS {
-            let keys = top.remove(other).unwrap_or_default();
-            let keys = as_map(keys, &format!("the section `{other}`"))?;
+            let keys = take_section(other)?;
             // `up` runs members and nodes, so their sections would seem to have an effect. Beside a
             // section for `up`, they are clearly those of other services.
             if self.command == "up" && !has_section && !keys.is_empty() {
                 let error = format!("the command `up` does not read the section `{other}`");
-                return Err(Failure::new(error, "move its keys to the top level"));
+                let failure = Failure::new(error, "move its keys to the top level");
+                return Err(document.locate(other, failure));
             }
         }
 
-        let mut settings = self.level(&top)?;
-        settings.extend(self.level(&section)?);
+        let mut settings = self.level(&top, |key, failure| document.locate(key, failure))?;
+        let locate =
+            |key: &str, failure| document.locate(&format!("{}.{key}", self.command), failure);
+        settings.extend(self.level(&section, locate)?);
         Ok(settings)
     }
 
-    /// Reads the keys of the top level or of a section.
-    fn level(&self, keys: &Map<String, Value>) -> Result<Settings, Failure> {
+    /// Reads the keys of the top level or of a section. `locate` adds a key's line to its error.
+    fn level(
+        &self,
+        keys: &Map<String, Value>,
+        locate: impl Fn(&str, Failure) -> Failure,
+    ) -> Result<Settings, Failure> {
         let mut settings = Settings::new();
         for (key, value) in keys {
-            redaction::note_argument(key);
-            let flag = self.find(self.command, key).ok_or_else(|| self.unknown(key))?;
-            let words = arguments(flag, key, value)?;
-            for word in &words {
-                redaction::note_argument(word);
-            }
-            self.check(&words)?;
-            if settings.insert(flag.get_id().to_string(), words).is_some() {
-                let error = format!("`{key}` is also set under its other name");
-                return Err(Failure::new(error, "remove one of the two keys"));
-            }
+            self.add(&mut settings, key, value).map_err(|failure| locate(key, failure))?;
         }
         Ok(settings)
     }
 
-    /// Parses the values of one key alone, so that their error can name the file.
-    fn check(&self, words: &[String]) -> Result<(), Failure> {
+    fn add(&self, settings: &mut Settings, key: &str, value: &Value) -> Result<(), Failure> {
+        redaction::note_argument(key);
+        let flag = self.find(self.command, key).ok_or_else(|| self.unknown(key))?;
+        let words = arguments(flag, key, value)?;
+        for word in &words {
+            redaction::note_argument(word);
+        }
+        self.check(key, &words)?;
+        if settings.insert(flag.get_id().to_string(), words).is_some() {
+            let error = format!("`{key}` is also set under its other name");
+            return Err(Failure::new(error, "remove one of the two keys"));
+        }
+        Ok(())
+    }
+
+    /// Parses the values of one key alone, so that their error can name the file and the line.
+    fn check(&self, key: &str, words: &[String]) -> Result<(), Failure> {
         let line = [self.command].into_iter().chain(words.iter().map(String::as_str));
         match self.program.clone().try_get_matches_from(line) {
             // Another key may have a flag that this one requires.
-            Err(error) if error.kind() != clap::error::ErrorKind::MissingRequiredArgument => {
-                Err(Failure::from_clap(&error, "rutter", Some(self.command)))
-            }
+            Err(error) if error.kind() != ErrorKind::MissingRequiredArgument => Err(Failure::new(
+                format!("`{key}` has an invalid value: {}", reason_of(&error)),
+                format!("see `rutter help {}`", self.command),
+            )),
             _ => Ok(()),
         }
     }
@@ -257,28 +275,78 @@ impl Reader<'_> {
     }
 }
 
+/// The document of the file that has the settings.
+#[derive(Clone, Copy, Default)]
+struct Document<'a> {
+    text: &'a str,
+    lines_before: usize,
+}
+
+impl Document<'_> {
+    /// Begins `failure` with the line of a key, such as `node.max-pods`.
+    fn locate(self, key: &str, failure: Failure) -> Failure {
+        self.at(yaml::FieldLines::new(self.text).line(key), failure)
+    }
+
+    fn at(self, line: usize, failure: Failure) -> Failure {
+        Failure { what: format!("line {}: {}", self.lines_before + line, failure.what), ..failure }
+    }
+}
+
 /// Parses the file's only document. A file with nothing but comments is null.
-fn parse(text: &str) -> Result<Value, Failure> {
-    let mut found = Value::Null;
+fn parse(file: &str) -> Result<Value, Failure> {
+    parse_document(file).map(|(value, _)| value)
+}
+
+/// Like [`parse`], but also returns the document.
+fn parse_document(file: &str) -> Result<(Value, Document<'_>), Failure> {
+    let mut found = (Value::Null, Document::default());
     let mut lines_before = 0;
-    for document in yaml::documents(text) {
-        let at = |line: usize, problem: &str| format!("line {}: {problem}", lines_before + line);
-        let parsed = yaml::parse_file(document)
-            .map_err(|error| Failure::new(at(error.line, &error.message), "correct the YAML"))?;
+    for text in yaml::documents(file) {
+        let document = Document { text, lines_before };
+        let parsed = yaml::parse_file(text).map_err(|error| {
+            document.at(error.line, Failure::new(&error.message, "correct the YAML"))
+        })?;
         if let Some(key) = parsed.duplicates.first() {
-            let line = yaml::FieldLines::new(document).line(key);
-            let error = at(line, &format!("`{}` is set twice", shown(key)));
-            return Err(Failure::new(error, "keep one, or write a list"));
+            let error = format!("`{}` is set twice", shown(key));
+            return Err(document.locate(key, Failure::new(error, "keep one, or write a list")));
         }
-        if found.is_null() {
-            found = parsed.value;
+        if found.0.is_null() {
+            found = (parsed.value, document);
         } else if !parsed.value.is_null() {
-            let error = at(1, "the file has several documents");
-            return Err(Failure::new(error, "remove the line `---`"));
+            let failure = Failure::new("the file has several documents", "remove the line `---`");
+            return Err(document.at(1, failure));
         }
-        lines_before += document.matches('\n').count();
+        lines_before += text.matches('\n').count();
     }
     Ok(found)
+}
+
+/// Says why a flag refuses a value. Unlike clap's message, it lacks the value, which may be a
+/// credential under the wrong key.
+fn reason_of(error: &clap::Error) -> String {
+    if let Some(ContextValue::Strings(choices)) = error.get(ContextKind::ValidValue)
+        && !choices.is_empty()
+    {
+        return format!("expected one of {}", choices.join(", "));
+    }
+    let Some(cause) = std::error::Error::source(error) else {
+        return "expected a value that is not empty".into();
+    };
+    let reason = cause.to_string();
+
+    // Our parsers quote the value or a part of it, and clap begins with a number out of range.
+    if let Some((before, rest)) = reason.split_once('"')
+        && let Some((_, after)) = rest.rsplit_once('"')
+    {
+        return format!("{before}{REDACTED}{after}");
+    }
+    match error.get(ContextKind::InvalidValue) {
+        Some(ContextValue::String(value)) if reason.starts_with(&format!("{value} ")) => {
+            format!("it{}", &reason[value.len()..])
+        }
+        _ => reason,
+    }
 }
 
 /// Cuts a key where a name cannot go on. YAML reads `{token:hunter2}` as one key.

@@ -5,9 +5,11 @@
 //! all inputs, and only then is each decoded, within a budget for what its aliases expand to.
 mod kustomize;
 mod limits;
+mod places;
 mod sources;
 
 pub(crate) use kustomize::KustomizeFlag;
+pub(crate) use places::Places;
 pub(crate) use sources::{Depth, is_standard_input};
 
 use crate::failure::Failure;
@@ -17,6 +19,7 @@ use limits::{
     TEXT_BYTES_MAX,
 };
 use model::limits::{DECODED_DOCUMENT_BYTES_MAX, REQUEST_BYTES_MAX};
+use places::Identities;
 use serde_json::Value;
 use sources::{Source, Sources, TextLimit};
 use std::path::PathBuf;
@@ -45,8 +48,8 @@ impl ManifestFlags {
         self.files.iter().any(|file| is_standard_input(file))
     }
 
-    /// Returns at least one object, and no more than fit into one request.
-    pub(crate) fn read(&self) -> Result<Vec<Value>, Failure> {
+    /// Returns at least one object, and no more than fit into one request. Each has a name.
+    pub(crate) fn read(&self) -> Result<(Vec<Value>, Places), Failure> {
         let depth = if self.recursive { Depth::All } else { Depth::Top };
         let limit = TextLimit { bytes_max: CHANGE_TEXT_BYTES_MAX, remedy: DIVIDE_THE_CHANGE };
         let mut sources = Sources::gather(&self.files, &self.kustomize, depth, limit)?;
@@ -66,8 +69,11 @@ impl ManifestFlags {
         }
 
         let mut manifests = Manifests::default();
+        let mut identities = Identities::default();
         for source in fitting {
+            let first = manifests.objects.len();
             add(&mut manifests, &source);
+            identities.check(&mut manifests, first);
         }
         let objects = only_objects(manifests)?;
         if objects.is_empty() {
@@ -75,7 +81,7 @@ impl ManifestFlags {
             return Err(Failure::new("the files have no objects", next));
         }
         require_size_of_one_request(&objects)?;
-        Ok(objects.into_iter().map(|manifest| manifest.value).collect())
+        Ok(Places::split(objects))
     }
 }
 
@@ -83,7 +89,8 @@ impl ManifestFlags {
 /// or decoded is an item of `malformed`, so that it hides no other.
 ///
 /// # Errors
-/// If the input is too large, a kustomization cannot be built, or no file at all can be read.
+/// If the input is too large, a kustomization cannot be built, or no file at all can be read
+/// within the limit on memory.
 pub(crate) fn read(
     paths: &[PathBuf],
     kustomize: &KustomizeFlag,
@@ -97,8 +104,8 @@ pub(crate) fn read(
     let mut manifests = Manifests::within(Budget { json_bytes: usize::MAX, memory_bytes });
     let mut has_read_any = false;
     while let Some(source) = sources.read_next()? {
-        has_read_any |= source.content.is_ok();
         add(&mut manifests, &source);
+        has_read_any |= source.content.is_ok() && manifests.exceeded.is_none();
         if let Some(Exceeded { file, line, .. }) = manifests.exceeded.take() {
             let message = format!(
                 "with their aliases expanded, the objects up to here need more memory than the \
@@ -177,7 +184,63 @@ fn too_large_for_one_change(Exceeded { file, line, limit }: &Exceeded) -> Failur
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
     use std::os::unix::fs::symlink;
+
+    const HEAD: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata:\n";
+
+    /// Reads `0.yaml`, `1.yaml` and so on as `apply` does. The error lacks their directory.
+    fn read_change(texts: &[String]) -> Result<Places, String> {
+        let dir = tempfile::tempdir().expect("a directory");
+        for (number, text) in texts.iter().enumerate() {
+            std::fs::write(dir.path().join(format!("{number}.yaml")), text).expect("writes");
+        }
+        let files = vec![dir.path().into()];
+        let flags = ManifestFlags { files, recursive: false, kustomize: KustomizeFlag::default() };
+        let prefix = format!("{}/", dir.path().display());
+        flags.read().map(|(_, places)| places).map_err(|error| error.what.replace(&prefix, ""))
+    }
+
+    #[test]
+    fn an_object_without_a_name_or_given_twice_is_refused_with_its_line() {
+        let named = format!("{HEAD}  name: a\n");
+        let elsewhere = format!("{named}  namespace: b\n---\n{named}");
+        let error = read_change(&[named, format!("{HEAD}  generateName: a\n"), elsewhere]).err();
+        let expected = "1.yaml:3: this object has no name; set metadata.name to a text; \
+            2.yaml:10: this object is at 0.yaml:4 too; remove one of the two";
+        assert_eq!(error.as_deref(), Some(expected));
+    }
+
+    #[test]
+    fn the_servers_refusal_begins_with_the_line_of_its_object_or_field() {
+        let texts = ["a", "b"].map(|name| format!("{HEAD}  name: {name}\ndata:\n  k: v\n"));
+        let places = read_change(&texts).expect("reads");
+        for (fields, expected) in [
+            (vec!["spec.apply[1]"], "1.yaml:4: refused"),
+            (vec!["data[k]", "spec.apply[0]"], "0.yaml:6: refused"),
+            (vec!["spec.apply[2]"], "refused"),
+            (vec![], "refused"),
+        ] {
+            let causes = Vec::from_iter(fields.iter().map(|field| json!({"field": field})));
+            let status = json!({"message": "refused; correct it", "details": {"causes": causes}});
+            let failure = places.refusal(422, status.to_string().as_bytes());
+            assert_eq!(failure.what.rsplit('/').next(), Some(expected));
+        }
+    }
+
+    #[test]
+    fn a_file_past_the_limit_on_memory_fails_a_check_only_if_no_other_is_read() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let check = || read(&[dir.path().into()], &KustomizeFlag::default(), Depth::Visible);
+        let aliases = format!("a: &a {}\nb: [{}]\n", "x".repeat(200_000), "*a, ".repeat(400));
+        std::fs::write(dir.path().join("large.yaml"), aliases).expect("writes");
+        let failure = check().err().expect("nothing is read");
+        assert!(failure.code == 1 && failure.what.contains("more memory"), "{failure}");
+
+        std::fs::write(dir.path().join("small.yaml"), HEAD).expect("writes");
+        let Manifests { objects, malformed, .. } = check().expect("one file is read");
+        assert_eq!((objects.len(), malformed.len()), (1, 1));
+    }
 
     #[test]
     fn a_linked_directory_is_read_once_and_a_broken_link_hides_no_file() {

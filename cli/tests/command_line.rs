@@ -103,7 +103,7 @@ const INVALID: &[(&str, i32, &str)] = &[
     ("kubeconfig --user a --dir none", 1, "rutter up"),
     ("mcp --dir d --kubeconfig k", 2, "cannot be used with"),
     ("image remove --dir none web", 1, "--dir"),
-    ("up --eviction-hard disk<1Gi", 1, "nodefs.available"),
+    ("up --eviction-hard disk<1Gi", 2, "nodefs.available"),
     ("image list --dir none", 1, "--dir"),
     ("completion dos", 2, "bash"),
     ("manual /proc/none", 1, "writable directory"),

@@ -207,7 +207,7 @@ impl RunningMember {
     /// member's `settings` come first, because they decide how the objects are admitted.
     pub fn follow_manifests(&mut self, path: PathBuf, settings: Vec<api::parts::settings::Entry>) {
         let directory = ManifestDirectory {
-            source: Arc::new(ManifestFiles(path)),
+            source: Arc::new(ManifestFiles::new(path)),
             member: self.wired.member.clone(),
             member_name: self.identity.name.clone(),
             api: self.wired.api.clone(),

@@ -191,7 +191,7 @@ fn decode_object(
 ) -> Result<(Value, Vec<String>), Status> {
     let (mut value, duplicates) = parse(format, bytes).map_err(|mut status| {
         if status.code == 400 {
-            status.message = unrecognized(kind, &status.message, bytes);
+            status.message = unrecognized(kind, format, &status.message, bytes);
         }
         status
     })?;
@@ -204,7 +204,7 @@ fn decode_object(
              {{ APIVersion string \"json:\\\"apiVersion,omitempty\\\"\"; Kind string \
              \"json:\\\"kind,omitempty\\\"\" }}"
         );
-        return Err(Status::bad_request(unrecognized(kind, &reason, bytes)));
+        return Err(Status::bad_request(unrecognized(kind, format, &reason, bytes)));
     }
     metadata::check_type_meta(kind, &mut value)?;
     let mut field_errors = schema::check_fields(kind, &mut value)?;
@@ -219,8 +219,15 @@ fn decode_object(
 const EXCERPT_BYTES: usize = 30;
 
 /// Kubernetes' message for a malformed body. It shows the first bytes, in hexadecimal unless they
-/// start with `{`.
-fn unrecognized(kind: &Kind, reason: &str, bytes: &[u8]) -> String {
+/// start with `{`, and unless they may be a credential.
+fn unrecognized(kind: &Kind, format: BodyFormat, reason: &str, bytes: &[u8]) -> String {
+    let message =
+        format!("the object provided is unrecognized (must be of type {}): {reason}", kind.kind);
+    // YAML is a person's file, which may begin with anything, and its error names the line.
+    if format == BodyFormat::Yaml || crate::encryption::applies_to(&kind.resource) {
+        return message;
+    }
+
     let head = &bytes[..bytes.len().min(EXCERPT_BYTES)];
     let mut excerpt = match head.first() {
         None => "<empty>".to_owned(),
@@ -230,10 +237,7 @@ fn unrecognized(kind: &Kind, reason: &str, bytes: &[u8]) -> String {
     if bytes.len() > EXCERPT_BYTES {
         excerpt.push_str(" ...");
     }
-    format!(
-        "the object provided is unrecognized (must be of type {}): {reason} ({excerpt})",
-        kind.kind
-    )
+    format!("{message} ({excerpt})")
 }
 
 /// Go's name for the type of a value. `None` for an object and for null, which counts as an empty

@@ -2,9 +2,10 @@
 use crate::escape::escape;
 use crate::failure::{EXIT_DEGRADED, Failure, Output};
 use crate::flags::scope::ScopeFlags;
-use crate::manifests::ManifestFlags;
+use crate::manifests::{ManifestFlags, Places};
 use crate::output;
 use debugger::forecast::{Forecast, ForecastSpec};
+use hyper::Method;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -60,18 +61,27 @@ struct Answer {
 }
 
 pub(crate) async fn run(flags: &ForecastFlags, output: Output) -> Result<(), Failure> {
+    let mut places = Places::default();
     let (spec, scope) = match &flags.change {
         Change::Drain(flags) => (ForecastSpec::Drain(flags.name()), &flags.scope),
         Change::Lose(flags) => (ForecastSpec::Lose(flags.name()), &flags.scope),
         Change::Scale { object, replicas, scope } => {
             (ForecastSpec::Scale { object: object.clone(), replicas: *replicas }, scope)
         }
-        Change::Apply { manifests, scope } => (ForecastSpec::Apply(manifests.read()?), scope),
+        Change::Apply { manifests, scope } => {
+            let objects;
+            (objects, places) = manifests.read()?;
+            (ForecastSpec::Apply(objects), scope)
+        }
         Change::Delete { object, scope } => (ForecastSpec::Delete(object.clone()), scope),
     };
     let request =
         json!({"apiVersion": api::history::API_VERSION, "kind": "Forecast", "spec": spec});
-    let Answer { status } = scope.connect().await?.create("forecasts", &request).await?;
+    let mut server = scope.connect().await?;
+    let path = server.path("forecasts");
+    let explain = |code, body: &[u8]| places.refusal(code, body);
+    let Answer { status } =
+        server.call_explaining(Method::POST, &path, Some(&request), explain).await?;
 
     output::print(output, &json!(status), |_| {
         status.sentences.iter().map(|line| escape(line) + "\n").collect()

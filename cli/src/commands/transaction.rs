@@ -9,7 +9,7 @@ use crate::flags::object::ObjectArgument;
 use crate::flags::scope::{ScopeFlags, ScopedConnection};
 use crate::flags::undo::UndoSelection;
 use crate::flags::when::When;
-use crate::manifests::ManifestFlags;
+use crate::manifests::{ManifestFlags, Places};
 use crate::output;
 use api::history::API_VERSION;
 use debugger::undo::messages::{RestoreSpec, Topic, TransactionSpec, TransactionStatus};
@@ -95,13 +95,15 @@ pub(crate) async fn apply(flags: &Apply, output: Output) -> Result<(), Failure> 
         let what = "standard input has the objects, so it cannot answer a question";
         return Err(Failure::new(what, "add --yes or --dry-run").with_code(EXIT_USAGE));
     }
+    let (objects, places) = flags.manifests.read()?;
     let mut spec = TransactionSpec {
-        apply: flags.manifests.read()?,
+        apply: objects,
         field_manager: flags.field_manager.clone(),
         force: flags.force,
         ..TransactionSpec::default()
     };
     let mut session = Session::open(&flags.writing, "Transaction", false, output).await?;
+    session.places = places;
     let Some(shown) = session.ask(json!(spec)).await? else { return Ok(()) };
     // Only what a person has agreed to must be written exactly.
     spec.expect = (!flags.writing.consent.yes).then_some(shown.digest);
@@ -194,8 +196,10 @@ struct Session<'a> {
     kind: &'static str,
     prints: bool,
     output: Output,
-    /// Whether the printed or written change lacks something that was asked for.
-    has_left_out: bool,
+    /// Says what the printed or written change lacks.
+    left_out: Option<Failure>,
+    /// Only `apply` has any.
+    places: Places,
 }
 
 impl<'a> Session<'a> {
@@ -221,7 +225,15 @@ impl<'a> Session<'a> {
             let what = "nothing was written, because no cluster runs in this directory";
             return Err(Failure::new(what, "start it, or try the change in a fork"));
         }
-        Ok(Self { flags, connection, kind, prints, output, has_left_out: false })
+        Ok(Self {
+            flags,
+            connection,
+            kind,
+            prints,
+            output,
+            left_out: None,
+            places: Places::default(),
+        })
     }
 
     /// Shows the result of a dry run, and returns it if it is to be written.
@@ -255,7 +267,7 @@ impl<'a> Session<'a> {
             ));
         }
         if is_final {
-            self.has_left_out = shown.partial;
+            self.left_out = preview::left_out(&shown);
             return Ok(None);
         }
 
@@ -339,15 +351,11 @@ impl<'a> Session<'a> {
 
     fn report(&mut self, written: &TransactionStatus) {
         output::print(self.output, &json!(written), |_| preview::result(written));
-        self.has_left_out |= written.partial;
+        self.left_out = self.left_out.take().or_else(|| preview::left_out(written));
     }
 
-    fn require_complete(&self) -> Result<(), Failure> {
-        if !self.has_left_out {
-            return Ok(());
-        }
-        let next = "the plan names that part, which you must repair in another way";
-        Err(Failure::incomplete("a part of the change is left out", next))
+    fn require_complete(self) -> Result<(), Failure> {
+        self.left_out.map_or(Ok(()), Err)
     }
 
     async fn send(&mut self, spec: Value, query: &str) -> Result<TransactionStatus, Failure> {
@@ -359,7 +367,9 @@ impl<'a> Session<'a> {
         let mut object = json!({"apiVersion": API_VERSION, "kind": self.kind});
         object["spec"] = spec;
         let cluster = &self.flags.scope.cluster;
-        let answer = self.connection.call::<Answer>(Method::POST, &path, Some(&object)).await;
+        let explain = |code, body: &[u8]| self.places.refusal(code, body);
+        let answer: Result<Answer, _> =
+            self.connection.call_explaining(Method::POST, &path, Some(&object), explain).await;
         let mut status = answer
             .map_err(|failure| Failure { next: cluster.name_recording(&failure.next), ..failure })?
             .status;

@@ -111,7 +111,7 @@ fn to_keys(
         }
         keys.insert(name.to_owned(), value_of(flag, given));
     }
-    reader.level(&keys)?;
+    reader.level(&keys, |_, failure| failure)?;
     Ok(keys)
 }
 

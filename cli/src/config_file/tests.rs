@@ -50,9 +50,9 @@ fn a_mistake_in_the_file_is_named_with_its_remedy() {
         ("up", "server: a", "its counterpart is `join`, of the command `node`"),
         ("up", "cluster-dns: a", "remove it, and see"),
         ("control", "https-listen-port: 1", "did you mean `api`?"),
-        ("up", "registry: a=https://user:secret@b", "'a=https://***@b'"),
-        ("up", "registry: a=https://user:secret/c@b", "'a=https://***@b'"),
-        ("up", "registry: a=user:secret@b", "'***@b'"),
+        ("up", "registry: a=https://user:secret@b", "`registry` has an invalid value"),
+        ("up", "registry: a=https://user:secret/c@b", "`registry` has an invalid value"),
+        ("up", "registry: a=user:secret@b", "`registry` has an invalid value"),
         ("up", "node: {seccomp-default: true}", "does not read the section `node`"),
         ("up", "node-name: a", "run `rutter node`"),
         ("control", "contrl: {}", "did you mean `control`?"),
@@ -74,8 +74,42 @@ fn a_mistake_in_the_file_is_named_with_its_remedy() {
     ] {
         let error = added(command, text).expect_err(text);
         assert!(error.starts_with('/') && error.contains(expected), "{text}: {error}");
-        assert!(!error.contains("secret"), "{error}");
+        assert!(error.contains(": line ") && !error.contains("secret"), "{error}");
     }
+}
+
+#[test]
+fn a_mistake_is_named_with_the_line_of_its_key() {
+    for (text, expected) in [
+        ("members: 1\nmaxPods: 3", ": line 2: `maxPods` is not a setting"),
+        ("# a\n---\nmax-pods: 3\nup:\n  max-pods: x", ": line 5: `max-pods` has an invalid value"),
+        ("members: 1\nlog-format: x", ": line 2: `log-format` has an invalid value: expected one"),
+        ("max-pods: 5000", ": line 1: `max-pods` has an invalid value: it is not in 1..="),
+        ("members: 1\nkube-reserved: x", ": line 2: `kube-reserved` has an invalid value"),
+        ("members: 1\n\nup: 3", ": line 3: the section `up` is not a map"),
+    ] {
+        let error = added("up", text).expect_err(text);
+        assert!(error.contains(expected), "{text}: {error}");
+    }
+}
+
+#[test]
+fn no_key_repeats_a_value_that_it_refuses() {
+    let program = with_optional_flags(&Cli::command());
+    let mut refusals = 0;
+    for command in COMMANDS {
+        let reader = Reader { program: &program, command };
+        for key in reader.flags(command).filter_map(Arg::get_long) {
+            for value in ["Hunter2!", "hunter2", "a=Hunter2!", "Hunter2!,a"] {
+                let Err(error) = reader.add(&mut Settings::new(), key, &Value::from(value)) else {
+                    continue;
+                };
+                assert!(!error.to_string().contains("unter2"), "{key}: {error}");
+                refusals += 1;
+            }
+        }
+    }
+    assert!(refusals > 100, "{refusals}");
 }
 
 #[test]

@@ -34,20 +34,20 @@ pub(crate) struct ResourceFlags {
     /// Evict pods at once below these thresholds, such as
     /// 'memory.available<200Mi,nodefs.available<10%'. It replaces all defaults: 100Mi of memory,
     /// 10% of a disk but at most 1Gi, 5% of its inodes but at most 100k, and 5% of the PIDs.
-    #[arg(long, value_name = "THRESHOLDS")]
-    eviction_hard: Option<String>,
+    #[arg(long, value_name = "THRESHOLDS", value_parser = thresholds)]
+    eviction_hard: Option<Typed<BTreeMap<Signal, Threshold>>>,
     /// Evict pods when these thresholds have been met for their grace periods.
-    #[arg(long, value_name = "THRESHOLDS")]
-    eviction_soft: Option<String>,
+    #[arg(long, value_name = "THRESHOLDS", value_parser = thresholds)]
+    eviction_soft: Option<Typed<BTreeMap<Signal, Threshold>>>,
     /// The grace period of each soft threshold, such as memory.available=1m30s.
-    #[arg(long, value_name = "PERIODS")]
-    eviction_soft_grace_period: Option<String>,
+    #[arg(long, value_name = "PERIODS", value_parser = periods)]
+    eviction_soft_grace_period: Option<Typed<BTreeMap<Signal, Duration>>>,
     /// The longest grace period of a pod that a soft threshold evicts. Default: 0.
     #[arg(long, value_name = "SECONDS")]
     eviction_max_pod_grace_period: Option<u32>,
     /// How long a pressure condition keeps new pods away after its cause has ended. Default: 5m.
-    #[arg(long, value_name = "DURATION")]
-    eviction_pressure_transition_period: Option<String>,
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    eviction_pressure_transition_period: Option<Typed<Duration>>,
     /// Remove unused images when the disk is fuller than this; 100 turns that off. Default: 85, but
     /// only if less than 4Gi is free.
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
@@ -56,22 +56,47 @@ pub(crate) struct ResourceFlags {
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
     image_gc_low_threshold: Option<u8>,
     /// How long an unused image stays at least. Default: 2m.
-    #[arg(long, value_name = "DURATION")]
-    minimum_image_ttl_duration: Option<String>,
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    minimum_image_ttl_duration: Option<Typed<Duration>>,
     /// Resources that pods cannot request, such as cpu=200m,memory=1Gi. Default: 10% of the memory,
     /// at least 128Mi and at most 1Gi.
-    #[arg(long, value_name = "RESOURCES")]
-    system_reserved: Option<String>,
+    #[arg(long, value_name = "RESOURCES", value_parser = reservation)]
+    system_reserved: Option<Typed<Reservation>>,
     /// Further resources that pods cannot request. They are added to --system-reserved.
-    #[arg(long, value_name = "RESOURCES")]
-    kube_reserved: Option<String>,
+    #[arg(long, value_name = "RESOURCES", value_parser = reservation)]
+    kube_reserved: Option<Typed<Reservation>>,
     /// The time for pods to stop when the machine shuts down; 0s turns that off. Default: 45s.
-    #[arg(long, value_name = "DURATION")]
-    shutdown_grace_period: Option<String>,
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    shutdown_grace_period: Option<Typed<Duration>>,
     /// The last part of that time, in which critical pods stop. Default: 10s, or a third if that is
     /// less.
-    #[arg(long, value_name = "DURATION")]
-    shutdown_grace_period_critical_pods: Option<String>,
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    shutdown_grace_period_critical_pods: Option<Typed<Duration>>,
+}
+
+/// The value of a flag, with the text that a child process gets.
+#[derive(Clone, Debug)]
+struct Typed<T> {
+    text: String,
+    value: T,
+}
+
+/// The resources of --system-reserved or --kube-reserved.
+#[derive(Clone, Copy, Debug, Default)]
+struct Reservation {
+    millicores: u64,
+    memory_bytes: Option<u64>,
+    disk_bytes: u64,
+}
+
+impl<T: Clone> Typed<T> {
+    fn text(&self) -> String {
+        self.text.clone()
+    }
+
+    fn value(&self) -> T {
+        self.value.clone()
+    }
 }
 
 impl ResourceFlags {
@@ -79,15 +104,15 @@ impl ResourceFlags {
         let mut settings = ResourceSettings::default();
         self.set_thresholds(&mut settings)?;
         self.set_images(&mut settings)?;
-        self.set_reserved(&mut settings)?;
+        self.set_reserved(&mut settings);
 
-        let total = duration("shutdown-grace-period", self.shutdown_grace_period.as_deref())?;
-        let total = total.unwrap_or(settings.shutdown_grace);
-        let flag = "shutdown-grace-period-critical-pods";
-        let critical = duration(flag, self.shutdown_grace_period_critical_pods.as_deref())?;
+        let total =
+            self.shutdown_grace_period.as_ref().map_or(settings.shutdown_grace, Typed::value);
+        let critical = self.shutdown_grace_period_critical_pods.as_ref().map(Typed::value);
         let critical = critical.unwrap_or(settings.shutdown_grace_critical.min(total / 3));
         if critical > total {
-            let error = format!("--{flag} is longer than --shutdown-grace-period");
+            let error =
+                "--shutdown-grace-period-critical-pods is longer than --shutdown-grace-period";
             return Err(Failure::new(error, "it is a part of that time, so raise the other flag"));
         }
         Ok(ResourceSettings {
@@ -111,18 +136,30 @@ impl ResourceFlags {
             ("max-pods", &self.max_pods.map(|count| count.to_string())),
             ("pod-max-pids", &self.pod_max_pids.map(|count| count.to_string())),
             ("container-log-max-size", &self.container_log_max_size.map(|bytes| bytes.to_string())),
-            ("eviction-hard", &self.eviction_hard),
-            ("eviction-soft", &self.eviction_soft),
-            ("eviction-soft-grace-period", &self.eviction_soft_grace_period),
+            ("eviction-hard", &self.eviction_hard.as_ref().map(Typed::text)),
+            ("eviction-soft", &self.eviction_soft.as_ref().map(Typed::text)),
+            (
+                "eviction-soft-grace-period",
+                &self.eviction_soft_grace_period.as_ref().map(Typed::text),
+            ),
             ("eviction-max-pod-grace-period", &seconds),
-            ("eviction-pressure-transition-period", &self.eviction_pressure_transition_period),
+            (
+                "eviction-pressure-transition-period",
+                &self.eviction_pressure_transition_period.as_ref().map(Typed::text),
+            ),
             ("image-gc-high-threshold", &percent(self.image_gc_high_threshold)),
             ("image-gc-low-threshold", &percent(self.image_gc_low_threshold)),
-            ("minimum-image-ttl-duration", &self.minimum_image_ttl_duration),
-            ("system-reserved", &self.system_reserved),
-            ("kube-reserved", &self.kube_reserved),
-            ("shutdown-grace-period", &self.shutdown_grace_period),
-            ("shutdown-grace-period-critical-pods", &self.shutdown_grace_period_critical_pods),
+            (
+                "minimum-image-ttl-duration",
+                &self.minimum_image_ttl_duration.as_ref().map(Typed::text),
+            ),
+            ("system-reserved", &self.system_reserved.as_ref().map(Typed::text)),
+            ("kube-reserved", &self.kube_reserved.as_ref().map(Typed::text)),
+            ("shutdown-grace-period", &self.shutdown_grace_period.as_ref().map(Typed::text)),
+            (
+                "shutdown-grace-period-critical-pods",
+                &self.shutdown_grace_period_critical_pods.as_ref().map(Typed::text),
+            ),
         ];
         let set = flags.iter().filter_map(|(flag, value)| Some((flag, value.as_ref()?)));
         let switches = self.seccomp_default.then(|| "--seccomp-default".to_owned());
@@ -131,13 +168,10 @@ impl ResourceFlags {
 
     fn set_thresholds(&self, settings: &mut ResourceSettings) -> Result<(), Failure> {
         if let Some(hard) = &self.eviction_hard {
-            settings.hard = by_signal("eviction-hard", hard, "<500Mi", Threshold::parse)?;
+            settings.hard = hard.value();
         }
-        let periods = self.eviction_soft_grace_period.as_deref().unwrap_or_default();
-        let periods =
-            by_signal("eviction-soft-grace-period", periods, "=1m30s", model::duration::parse)?;
-        let soft = self.eviction_soft.as_deref().unwrap_or_default();
-        for (signal, threshold) in by_signal("eviction-soft", soft, "<500Mi", Threshold::parse)? {
+        let periods = self.eviction_soft_grace_period.as_ref().map_or_default(Typed::value);
+        for (signal, threshold) in self.eviction_soft.as_ref().map_or_default(Typed::value) {
             let name = signal.name();
             let period = periods.get(&signal).ok_or_else(|| {
                 let error = format!("the soft threshold of {name} has no grace period");
@@ -148,15 +182,13 @@ impl ResourceFlags {
 
         let seconds = self.eviction_max_pod_grace_period.unwrap_or(0);
         settings.soft_pod_grace_max = Duration::from_secs(seconds.into());
-        let flag = "eviction-pressure-transition-period";
-        let period = duration(flag, self.eviction_pressure_transition_period.as_deref())?;
+        let period = self.eviction_pressure_transition_period.as_ref().map(Typed::value);
         settings.transition_period = period.unwrap_or(settings.transition_period);
         Ok(())
     }
 
     fn set_images(&self, settings: &mut ResourceSettings) -> Result<(), Failure> {
-        let flag = "minimum-image-ttl-duration";
-        let age = duration(flag, self.minimum_image_ttl_duration.as_deref())?;
+        let age = self.minimum_image_ttl_duration.as_ref().map(Typed::value);
         settings.image_age_min = age.unwrap_or(settings.image_age_min);
 
         let (high, low) = match (self.image_gc_high_threshold, self.image_gc_low_threshold) {
@@ -174,36 +206,29 @@ impl ResourceFlags {
     }
 
     /// Adds both reservations, because the agent has no cgroup apart from the system.
-    fn set_reserved(&self, settings: &mut ResourceSettings) -> Result<(), Failure> {
-        let lists =
-            [("system-reserved", &self.system_reserved), ("kube-reserved", &self.kube_reserved)];
-        for (flag, list) in lists {
-            for item in items(list.as_deref().unwrap_or_default()) {
-                let (resource, amount) = item.split_once('=').unwrap_or((item, ""));
-                let (total, amount) = match (resource, thousandths(amount)) {
-                    ("cpu", Some(amount)) => (&mut settings.reserved_millicores, amount),
-                    ("memory", Some(amount)) if flag == "kube-reserved" => {
-                        (&mut settings.kube_reserved_memory_bytes, amount / 1_000)
-                    }
-                    ("memory", Some(amount)) => {
-                        (settings.reserved_memory_bytes.get_or_insert(0), amount / 1_000)
-                    }
-                    ("ephemeral-storage", Some(amount)) => {
-                        (&mut settings.reserved_disk_bytes, amount / 1_000)
-                    }
-                    _ => {
-                        return Err(invalid(
-                            flag,
-                            item,
-                            "cpu=200m,memory=1Gi,ephemeral-storage=1Gi",
-                        ));
-                    }
-                };
-                *total = total.saturating_add(amount);
-            }
-        }
-        Ok(())
+    fn set_reserved(&self, settings: &mut ResourceSettings) {
+        let system = self.system_reserved.as_ref().map_or_default(Typed::value);
+        let kube = self.kube_reserved.as_ref().map_or_default(Typed::value);
+        settings.reserved_millicores = system.millicores.saturating_add(kube.millicores);
+        settings.reserved_disk_bytes = system.disk_bytes.saturating_add(kube.disk_bytes);
+        settings.reserved_memory_bytes = system.memory_bytes;
+        settings.kube_reserved_memory_bytes = kube.memory_bytes.unwrap_or(0);
     }
+}
+
+fn reservation(text: &str) -> Result<Typed<Reservation>, &'static str> {
+    let mut value = Reservation::default();
+    for item in items(text) {
+        let (resource, amount) = item.split_once('=').unwrap_or((item, ""));
+        let (total, amount) = match (resource, thousandths(amount)) {
+            ("cpu", Some(amount)) => (&mut value.millicores, amount),
+            ("memory", Some(amount)) => (value.memory_bytes.get_or_insert(0), amount / 1_000),
+            ("ephemeral-storage", Some(amount)) => (&mut value.disk_bytes, amount / 1_000),
+            _ => return Err("expected a list like cpu=200m,memory=1Gi,ephemeral-storage=1Gi"),
+        };
+        *total = total.saturating_add(amount);
+    }
+    Ok(Typed { text: text.into(), value })
 }
 
 fn thousandths(quantity: &str) -> Option<u64> {
@@ -223,33 +248,40 @@ fn pid_limit(count: i32) -> PidLimit {
     }
 }
 
+fn thresholds(text: &str) -> Result<Typed<BTreeMap<Signal, Threshold>>, String> {
+    by_signal(text, "<500Mi", Threshold::parse)
+}
+
+fn periods(text: &str) -> Result<Typed<BTreeMap<Signal, Duration>>, String> {
+    by_signal(text, "=1m30s", model::duration::parse)
+}
+
 /// Parses a list whose items look like a signal followed by `example`.
 fn by_signal<T>(
-    flag: &str,
-    list: &str,
+    text: &str,
     example: &str,
     parse: fn(&str) -> Option<T>,
-) -> Result<BTreeMap<Signal, T>, Failure> {
+) -> Result<Typed<BTreeMap<Signal, T>>, String> {
     let parse_item = |item: &str| {
         let (name, value) = item.split_once(&example[..1])?;
         Some((Signal::ALL.into_iter().find(|signal| signal.name() == name)?, parse(value)?))
     };
-    let signals = Signal::ALL.map(Signal::name).join(", ");
-    let form = format!("memory.available{example}, with one of the signals {signals}");
-    items(list).map(|item| parse_item(item).ok_or_else(|| invalid(flag, item, &form))).collect()
+    let Some(value) = items(text).map(parse_item).collect::<Option<BTreeMap<_, _>>>() else {
+        let signals = Signal::ALL.map(Signal::name).join(", ");
+        return Err(format!(
+            "expected memory.available{example}, with one of the signals {signals}"
+        ));
+    };
+    Ok(Typed { text: text.into(), value })
 }
 
 fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-fn duration(flag: &str, text: Option<&str>) -> Result<Option<Duration>, Failure> {
-    let parse = |text| model::duration::parse(text).ok_or_else(|| invalid(flag, text, "1m30s"));
-    text.map(parse).transpose()
-}
-
-fn invalid(flag: &str, value: &str, form: &str) -> Failure {
-    Failure::new(format!("--{flag}: invalid value {value:?}"), format!("write it like {form}"))
+fn duration(text: &str) -> Result<Typed<Duration>, &'static str> {
+    let value = model::duration::parse(text).ok_or("expected a duration, such as 1m30s")?;
+    Ok(Typed { text: text.into(), value })
 }
 
 #[cfg(test)]
@@ -265,8 +297,8 @@ mod tests {
     }
 
     fn settings(line: &str) -> Result<ResourceSettings, String> {
-        let flags =
-            Command::parse_from(["rutter"].into_iter().chain(line.split_whitespace())).flags;
+        let words = ["rutter"].into_iter().chain(line.split_whitespace());
+        let flags = Command::try_parse_from(words).map_err(|error| error.to_string())?.flags;
         assert_eq!(flags.arguments().join(" "), line, "a child gets the same flags");
         flags.settings().map_err(|failure| failure.to_string())
     }

@@ -75,10 +75,21 @@ impl ScopedConnection {
         path: &str,
         body: Option<&Value>,
     ) -> Result<T, Failure> {
+        self.call_explaining(method, path, body, refusal).await
+    }
+
+    /// Like [`Self::call`], but `explain` converts the code and the body of a refusal.
+    pub(crate) async fn call_explaining<T: DeserializeOwned>(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+        explain: impl FnOnce(u16, &[u8]) -> Failure,
+    ) -> Result<T, Failure> {
         let body = body.map(|body| body.to_string().into());
         let (status, bytes) = self.connection.call(method, path, body).await?;
         if status >= 300 {
-            return Err(refusal(status, &bytes));
+            return Err(explain(status, &bytes));
         }
         serde_json::from_slice(&bytes).map_err(|error| {
             Failure::new(

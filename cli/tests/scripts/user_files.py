@@ -274,6 +274,17 @@ def check_manifests():
     expect("rutter apply --yes -f mixed -f none.yaml", 1, *bad)
     expect("kubectl get configmap good", 1, "not found")
 
+    write("bad-key.yaml", [config_map("b"), "  no key: a\n"])
+    for command in ["rutter apply --dry-run", "rutter forecast apply"]:
+        expect(f"{command} -f app/a.yaml -f bad-key.yaml", 1, "bad-key.yaml:7: ")
+    write("dns.yaml", [config_map("coredns-custom\n  namespace: kube-system")])
+    expect("rutter forecast apply -f dns.yaml", 0, "Warning: configmap/coredns-custom: ")
+
+    write("folder/a.yaml", [config_map("a")])
+    write("folder/.team/b.yaml", [config_map("b")])
+    summary = "Objects checked: 1. Errors: 0. Warnings: 1."
+    expect("rutter check --manifests-dir folder", 0, "the directory .team", summary)
+
 
 TABLES = {"encodings": check_encodings, "limits": check_limits, "manifests": check_manifests}
 

@@ -88,12 +88,13 @@ impl ManifestDirectory {
         // When the directory was last listed. The files of one that is mounted late are no changes.
         let mut listed = None;
         let mut logged_errors = Vec::new();
+        let mut logged_warnings = Vec::new();
         let mut _report;
         loop {
             let source = self.source.clone();
             let now = rt::wall();
             let listing = rt::blocking("list manifests", move || source.list()).await;
-            let Listing { stamps, errors, is_readable } =
+            let Listing { stamps, errors, warnings, is_readable } =
                 listing.expect("listing a directory does not panic");
             note_changes(&mut files, stamps, listed);
             listed = is_readable.then_some(now);
@@ -101,12 +102,16 @@ impl ManifestDirectory {
                 tracing::warn!(error, "cannot apply manifests; will retry");
             }
             logged_errors.clone_from(&errors);
+            for warning in warnings.iter().filter(|warning| !logged_warnings.contains(*warning)) {
+                tracing::warn!(warning, "manifests are left out");
+            }
+            logged_warnings.clone_from(&warnings);
 
             self.apply_due_files(&mut files).await;
             for (name, file) in &mut files {
                 self.compare_with_record(name, file).await;
             }
-            _report = self.report(&files, errors);
+            _report = self.report(&files, errors, warnings);
             rt::sleep(MANIFEST_POLL).await;
         }
     }
@@ -257,8 +262,13 @@ impl ManifestDirectory {
     }
 
     /// Lets `rutter status` name the files with problems or warnings, until the result is dropped.
-    fn report(&self, files: &BTreeMap<String, File>, mut problems: Vec<String>) -> Registration {
-        let mut notices = shared_objects(files.iter().map(|(name, file)| (name, &file.objects)));
+    fn report(
+        &self,
+        files: &BTreeMap<String, File>,
+        mut problems: Vec<String>,
+        mut notices: Vec<String>,
+    ) -> Registration {
+        notices.extend(shared_objects(files.iter().map(|(name, file)| (name, &file.objects))));
         for (name, file) in files {
             if let Some(error) = &file.error {
                 problems.push(format!("the manifest {name} has failed: {error}"));

@@ -26,7 +26,7 @@ impl ManifestSource for SimulatedManifests {
 
     fn list(&self) -> Listing {
         let stamps = self.0.lock().iter().map(|(stamp, _)| (FILE.to_owned(), *stamp)).collect();
-        Listing { stamps, errors: Vec::new(), is_readable: true }
+        Listing { stamps, is_readable: true, ..Listing::default() }
     }
 
     fn read(&self, _name: &str, stamp: Stamp) -> Result<Vec<u8>, Cause> {

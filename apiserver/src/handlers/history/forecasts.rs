@@ -20,12 +20,13 @@ use serde_json::Value;
 /// 400 for the spec, 404 for its object, or the refusal of an object to apply.
 pub async fn create(request: &ResourceRequest) -> Result<Response, Status> {
     let (name, spec): (_, ForecastSpec) = read(request).await?;
-    let (draft, left_out) = match &spec {
+    let (draft, left_out, warnings) = match &spec {
         ForecastSpec::Apply(objects) => {
             let (kept, left_out) = select(request, objects).await?;
-            (Some(Box::pin(draft_for_forecast(request, kept)).await?), left_out)
+            let (draft, warnings) = Box::pin(draft_for_forecast(request, kept, objects)).await?;
+            (Some(draft), left_out, warnings)
         }
-        _ => (None, Vec::new()),
+        _ => (None, Vec::new(), Vec::new()),
     };
     let pods = AuthorizationAttributes {
         resource: Pod::RESOURCE,
@@ -53,7 +54,12 @@ pub async fn create(request: &ResourceRequest) -> Result<Response, Status> {
         };
         forecast(Past { present, ..past }, request)
     });
-    respond(request, &name, &answered.await?)
+    let mut answer = answered.await?;
+
+    let sentence = |warning: &String| format!("Warning: {}.", warning.trim_end_matches('.'));
+    answer.sentences.extend(warnings.iter().map(sentence));
+    answer.warnings.extend(warnings);
+    respond(request, &name, &answer)
 }
 
 /// Returns the objects that the copy can take, and a text for each reason to leave one out.

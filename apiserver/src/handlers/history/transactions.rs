@@ -46,7 +46,13 @@ pub async fn create_transaction(request: &ResourceRequest) -> Result<Response, S
     }
     let manager = spec.field_manager.as_deref().unwrap_or(DEFAULT_MANAGER);
     let force = spec.force;
-    let options = Options { manager, force, is_lenient: spec.lenient, ..options(request)? };
+    let options = Options {
+        manager,
+        force,
+        is_lenient: spec.lenient,
+        listed: &spec.apply,
+        ..options(request)?
+    };
     let expect = spec.expect.as_deref();
 
     let plan = async || {
@@ -81,20 +87,26 @@ pub async fn create_restore(request: &ResourceRequest) -> Result<Response, Statu
 }
 
 /// Applies `objects` to a draft of the newest view, as a dry run does, but without webhooks and
-/// policies. It takes over the fields of other managers.
+/// policies. It takes over the fields of other managers. `objects` are a part of `listed`, the
+/// request's `spec.apply`. Also returns their warnings.
 pub(super) async fn draft_for_forecast(
     request: &ResourceRequest,
     objects: Vec<Value>,
-) -> Result<Arc<Draft>, Status> {
+    listed: &[Value],
+) -> Result<(Arc<Draft>, Vec<String>), Status> {
     let view = request.view();
     let plan = Plan::apply(&request.state.kinds(&view), objects)?;
     let draft = Arc::new(Draft::for_forecast(view));
-    let options = Options { is_dry_run: true, force: true, ..options(request)? };
+    let options = Options { is_dry_run: true, force: true, listed, ..options(request)? };
 
     let mut staging = Staging::with_draft(request, draft.clone(), options);
-    staging.stage_all(&plan, &mut TransactionStatus::default()).await?;
+    let mut status = TransactionStatus::default();
+    staging.stage_all(&plan, &mut status).await?;
     staging.audit();
-    Ok(draft)
+
+    // The forecast has its own words for what was not tried.
+    let warnings = status.remarks.into_iter().filter(|remark| remark.topic == Topic::Note);
+    Ok((draft, warnings.map(|remark| remark.message).collect()))
 }
 
 /// Returns the name and the spec of the request's object.
@@ -114,7 +126,13 @@ pub(super) async fn read<T: DeserializeOwned>(
 
 fn options(request: &ResourceRequest) -> Result<Options<'static>, Status> {
     let is_dry_run = write_options("CreateOptions", &request.query)?.dry_run;
-    Ok(Options { is_dry_run, manager: DEFAULT_MANAGER, force: false, is_lenient: false })
+    Ok(Options {
+        is_dry_run,
+        manager: DEFAULT_MANAGER,
+        force: false,
+        is_lenient: false,
+        listed: &[],
+    })
 }
 
 pub(super) fn respond(

@@ -6,6 +6,7 @@ use super::source::{Listing, ManifestSource, Stamp};
 use super::walk::{self, Walk};
 use crate::error::Cause;
 use crate::limits::MANIFEST_FILE_BYTES_MAX;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -16,17 +17,27 @@ const WRITABLE_BY_OTHERS: u32 = 0o002;
 /// In a directory with this bit, only the owner of an entry can rename or remove it.
 const STICKY: u32 = 0o1000;
 
-pub(crate) struct ManifestFiles(pub(crate) PathBuf);
+pub(crate) struct ManifestFiles {
+    root: PathBuf,
+    /// The paths of the last listing, by name. A name is text, and a path need not be.
+    paths: Mutex<BTreeMap<String, PathBuf>>,
+}
+
+impl ManifestFiles {
+    pub(crate) fn new(root: PathBuf) -> Self {
+        Self { root, paths: Mutex::default() }
+    }
+}
 
 impl ManifestSource for ManifestFiles {
     fn place(&self) -> String {
-        self.0.display().to_string()
+        self.root.display().to_string()
     }
 
     fn list(&self) -> Listing {
-        let walk =
-            check_parents(&self.0).and_then(|()| walk::manifests_if(&self.0, check_directory));
-        let Walk { files, mut errors } = match walk {
+        let walk = check_parents(&self.root)
+            .and_then(|()| walk::manifests_if(&self.root, check_directory));
+        let Walk { files, mut errors, hidden } = match walk {
             Ok(walk) => walk,
             Err(error) => {
                 let errors = vec![format!("the directory of manifests cannot be used: {error}")];
@@ -34,23 +45,25 @@ impl ManifestSource for ManifestFiles {
             }
         };
         let mut stamps = BTreeMap::new();
-        for (name, path) in files {
-            match stamp_of(&path) {
+        for (name, path) in &files {
+            match stamp_of(path) {
                 Ok(stamp) => {
-                    stamps.insert(name, stamp);
+                    stamps.insert(name.clone(), stamp);
                 }
-                Err(error) => errors.push((name, error)),
+                Err(error) => errors.push((name.clone(), error)),
             }
         }
+        *self.paths.lock() = files;
 
         let sentence = |(name, error)| format!("the manifest {name} cannot be used: {error}");
         let mut errors = Vec::from_iter(errors.into_iter().map(sentence));
         errors.sort();
-        Listing { stamps, errors, is_readable: true }
+        let warnings = hidden.iter().map(|name| hidden_warning(name)).collect();
+        Listing { stamps, errors, warnings, is_readable: true }
     }
 
     fn read(&self, name: &str, stamp: Stamp) -> Result<Vec<u8>, Cause> {
-        let path = self.0.join(name);
+        let path = self.paths.lock().get(name).cloned().ok_or("it has been removed")?;
         let bytes = rt::input::read_within(fs::File::open(&path)?, MANIFEST_FILE_BYTES_MAX)?;
         let bytes = bytes.ok_or_else(|| {
             let limit = MANIFEST_FILE_BYTES_MAX >> 20;
@@ -61,6 +74,13 @@ impl ManifestSource for ManifestFiles {
         }
         Ok(bytes)
     }
+}
+
+fn hidden_warning(name: &str) -> String {
+    format!(
+        "No manifest in the directory {name} is applied, because its name begins with a dot. \
+         Rename it, or create the file {name}.skip to end this warning."
+    )
 }
 
 /// Fails if any user could put a file into `directory`, or something else in its place.
@@ -126,6 +146,25 @@ mod tests {
     use super::*;
     use std::os::unix::fs::{PermissionsExt as _, symlink};
 
+    /// Other systems refuse such names.
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn files_whose_names_are_latin_1_are_read_and_kept_apart() {
+        use std::os::unix::ffi::OsStrExt as _;
+
+        let root = tempfile::tempdir().expect("a directory");
+        let path = |name: &[u8]| root.path().join(std::ffi::OsStr::from_bytes(name));
+        fs::create_dir(path(b"gr\xfcn")).expect("creates");
+        fs::write(path(b"gr\xfcn/\xe4.yaml"), "a").expect("writes");
+        fs::write(path(b"gr\xfcn/\xf6.yaml"), "o").expect("writes");
+
+        let files = ManifestFiles::new(root.path().into());
+        let stamps = files.list().stamps;
+        for (name, content) in [(r"gr\xfcn/\xe4.yaml", b"a"), (r"gr\xfcn/\xf6.yaml", b"o")] {
+            assert_eq!(files.read(name, stamps[name]).expect(name), content);
+        }
+    }
+
     #[test]
     fn a_file_that_any_user_could_write_or_replace_is_refused() {
         let root = tempfile::tempdir().expect("a directory");
@@ -163,7 +202,7 @@ mod tests {
             ("far/linked/d.yaml", 0o666, unlinked),
         ] {
             set_mode(name, mode);
-            let Listing { stamps, errors, .. } = ManifestFiles(path("above/dir")).list();
+            let Listing { stamps, errors, .. } = ManifestFiles::new(path("above/dir")).list();
             assert_eq!(Vec::from_iter(stamps.into_keys()).join(" "), listed, "{name} {mode:o}");
             let is_named = errors.iter().any(|error| error.contains("chmod o-w"));
             assert_eq!(is_named, listed != all, "{name} {mode:o}: {errors:?}");

@@ -34,6 +34,8 @@ pub struct Listing {
     pub stamps: BTreeMap<String, Stamp>,
     /// A sentence for each entry that cannot be used.
     pub errors: Vec<String>,
+    /// A warning for each directory whose manifests are left out.
+    pub warnings: Vec<String>,
     /// Whether the directory itself could be used.
     pub is_readable: bool,
 }

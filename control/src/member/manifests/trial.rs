@@ -23,6 +23,8 @@ pub struct Trial {
     source: ManifestFiles,
     api: ApiServer,
     stamps: BTreeMap<String, Stamp>,
+    /// The warnings of the listing.
+    warnings: Vec<String>,
     /// A sentence for each entry that cannot be used.
     pub errors: Vec<String>,
     /// The result of the last attempt for each file, by its path within the directory.
@@ -41,9 +43,9 @@ pub struct FileVerdict {
 impl Trial {
     /// Lists `directory`.
     pub fn new(directory: PathBuf, api: ApiServer) -> Self {
-        let source = ManifestFiles(directory);
-        let Listing { stamps, errors, .. } = source.list();
-        Self { source, api, stamps, errors, files: BTreeMap::new() }
+        let source = ManifestFiles::new(directory);
+        let Listing { stamps, errors, warnings, .. } = source.list();
+        Self { source, api, stamps, warnings, errors, files: BTreeMap::new() }
     }
 
     /// Tries each file that is not yet applied, and returns whether another round may apply more.
@@ -66,9 +68,11 @@ impl Trial {
         has_progressed && self.files.values().any(|verdict| !verdict.errors.is_empty())
     }
 
-    /// Returns a sentence for each file that has an object of an earlier one.
+    /// Returns a warning for each directory that is left out, and for each file that has an object
+    /// of an earlier one.
     pub fn notices(&self) -> Vec<String> {
-        shared_objects(self.files.iter().map(|(name, verdict)| (name, &verdict.objects)))
+        let objects = self.files.iter().map(|(name, verdict)| (name, &verdict.objects));
+        [self.warnings.clone(), shared_objects(objects)].concat()
     }
 
     async fn apply(

@@ -44,6 +44,8 @@ pub(super) struct Options<'a> {
     pub force: bool,
     /// An applied object may have what a create accepts with a warning, such as unknown fields.
     pub is_lenient: bool,
+    /// The request's `spec.apply`, in which a refusal names the position of its object.
+    pub listed: &'a [Value],
 }
 
 pub(super) struct Staging<'a> {
@@ -132,15 +134,17 @@ impl<'a> Staging<'a> {
         }
         let mut pace = self.request.pace();
         let mut conflicts = Vec::new();
-        let mut steps = plan.steps.iter().cloned();
-        loop {
+        let listed = self.options.listed;
+        for index in 0.. {
             pace.step().await;
-            let mut part = if let Some(step) = steps.next() {
-                let mut part = self.part(step)?;
+            let locate = |error| with_position(error, listed, &plan.steps, index);
+            let mut part = if let Some(step) = plan.steps.get(index) {
+                let mut part = self.part(step.clone()).map_err(locate)?;
                 self.link_owners(&mut part, &mut links);
                 if !self.keys.insert(part.key.clone()) {
                     let name = self.name(&part.key);
-                    return Err(Status::bad_request(format!("{name} is listed twice; remove one")));
+                    let message = format!("{name} is listed twice; remove one");
+                    return Err(locate(Status::bad_request(message)));
                 }
                 part
             } else {
@@ -179,7 +183,7 @@ impl<'a> Staging<'a> {
                         "nothing was written, because {name} is refused: {reason}; correct that, \
                          and try again"
                     );
-                    return Err(error);
+                    return Err(locate(error));
                 }
                 Ok(()) => {}
             }
@@ -398,7 +402,7 @@ impl<'a> Staging<'a> {
             return Err(not_allowed());
         }
 
-        let Options { manager, force, is_dry_run, is_lenient } = self.options;
+        let Options { manager, force, is_dry_run, is_lenient, .. } = self.options;
         let manager = utf8_percent_encode(manager, ENCODED);
         let validation = if is_lenient { "Warn" } else { "Strict" };
         let (method, media_type, query) = match *verb {
@@ -472,6 +476,24 @@ impl<'a> Staging<'a> {
         status.conflicts = described.await.or_else(|_| conflicts_of_apply(None, &conflicts))?;
         Ok(())
     }
+}
+
+/// Adds a last cause such as `spec.apply[2]` to the refusal of the step `index`, if that applies an
+/// object of `listed`. So a client can name the object's file.
+fn with_position(mut error: Status, listed: &[Value], steps: &[Step], index: usize) -> Status {
+    let Some(Step::Apply(refused)) = steps.get(index) else { return error };
+    // The plan has sorted the objects, but equal ones have kept their order.
+    let is_equal = |step: &&Step| matches!(step, Step::Apply(object) if object == refused);
+    let earlier = steps[..index].iter().filter(is_equal).count();
+    let mut equal = listed.iter().enumerate().filter(|(_, object)| *object == refused);
+    if let Some((position, _)) = equal.nth(earlier) {
+        error.causes.push(Cause {
+            reason: CauseReason::Unspecified,
+            message: "this object is refused".into(),
+            field: format!("spec.apply[{position}]"),
+        });
+    }
+    error
 }
 
 fn target_of(kind: &Kind, key: &Key, verb: &str) -> RequestInfo {
