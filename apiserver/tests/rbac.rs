@@ -681,7 +681,7 @@ async fn default_roles_are_created_and_reconciled() {
     };
     assert_eq!(
         (count("clusterroles").await, count("clusterrolebindings").await),
-        (Some(68), Some(50))
+        (Some(72), Some(50))
     );
     assert_eq!((count("roles").await, count("rolebindings").await), (Some(7), Some(7)));
     let revision = async || {

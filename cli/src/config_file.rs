@@ -12,6 +12,7 @@ mod tests;
 use crate::failure::Failure;
 use crate::redaction;
 use api::codec::yaml;
+use api::format::shell;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Command, FromArgMatches as _};
@@ -213,7 +214,7 @@ impl Reader<'_> {
             // Another key may have a flag that this one requires.
             Err(error) if error.kind() != ErrorKind::MissingRequiredArgument => Err(Failure::new(
                 format!("`{key}` has an invalid value: {}", reason_of(&error)),
-                format!("see `rutter help {}`", self.command),
+                format!("see `{}`", shell::Command::new("rutter help").word(self.command)),
             )),
             _ => Ok(()),
         }

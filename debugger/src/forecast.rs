@@ -10,6 +10,7 @@ mod drain;
 pub mod effects;
 pub mod external;
 mod hidden;
+mod names;
 mod observer;
 mod sentences;
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! The answer does not wait for a deletion to finish. A claim that a pod mounts only begins to
 //! terminate, but nothing can stop that, and its data goes when the pod does.
 use super::copy::ClusterCopy;
-use super::sentences::names;
+use super::names::names;
 use crate::describe::short_name;
 use crate::past::Past;
 use api::kinds::core::persistent_volume::{bound_claim, source_name};

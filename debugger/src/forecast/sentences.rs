@@ -1,7 +1,8 @@
 //! Puts a forecast into words.
 use super::answer::{Forecast, ReadyPods, WaitingPods, Workload};
 use super::data::VolumeData;
-use crate::limits::{FORECAST_HORIZON, FORECAST_NAMES_MAX};
+use super::names::names;
+use crate::limits::FORECAST_HORIZON;
 use std::collections::BTreeMap;
 
 /// Returns the lines of a forecast. `condition` names the change, and `node` is drained or lost.
@@ -119,11 +120,4 @@ fn waiting(pods: &WaitingPods, verb: &str) -> String {
 
 fn pods(count: usize) -> String {
     format!("{count} pod{}", if count == 1 { "" } else { "s" })
-}
-
-/// Joins the first few names, and counts the others.
-pub(super) fn names(names: impl ExactSizeIterator<Item = String>) -> String {
-    let more = names.len().saturating_sub(FORECAST_NAMES_MAX);
-    let first = names.take(FORECAST_NAMES_MAX).collect::<Vec<_>>().join(", ");
-    if more == 0 { first } else { format!("{first} and {more} more") }
 }

@@ -193,13 +193,13 @@ fn list(past: Past<'_>, found: &Effects, plan: &mut Plan) {
                 plan.losses.push(before.uid);
             }
         }
+        let has_changed =
+            |before: &Object| essential(past.kinds, before) != essential(past.kinds, &effect.last);
         match (before, after.as_ref().filter(is_new)) {
             (None, Some(_)) if *is_direct => {}
             (_, Some(new)) => changes.push(creation(past, new)),
-            (Some(before), None) if !*goes && !*is_direct => {
-                if essential(past.kinds, before) != essential(past.kinds, &effect.last) {
-                    changes.push(ObjectChange::new(past.kinds, key, ObjectAction::Update));
-                }
+            (Some(before), None) if !*goes && !*is_direct && has_changed(before) => {
+                changes.push(ObjectChange::new(past.kinds, key, ObjectAction::Update));
             }
             _ => {}
         }

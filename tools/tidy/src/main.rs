@@ -39,6 +39,7 @@ mod tokens;
 mod typed_views;
 #[cfg(test)]
 mod user_files;
+#[cfg(test)]
 mod validated_writes;
 
 use std::path::{Path, PathBuf};

@@ -124,7 +124,8 @@ mod tests {
             [("empty", true, "but must be"), ("first", false, "the preview lacks it")]
         {
             let found = checked(volume, is_previewed).expect_err("it is a violation");
-            assert!(found.text_at_revision(3).contains(words), "{found:?}");
+            let text = found.text_at_revision(3);
+            assert!(text.contains(words), "{text}");
         }
     }
 }
