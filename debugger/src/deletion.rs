@@ -1,4 +1,4 @@
-//! The writes with which the API server would delete an object, for a copy of the cluster.
+//! Recognises deletions, and makes those of the API server for a copy of the cluster.
 use api::kinds;
 use api::unstructured::set;
 use controllers::framework::previews::suppose_replaced;
@@ -6,6 +6,7 @@ use controllers::framework::writes::remove;
 use model::command::Write;
 use model::object::{BodyError, Object};
 use model::revision::Millis;
+use model::watch_event::{EventType, WatchEvent};
 use std::sync::Arc;
 use store::view::View;
 
@@ -36,4 +37,9 @@ pub(crate) fn removal(view: &View, object: &Arc<Object>) -> Vec<Write> {
     let allocated = (kinds::strategy_of(&object.key.resource).allocated_keys)(&object.value());
     let allocated = allocated.iter().filter_map(|key| view.get_key(key));
     std::iter::once(object).chain(allocated).map(|object| remove(object)).collect()
+}
+
+/// Whether the change removes the object, or marks it for deletion.
+pub(crate) fn is_deletion(event: &WatchEvent) -> bool {
+    event.event_type == EventType::Deleted || event.object.facet.deleting.is_some()
 }

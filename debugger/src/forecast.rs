@@ -9,7 +9,7 @@ mod data;
 mod drain;
 pub mod effects;
 pub mod external;
-mod hidden;
+pub(crate) mod hidden;
 mod names;
 mod observer;
 mod sentences;
@@ -17,7 +17,6 @@ mod sentences;
 mod tests;
 
 pub use answer::{Forecast, ReadyPods, WaitingPods, Workload};
-pub(crate) use hidden::Placement;
 
 use crate::limits::{FORECAST_WARNINGS_MAX, FORECAST_WORKLOADS_MAX};
 use crate::past::Past;
@@ -38,6 +37,7 @@ use controllers::framework::writes::replace;
 use copy::{ACTOR, ClusterCopy};
 use drain::Drain;
 use external::{External, Role};
+use hidden::Placement;
 use observer::Observer;
 use reconciler::cluster_model::Model;
 use serde::{Deserialize, Serialize};

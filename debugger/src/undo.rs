@@ -34,7 +34,7 @@ mod volumes;
 pub use conflicts::of_apply as conflicts_of_apply;
 pub(crate) use kinds::gitops_tool;
 pub use kinds::{NAMESPACE_LIMITS, gives_access};
+pub use plan::Caller;
 pub(crate) use reversal::LAST_APPLIED;
 pub use reversal::plan;
-pub use selection::Caller;
 pub(crate) use selection::{can_be_undone, operation_around};

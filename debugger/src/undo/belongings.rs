@@ -1,6 +1,6 @@
 //! Reads the objects that belonged to another one at a moment: its content and its dependents.
 use super::kinds;
-use super::selection::is_deletion;
+use crate::deletion::is_deletion;
 use crate::limits::COLLECTION_DELAY_MAX;
 use crate::past::Past;
 use crate::scan::{Scan, ScanStep};

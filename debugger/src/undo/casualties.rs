@@ -8,7 +8,7 @@ use super::belongings::objects_in;
 use super::kinds;
 use super::messages::{Topic, TransactionStatus};
 
-use super::selection::is_deletion;
+use crate::deletion::is_deletion;
 use crate::describe;
 use crate::forecast::effects::effects;
 use crate::limits::CASUALTY_TRIALS_MAX;

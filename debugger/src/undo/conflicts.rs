@@ -1,7 +1,8 @@
 //! Finds the later changes that a transaction would overwrite, with their authors and times.
-use super::messages::Conflict;
+use super::messages::{Conflict, add_conflict};
 use super::plan::transaction_of;
-use super::selection::{can_be_undone, is_deletion};
+use super::selection::can_be_undone;
+use crate::deletion::is_deletion;
 use crate::describe::{self, Author, Detail, VisibleField};
 use crate::limits::{CONFLICT_BYTES_MAX, CONFLICT_FIELD_BYTES, CONFLICTS_MAX, LATER_CHANGES_MAX};
 use crate::past::Past;
@@ -31,7 +32,7 @@ pub fn of_apply(
         let later = search.as_mut().map(|search| search.by_clients(key, Revision(0)));
         let later = later.transpose()?.unwrap_or_default();
         for cause in causes.iter().take(CONFLICTS_MAX + 1) {
-            add(&mut found, later.conflict_of_apply(name, cause));
+            add_conflict(&mut found, later.conflict_of_apply(name, cause));
         }
     }
     Ok(found)
@@ -48,19 +49,6 @@ pub(super) fn of_fields(
     let mut search = Search::new(past, &key.namespace, BTreeSet::new());
     let by_clients = search.by_clients(key, after)?;
     search.explain_fields(key, after, &by_clients, paths)
-}
-
-/// Adds a conflict to those of an answer. The last one that fits says that there are more.
-pub(super) fn add(conflicts: &mut Vec<Conflict>, conflict: Conflict) {
-    if conflicts.len() > CONFLICTS_MAX || conflicts.contains(&conflict) {
-        return;
-    }
-    conflicts.push(if conflicts.len() < CONFLICTS_MAX {
-        conflict
-    } else {
-        let message = "further conflicts, which this answer leaves out".into();
-        Conflict { message, ..Conflict::default() }
-    });
 }
 
 /// Reads the later changes of objects, within one budget.

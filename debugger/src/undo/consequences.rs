@@ -5,7 +5,7 @@
 //! be made again: a claim or a volume with data, or the work of a client. So is the plan's own
 //! deletion of storage that others use.
 use super::conflicts::{self, Search};
-use super::messages::{Conflict, ObjectAction, ObjectChange, Topic};
+use super::messages::{Conflict, ObjectAction, ObjectChange, Topic, add_conflict};
 use super::plan::{OnConflict, Plan, Step};
 use super::version::essential;
 use super::{kinds, recorded, restarts, supposed, volumes};
@@ -64,7 +64,7 @@ pub(super) fn add(
             && victims.iter().all(|victim| victim.cause.is_some());
         if victims.is_empty() || !can_keep {
             for victim in victims {
-                conflicts::add(&mut plan.status.conflicts, victim.conflict);
+                add_conflict(&mut plan.status.conflicts, victim.conflict);
             }
             break found;
         }
@@ -128,7 +128,7 @@ fn report_limit(past: Past<'_>, plan: &mut Plan) {
     if plan.steps.iter().filter_map(Step::key).any(|key| past.present.get_key(key).is_some()) {
         let message = "it is not known whether controllers would delete claims or dependents";
         let conflict = Conflict { message: message.into(), ..Conflict::default() };
-        conflicts::add(&mut plan.status.conflicts, conflict);
+        add_conflict(&mut plan.status.conflicts, conflict);
     }
 }
 

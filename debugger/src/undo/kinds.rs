@@ -1,18 +1,21 @@
 //! All that `undo` and `restore` know about single kinds, apart from volumes and Helm's records.
 use crate::describe::{MANIFEST_RECORD_TYPE, NOISE};
 use crate::moment::holds_marks;
+use crate::past::Past;
 use api::kinds::conditions;
 use api::kinds::core::limit_range;
 use api::kinds::core::node::JOIN_ANNOTATION;
 use api::kinds::core::service::allocation::{self, ALLOCATOR_LABEL};
 use api::kinds::core::service_account::{self, ACCOUNT_UID, ROOT_CA, TOKEN_SECRET};
 use api::server_side_apply::difference::FieldPath;
+use api::typed::apps_v1::StatefulSet;
 use api::unstructured::{self, set, unset};
 use api::volume_binding::objects::{BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIMS, SELECTED_NODE};
 use model::object::Object;
 use model::object::facet::Owner;
 use model::object::key::Key;
 use serde_json::Value;
+use std::sync::Arc;
 use store::history::query::Scope;
 use store::view::View;
 
@@ -318,4 +321,19 @@ fn copy(path: &[&str], from: &Value, to: &mut Value) {
 
 fn holds_token(object: &Object) -> bool {
     &*object.key.resource == SECRETS && object.facet.field("type") == Some(TOKEN_SECRET)
+}
+
+/// Whether a StatefulSet gives a claim this name.
+pub(super) fn has_template(past: Past<'_>, claim: &Key) -> bool {
+    let Some((prefix, ordinal)) = claim.name.rsplit_once('-') else { return false };
+    let names_claim = |owner: &Arc<Object>| {
+        let Some(template) = prefix.strip_suffix(&format!("-{}", owner.key.name)) else {
+            return false;
+        };
+        let value = owner.value();
+        let mut templates = StatefulSet::new(&value).spec().volume_claim_templates().iter();
+        owner.facet.deleting.is_none() && templates.any(|one| one.metadata().name() == template)
+    };
+    let mut sets = past.present.list(StatefulSet::RESOURCE, Some(&claim.namespace));
+    ordinal.parse::<u64>().is_ok() && sets.any(names_claim)
 }

@@ -1,6 +1,7 @@
 //! The `spec` and the `status` of Transactions and Restores.
 use crate::describe::{Author, VisibleField};
 use crate::forecast::effects::VolumeData;
+use crate::limits::CONFLICTS_MAX;
 use api::server_side_apply::difference::FieldPath;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -147,6 +148,19 @@ pub struct Conflict {
     pub revision: Option<u64>,
     /// All of it in one sentence.
     pub message: String,
+}
+
+/// Adds a conflict to those of an answer. The last one that fits says that there are more.
+pub(super) fn add_conflict(conflicts: &mut Vec<Conflict>, conflict: Conflict) {
+    if conflicts.len() > CONFLICTS_MAX || conflicts.contains(&conflict) {
+        return;
+    }
+    conflicts.push(if conflicts.len() < CONFLICTS_MAX {
+        conflict
+    } else {
+        let message = "further conflicts, which this answer leaves out".into();
+        Conflict { message, ..Conflict::default() }
+    });
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,9 @@
 //! The steps of a transaction, and the description of their results.
-use super::messages::{Conflict, ObjectAction, ObjectChange, Remark, Topic, TransactionStatus};
+use super::kinds;
+use super::messages::{
+    Conflict, ObjectAction, ObjectChange, Remark, Topic, TransactionStatus, add_conflict,
+};
 use super::version::essential;
-use super::{conflicts, kinds};
 use crate::describe::{self, Detail, VisibleField};
 use crate::limits::{
     OPERATION_BYTES_MAX, OPERATION_CHANGES_MAX, TRANSACTION_ALL_FIELDS_SHOWN_MAX,
@@ -25,6 +27,13 @@ use store::history::query::{ChangeQuery, CommandHeader, RecordedChange};
 
 /// In the logs of earlier versions, the note of a second command that set the owner references.
 pub const COMPLETION: &str = "completion";
+
+/// The user who asks, and the namespace of the request.
+#[derive(Clone, Copy)]
+pub struct Caller<'a> {
+    pub user: &'a str,
+    pub namespace: &'a str,
+}
 
 /// How an undo or a restore is planned.
 #[derive(Clone, Copy)]
@@ -117,7 +126,7 @@ impl Plan {
 
     pub(super) fn add_conflict(&mut self, conflict: Conflict) {
         match self.on_conflict {
-            OnConflict::Report => conflicts::add(&mut self.status.conflicts, conflict),
+            OnConflict::Report => add_conflict(&mut self.status.conflicts, conflict),
             OnConflict::Keep => self.status.remark(Topic::Kept, conflict.message),
         }
     }

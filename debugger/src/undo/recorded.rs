@@ -1,6 +1,6 @@
 //! What an undo must not assume of a recording, which knows few authors and not all objects.
-use super::selection::is_deletion;
-use super::{kinds, volumes};
+use super::kinds;
+use crate::deletion::is_deletion;
 use crate::past::Past;
 use api::typed::core_v1::PersistentVolume;
 use api::typed::{ReclaimPolicy, VolumePhase};
@@ -23,7 +23,7 @@ pub(super) fn is_routine(past: Past<'_>, change: &RecordedChange) -> bool {
     match (&*object.key.resource, &event.before) {
         (VOLUMES, _) => is_routine_of_volume(event, has_program),
         _ if has_program || is_deletion(event) => false,
-        (CLAIMS, None) => volumes::has_template(past, &object.key),
+        (CLAIMS, None) => kinds::has_template(past, &object.key),
         // The claim is being bound, or its StatefulSet applies the retention policy.
         (CLAIMS, Some(before)) => {
             !kinds::has_data(before) || before.facet.owners != object.facet.owners

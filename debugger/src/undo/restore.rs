@@ -5,11 +5,11 @@
 use super::conflicts::Search;
 use super::consequences::{self, Guard};
 use super::messages::RestoreSpec;
-use super::plan::{Plan, too_large};
+use super::plan::{Caller, Plan, too_large};
 use super::revival::{Purpose, Revival};
-use super::selection::{Caller, is_deletion};
 use super::version::Version;
 use super::{access, kinds, secrets, volumes};
+use crate::deletion::is_deletion;
 use crate::describe::{Author, short_name};
 use crate::past::Past;
 use crate::scan::Scan;

@@ -7,7 +7,7 @@
 //! The rule covers data and annotations. The deletion of a Secret's owner or namespace counts as
 //! that of its values, if the Secret comes back with it.
 use super::plan::{Plan, Step};
-use super::selection::is_deletion;
+use crate::deletion::is_deletion;
 use crate::describe::short_name;
 use crate::limits::LATER_CHANGES_MAX;
 use crate::past::{Past, SECRET_RESTORES};

@@ -1,12 +1,13 @@
 //! Finds the changes that an undo takes back.
 mod period;
+mod undoable;
 
+pub(crate) use undoable::can_be_undone;
+
+use super::helm;
 use super::messages::{Topic, TransactionStatus, UndoSpec};
-use super::plan::{COMPLETION, collect, too_large, transaction_of};
-use super::version::essential;
-use super::{helm, kinds, recorded, volumes};
+use super::plan::{Caller, collect, too_large, transaction_of};
 use crate::changes::limits::LISTED_REVISIONS_MAX;
-use crate::changes::log::has_only_new_status;
 use crate::changes::selected::Selected;
 use crate::describe::{self, Author, Detail, NOISE};
 use crate::limits::{OPERATION_BYTES_MAX, OPERATION_CHANGES_MAX};
@@ -18,20 +19,11 @@ use api::status::{Reason, Status};
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Revision;
-use model::watch_event::{EventType, WatchEvent};
 use period::PeriodRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::history::query::{Authors, ChangeQuery, RecordedChange, Scope};
-
-const SMALLER_PART: &str = "give a shorter period or fewer revisions, or use `rutter restore`";
-
-/// The user who asks, and the namespace of the request.
-#[derive(Clone, Copy)]
-pub struct Caller<'a> {
-    pub user: &'a str,
-    pub namespace: &'a str,
-}
+use undoable::SMALLER_PART;
 
 /// Lets a search see the changes that the caller may not read.
 struct Unfiltered<'a>(&'a dyn ReadAccess);
@@ -209,11 +201,6 @@ fn is_of(key: Option<&Key>, change: &RecordedChange) -> bool {
     key.is_none_or(|key| *key == change.event.object.key)
 }
 
-/// Whether the change removes the object, or marks it for deletion.
-pub(super) fn is_deletion(event: &WatchEvent) -> bool {
-    event.event_type == EventType::Deleted || event.object.facet.deleting.is_some()
-}
-
 /// Returns the change at `revision`, if a client has made it.
 fn of_client(past: Past<'_>, revision: Revision) -> Result<RecordedChange, Status> {
     let change = operation::change_at(past, revision)?;
@@ -258,27 +245,6 @@ fn last_change(
         );
         Err(Status::new(404, Reason::NotFound, message))
     })
-}
-
-/// Returns the wanted changes of a query that can be undone, oldest first.
-fn collect_undoable(
-    past: Past<'_>,
-    query: ChangeQuery,
-    is_wanted: &dyn Fn(&RecordedChange) -> bool,
-) -> Result<Vec<RecordedChange>, Status> {
-    let is_wanted = |change: &RecordedChange| is_wanted(change) && can_be_undone(past, change);
-    let mut changes = Vec::new();
-    let mut bytes = 0;
-    for change in Scan::filtered(past, query, &is_wanted).advice(SMALLER_PART) {
-        let change = change?;
-        bytes += bytes_of(&change);
-        changes.push(change);
-        if changes.len() > OPERATION_CHANGES_MAX || bytes > OPERATION_BYTES_MAX {
-            return Err(too_large(SMALLER_PART));
-        }
-    }
-    changes.reverse();
-    Ok(changes)
 }
 
 fn command_of(past: Past<'_>, origin: &RecordedChange) -> Result<Vec<RecordedChange>, Status> {
@@ -343,29 +309,4 @@ fn suggest_operation(
             .flags(&["--operation", "--dry-run"]),
     );
     status.remark(Topic::Note, message);
-}
-
-/// Whether a client has created the object, deleted it, or changed more than its status.
-pub(crate) fn can_be_undone(past: Past<'_>, change: &RecordedChange) -> bool {
-    let event = &change.event;
-    // Most changes are of this sort, and the test decodes nothing.
-    let kind = past.kinds.by_resource(&event.object.key.resource);
-    if kind.is_some_and(|kind| kind.subresource("status").is_some()) && has_only_new_status(change)
-    {
-        return false;
-    }
-
-    let transaction = transaction_of(&change.command);
-    if !change.command.is_of_client()
-        || kinds::is_never_undone(&event.object)
-        || transaction.as_deref() == Some(COMPLETION)
-        || transaction.is_some() && volumes::is_reserved_by_restore(&event.object)
-        || recorded::is_routine(past, change)
-    {
-        return false;
-    }
-    event.before.as_ref().is_none_or(|before| {
-        let differs = || essential(past.kinds, before) != essential(past.kinds, &event.object);
-        before.facet.deleting.is_none() && (is_deletion(event) || differs())
-    })
 }

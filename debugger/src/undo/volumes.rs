@@ -177,7 +177,7 @@ pub(super) fn exchange(
 
 /// Whether the object is a claim that a StatefulSet has made, and would make again.
 pub(super) fn is_made_by_stateful_set(past: Past<'_>, claim: &Object) -> Result<bool, Status> {
-    if &*claim.key.resource != CLAIMS || !has_template(past, &claim.key) {
+    if &*claim.key.resource != CLAIMS || !kinds::has_template(past, &claim.key) {
         return Ok(false);
     }
     let query = ChangeQuery::newest(Scope::object(&claim.key), 1);
@@ -188,21 +188,6 @@ pub(super) fn is_made_by_stateful_set(past: Past<'_>, claim: &Object) -> Result<
             && !recorded::is_routine(past, change)
     };
     Ok(matches!(Scan::filtered(past, query, &creates).step()?, scan::ScanStep::End))
-}
-
-/// Whether a StatefulSet gives a claim this name.
-pub(super) fn has_template(past: Past<'_>, claim: &Key) -> bool {
-    let Some((prefix, ordinal)) = claim.name.rsplit_once('-') else { return false };
-    let names_claim = |set: &Arc<Object>| {
-        let Some(template) = prefix.strip_suffix(&format!("-{}", set.key.name)) else {
-            return false;
-        };
-        let value = set.value();
-        let mut templates = StatefulSet::new(&value).spec().volume_claim_templates().iter();
-        set.facet.deleting.is_none() && templates.any(|one| one.metadata().name() == template)
-    };
-    let mut sets = past.present.list(StatefulSet::RESOURCE, Some(&claim.namespace));
-    ordinal.parse::<u64>().is_ok() && sets.any(names_claim)
 }
 
 /// Whether `after` is a volume that has lost the policy `Retain` of `before`.

@@ -6,7 +6,7 @@ mod next_start;
 mod required;
 mod unknown;
 
-use crate::forecast::Placement;
+use crate::forecast::hidden::Placement;
 use crate::limits::{WHY_SIBLINGS_MAX, WHY_SUMMARY_BYTES_MAX};
 use crate::moment;
 use crate::past::Past;

@@ -1,5 +1,5 @@
 //! Finds the changes of a period: of all clients or of one author, in one namespace or in all.
-use super::{Caller, can_be_undone, collect_undoable};
+use super::undoable::{can_be_undone, collect_undoable};
 use crate::changes::accesses::{self, AccessList, AccessPeriod};
 use crate::changes::author::NamedAuthor;
 use crate::changes::author_names;
@@ -10,6 +10,7 @@ use crate::past::Past;
 use crate::scan::{Scan, ScanStep};
 use crate::undo::kinds::NAMESPACES;
 use crate::undo::messages::UndoSpec;
+use crate::undo::plan::Caller;
 use api::format::shell::Command;
 use api::status::{Reason, Status};
 use model::object::key::Key;

@@ -1,7 +1,7 @@
 //! Tries the next start of a workload. Many changes leave the running pods alone, and do their harm
 //! only when a pod is replaced.
 use super::{affected, required};
-use crate::forecast::Placement;
+use crate::forecast::hidden::Placement;
 use crate::limits::{FORECAST_REPLACEMENT_STEPS_MAX, FORECAST_REPLACEMENT_WAIT};
 use crate::why::inquiry::Inquiry;
 use crate::why::rules;
