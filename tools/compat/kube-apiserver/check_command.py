@@ -140,7 +140,9 @@ def own_limits():
         Path("empty").write_text("# nothing\n")
         for words in (["missing"], ["binary"], ["empty"], ["new", "--from=binary"]):
             equal(list(check(*words, code=1)), ["error", "next"])
-        has(messages(check("-", stdin="kind: [\n---\nkind: A\n")), "line", "no apiVersion")
+        report = check("-", stdin="kind: [\n---\nkind: A\n")
+        has(messages(report), "a bracket that is not closed", "no apiVersion")
+        equal(report["problems"][1]["line"], 3)
 
 
 class Peer:
