@@ -148,7 +148,11 @@ test("what followed an operation ends at the shown moment", async ({ page }) => 
   await button(operation, "What followed").click();
   await expect(operation).toContainText(/replicaset\/web-.*controller: created/);
 
+  // Another page comes between, so that the fold is certainly closed.
+  await open(page, "/deleted?ns=followed");
+  await expect(operation).toBeHidden();
   await open(page, `/changes?ns=followed&at=${created}`);
+  await button(operation, "What followed").click();
   await expect(operation).toContainText("No controller wrote anything up to this moment");
 });
 

@@ -95,7 +95,8 @@ test("the undo of a running pod's port names the restart that is left to do", as
   // The pod still runs with the wrong port.
   await open(page, "/?ns=probe");
   const attention = page.getByRole("region", { name: "Needs attention" });
-  await expect(attention).toContainText("was taken back");
+  // A start counts as failed after two minutes, and an idle page asks again once a minute.
+  await expect(attention).toContainText("was taken back", { timeout: 270_000 });
   await expect(attention).not.toContainText("Confirmed");
   await expect(button(attention, /^Undo/)).toBeHidden();
   kubectl("delete namespace probe --wait=false");
@@ -269,6 +270,8 @@ test("a preview has what controllers then do, and what happens to data", async (
   await button(dialog, "Cancel").click();
   await open(page, "/changes?ns=volume&filter=created+persistentvolumeclaim");
   await button(page, /^Undo: .* created persistentvolumeclaim/).click();
+  await expect(dialog.getByRole("alert")).toContainText(/although pod\/web-.* uses it/);
+  await dialog.getByText("Overwrite later changes", { exact: true }).click();
   await expect(dialog.getByRole("paragraph").filter({ hasText: /^Data/ })).toContainText("files");
   await button(dialog, "Cancel").click();
 
