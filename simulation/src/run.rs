@@ -630,7 +630,9 @@ async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<Counterexa
         let Logged::Entry(entry) = line.what else { continue };
         let onset = Onset::Index(line.index);
         for command in entry.commands.into_iter().filter(is_unexpected) {
-            if line.index <= last_retry && &*command.agent == apiserver::state::accesses::AGENT {
+            // A recorder is a client that never rests, and each new watch of Secrets is a read.
+            let has_accesses = line.index <= last_retry || harness.recording.is_running();
+            if has_accesses && &*command.agent == apiserver::state::accesses::AGENT {
                 continue;
             }
             if entry.sets_time && &*command.agent == "clock" && std::mem::take(&mut may_jump) {

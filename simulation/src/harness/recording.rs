@@ -39,6 +39,10 @@ impl SimulatedRecording {
         *running = Some((member, task));
     }
 
+    pub(crate) fn is_running(&self) -> bool {
+        self.0.lock().is_some()
+    }
+
     /// Checks that the recording, if there is one, has the objects of `source`.
     pub(crate) fn check(&self, source: &View) -> Result<(), String> {
         let Some(copy) = self.0.lock().as_ref().map(|(member, _)| member.view()) else {
