@@ -123,7 +123,7 @@ pub(crate) struct Harness {
     pub(crate) recorder: Recorder,
     pub(crate) api_calls: ApiCalls,
     write_periods: write_periods::WritePeriods,
-    recording: recording::SimulatedRecording,
+    pub(crate) recording: recording::SimulatedRecording,
     pub(crate) ingress: ingress::IngressPods,
     pub(crate) cloud: Option<SimulatedCloud>,
     webhooks: SimulatedWebhooks,
