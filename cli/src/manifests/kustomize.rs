@@ -1,6 +1,7 @@
 //! Builds a kustomization with the user's own program, so that the result is what `kubectl -k`
 //! would send.
 use crate::failure::Failure;
+use crate::redaction;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -19,8 +20,15 @@ pub(crate) struct KustomizeFlag {
 /// errors go to standard error.
 ///
 /// # Errors
-/// If neither program is installed, or the build fails.
+/// If `dir` looks like a credential, neither program is installed, or the build fails.
 pub(super) fn build(dir: &Path, bytes_max: usize) -> Result<Option<Vec<u8>>, Failure> {
+    // The program's own error would repeat its argument.
+    let name = dir.to_string_lossy();
+    if !dir.is_dir() && redaction::redact(&name) != name {
+        let what = "the value of -k is no directory, and looks like a credential";
+        return Err(Failure::new(what, "name a directory with a kustomization.yaml"));
+    }
+
     for [program, subcommand] in BUILDERS {
         let line = format!("`{program} {subcommand} {}`", dir.display());
         let mut command = Command::new(program);

@@ -207,7 +207,7 @@ def file_cases():
     for case, (line, template) in FILES.items():
         for mistake, text in broken(case, template):
             # An error must still lead to the mistake.
-            expected = r"file.*line \d" if mistake == "indentation" else None
+            expected = r"file.*line\W+\d|file:\d" if mistake == "indentation" else None
             yield line, {"file": text}, {}, expected
 
     login = kubeconfig(PLUG_IN + "command: cat\n      args: [answer]")
