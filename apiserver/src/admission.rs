@@ -71,6 +71,17 @@ const ORDER: &[&Plugin] = &[
     &api::admission::approval::PLUGIN,
 ];
 
+/// The plug-ins that copy from other objects, or name them in a refusal, each with their resource.
+pub(crate) const LOOKUPS: [(&Plugin, &str); 7] = [
+    (&service_account::PLUGIN, "serviceaccounts"),
+    (&priority::PLUGIN, "priorityclasses.scheduling.k8s.io"),
+    (&default_storage_class::PLUGIN, "storageclasses.storage.k8s.io"),
+    (&persistent_volume_claim_resize::PLUGIN, "storageclasses.storage.k8s.io"),
+    (&runtime_class::PLUGIN, "runtimeclasses.node.k8s.io"),
+    (&default_ingress_class::PLUGIN, "ingressclasses.networking.k8s.io"),
+    (&pod_topology_labels::PLUGIN, "nodes"),
+];
+
 /// The plug-ins that `ServerConfig::disabled_plugins` may name.
 pub fn plugin_names() -> impl Iterator<Item = &'static str> {
     ORDER.iter().map(|plugin| plugin.name)
@@ -92,6 +103,9 @@ impl<'a> AdmissionChain<'a> {
         let mut plugins = Cow::Borrowed(ORDER);
         for name in &attempt.request.state.config.disabled_plugins {
             plugins.to_mut().retain(|plugin| plugin.name != name);
+        }
+        if let Some(draft) = attempt.request.draft.as_ref().filter(|draft| draft.is_untried()) {
+            plugins.to_mut().retain(|plugin| !draft.skips_plugin(plugin.name));
         }
         Self { attempt, plugins, loaded: OnceLock::new() }
     }

@@ -103,6 +103,10 @@ impl<'a> Attempt<'a> {
                 }
                 Ok(Vec::new())
             }
+            // A refused reservation would tell a reader what another namespace's Service has.
+            Ok(_) if self.request.draft.as_ref().is_some_and(|draft| draft.is_untried()) => {
+                Ok(Vec::new())
+            }
             allocated => allocated,
         }
     }

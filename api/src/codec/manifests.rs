@@ -125,6 +125,21 @@ impl Manifests {
         if self.exceeded.is_some() {
             return;
         }
+        // Aliases let a short file fill the whole budget, so such a file is counted before any of
+        // its objects is built.
+        if matches!(self.origin, TextOrigin::FilesWithin(_))
+            && !self.only_counts
+            && may_have_aliases(text)
+        {
+            let Self { origin, spent, .. } = *self;
+            let mut counter = Self { origin, spent, only_counts: true, ..Self::default() };
+            counter.add_text(file, text);
+            self.exceeded = counter.exceeded;
+            if self.exceeded.is_some() {
+                return;
+            }
+        }
+
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let mut pieces = Pieces::of(text);
         while let Some(piece) = pieces.next() {
@@ -227,11 +242,11 @@ impl Manifests {
         match &piece.form {
             Form::Invalid(error) => Err(error.clone()),
             Form::Yaml => {
-                let text = split::with_unix_lines(piece.text);
                 if self.only_counts {
-                    return yaml::measure(&text, &self.limits(), &mut self.spent).map(|()| None);
+                    return yaml::measure(piece.text, &self.limits(), &mut self.spent)
+                        .map(|()| None);
                 }
-                yaml::read(&text, &self.limits(), &mut self.spent).map(Some)
+                yaml::read(piece.text, &self.limits(), &mut self.spent).map(Some)
             }
             Form::Json => {
                 let bytes = piece.text.as_bytes();
@@ -334,6 +349,14 @@ impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}: {}", self.document.file, self.line, self.message)
     }
+}
+
+/// Whether the text has what looks like an anchor and an alias. Their names are those of libyaml.
+fn may_have_aliases(text: &str) -> bool {
+    let begins_name = |next: char| next.is_ascii_alphanumeric() || "-_".contains(next);
+    let precedes_name =
+        |sign: char| text.split(sign).skip(1).any(|rest| rest.starts_with(begins_name));
+    precedes_name('&') && precedes_name('*')
 }
 
 /// Parses JSON whose syntax is valid, and whose memory has been counted.

@@ -31,6 +31,7 @@ pub(super) use size::{Limits, Size};
 
 use crate::codec::json;
 use crate::status::Status;
+use events::LineEnds;
 use model::json::memory;
 use model::json::parsed::Parsed;
 use serde_json::Value;
@@ -54,7 +55,7 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
 
     let text = model::text::decode(bytes).map_err(|error| bad(&error))?;
     let limits = Limits::of_body(bytes.len());
-    read(&text, &limits, &mut Size::default()).map_err(|error| bad(&error))
+    build(&text, &limits).map(|built| built.parsed).map_err(|error| bad(&error))
 }
 
 /// Parses a file of configuration, such as a kubeconfig. A file without a document is null.
@@ -64,7 +65,7 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
 pub fn parse_file(text: &str) -> Result<Parsed, YamlError> {
     match as_json(text.as_bytes()) {
         Some(parsed) => Ok(parsed),
-        None => read(text, &Limits::CONFIGURATION, &mut Size::default()),
+        None => build(text, &Limits::CONFIGURATION).map(|built| built.parsed),
     }
 }
 
@@ -73,14 +74,14 @@ pub fn parse_file(text: &str) -> Result<Parsed, YamlError> {
 /// # Errors
 /// As [`parse_file`].
 pub fn parse_texts(text: &str) -> Result<Node, YamlError> {
-    texts::build(&Tree::parse(text, &Limits::CONFIGURATION, &mut Size::default())?)
+    texts::build(&parse_alone(text, &Limits::CONFIGURATION)?)
 }
 
 /// Returns the line and the name of each duplicate key of a body that [`parse`] has accepted.
 #[must_use]
 pub fn duplicate_keys(body: &[u8]) -> Vec<(usize, String)> {
     let text = model::text::decode_lossy(body);
-    let built = build(&text, &Limits::of_body(body.len()), &mut Size::default());
+    let built = build(&text, &Limits::of_body(body.len()));
     // `parse` has reported any error.
     built.map_or_default(|built| built.duplicate_lines)
 }
@@ -95,14 +96,14 @@ pub fn documents(mut text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Parses the first document with the YAML parser, and adds its size to `spent`.
+/// Parses a document of a manifest with the YAML parser, and adds its size to `spent`.
 pub(super) fn read(text: &str, limits: &Limits, spent: &mut Size) -> Result<Parsed, YamlError> {
-    build(text, limits, spent).map(|built| built.parsed)
+    values::build(&Tree::parse(text, LineEnds::Unix, limits, spent)?).map(|built| built.parsed)
 }
 
 /// Like [`read`], but builds no value.
 pub(super) fn measure(text: &str, limits: &Limits, spent: &mut Size) -> Result<(), YamlError> {
-    Tree::parse(text, limits, spent).map(drop)
+    Tree::parse(text, LineEnds::Unix, limits, spent).map(drop)
 }
 
 /// Gives the numbers of JSON the form in which kubectl sends them, so that `2.0` is an integer.
@@ -119,8 +120,13 @@ pub(super) fn normalize_numbers(value: &mut Value) {
     }
 }
 
-fn build(text: &str, limits: &Limits, spent: &mut Size) -> Result<Built, YamlError> {
-    values::build(&Tree::parse(text, limits, spent)?)
+fn build(text: &str, limits: &Limits) -> Result<Built, YamlError> {
+    values::build(&parse_alone(text, limits)?)
+}
+
+/// Parses a document that shares its limits with no other.
+fn parse_alone(text: &str, limits: &Limits) -> Result<Tree, YamlError> {
+    Tree::parse(text, LineEnds::AsWritten, limits, &mut Size::default())
 }
 
 fn is_like_json(bytes: &[u8]) -> bool {

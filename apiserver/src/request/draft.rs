@@ -37,6 +37,8 @@ struct Staged {
     /// The uids and creation times of the new objects. The command keeps them, so that one of its
     /// objects can refer to another.
     identities: BTreeMap<Key, Identity>,
+    /// The names of the admission plug-ins that later parts do not pass.
+    skipped_plugins: BTreeSet<&'static str>,
 }
 
 impl Draft {
@@ -46,6 +48,7 @@ impl Draft {
             view: base.clone(),
             keys: Vec::new(),
             identities: BTreeMap::new(),
+            skipped_plugins: BTreeSet::new(),
         });
         Self { base, is_dry_run, is_forecast: false, is_untried: false.into(), floor, staged }
     }
@@ -71,6 +74,14 @@ impl Draft {
         if let Ok(view) = preview_above(&staged.view, self.floor, vec![removal]) {
             staged.view = Arc::new(view);
         }
+    }
+
+    pub(crate) fn skip_plugin(&self, name: &'static str) {
+        self.staged.lock().skipped_plugins.insert(name);
+    }
+
+    pub(crate) fn skips_plugin(&self, name: &str) -> bool {
+        self.staged.lock().skipped_plugins.contains(name)
     }
 
     /// The base with the writes so far.
@@ -109,7 +120,7 @@ impl Draft {
     /// One write for each key, on the condition that the object is still that of the base. So
     /// several charges of one quota become one write.
     pub(crate) fn writes(&self) -> Vec<Write> {
-        let Staged { view, keys, identities } = &*self.staged.lock();
+        let Staged { view, keys, identities, .. } = &*self.staged.lock();
         // Nothing is created in a namespace whose deletion has begun meanwhile.
         let namespaces = keys.iter().filter(|key| !key.namespace.is_empty());
         let namespaces = namespaces.map(|key| Key::new("namespaces", "", &key.namespace));

@@ -18,10 +18,10 @@ impl Cluster {
         cluster
     }
 
-    /// Lets `eve` read ConfigMaps, RoleBindings and the past, and ask for forecasts.
+    /// Lets `eve` read ConfigMaps, pods, Services, RoleBindings and the past, and ask for forecasts.
     async fn add_reader(&self) {
         let rules = json!([
-            {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get", "list"]},
+            {"apiGroups": [""], "resources": ["configmaps", "pods", "services"], "verbs": ["get", "list"]},
             {"apiGroups": [RBAC], "resources": ["rolebindings"], "verbs": ["get", "list"]},
             {"apiGroups": ["history.rutter.dev"], "resources": ["moments"], "verbs": ["get"]},
             {"apiGroups": ["history.rutter.dev"], "resources": ["forecasts"], "verbs": ["create"]},
@@ -137,6 +137,28 @@ async fn a_reader_gets_the_preview_but_cannot_write() {
     }
     let invalid = json!({"apply": [map("Not A Name", json!({}))]});
     assert_has(cluster.refused("eve", PREVIEW, invalid).await, &["422"]);
+}
+
+#[tokio::test]
+async fn the_preview_of_a_reader_reveals_no_port_class_or_account() {
+    let cluster = Cluster::new().await;
+    cluster.add_reader().await;
+    let ports = json!({"spec": {"type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]}});
+    let account = object("ServiceAccount", "default", json!({}));
+    cluster.apply("root", json!([account, object("Service", "first", ports.clone())])).await;
+
+    let pod = |field: &str| {
+        let spec = json!({"containers": [{"name": "c", "image": "i"}], field: "missing"});
+        object("Pod", "p", json!({"spec": spec}))
+    };
+    let pods = ["priorityClassName", "runtimeClassName", "serviceAccountName"].map(pod);
+    for object in pods.into_iter().chain([object("Service", "second", ports)]) {
+        let spec = json!({"apply": [object]});
+        cluster.refused("root", PREVIEW, spec.clone()).await;
+        let shown = cluster.write("eve", PREVIEW, spec).await;
+        assert_eq!(shown["objects"][0]["action"], "create");
+        assert_has(&shown["remarks"], &["untried", "not fully tried"]);
+    }
 }
 
 #[tokio::test]

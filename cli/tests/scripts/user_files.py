@@ -180,6 +180,10 @@ def write_large_files():
     levels = [f"l{level}: &l{level} [{f'*l{level - 1}, ' * 9}]\n" for level in range(1, 12)]
     write("aliases.yaml", [config_map("a"), "l0: &l0 {a: b}\n", *levels])
     write("documents.yaml", [config_map("a"), "l0: &l0 {a: b}\n", *levels[:3], "---\n"] * 200)
+    write("repeated.yaml", [config_map("a"), "l0: &l0 {a: b}\n", *levels[:2], "---\n"] * 5_000)
+    lines = ["  \\'" + "x" * 70 + "\r\n"] * 200_000
+    write("string.yaml", [config_map("a"), 'b: "\r\n', *lines, '  "'])
+    write("quotes.yaml", [config_map("a"), 'b: "', *["\\'" * 1_000] * 7_500, '"'])
     write("comments.yaml", [config_map("a"), *["#" * 1023 + "\n"] * 15_000])
     for number in range(70):
         write(f"parts/{number}.yaml", [])
@@ -201,7 +205,7 @@ def limits():
             yield f"{command} -f {file}", "16 MiB"
         yield f"PATH=endless:$PATH {command} -k .", "16 MiB"
         yield f"{command} -f many", "50000"
-    for file in ["10-mb.yaml", "list.yaml"]:
+    for file in ["10-mb.yaml", "list.yaml", "string.yaml"]:
         yield f"rutter apply --dry-run -f {file}", "3 MiB"
     for file in ["maps.yaml", "documents.yaml"]:
         yield f"rutter apply --dry-run -f {file}", "64 MiB"
@@ -212,6 +216,8 @@ def limits():
         yield "yes | " + command.format("-"), "32 MiB"
     yield "PATH=endless:$PATH rutter check -k .", "32 MiB"
     yield "rutter test run --setup documents.yaml -- true", "use fewer aliases"
+    yield "rutter check repeated.yaml", "use fewer aliases"
+    yield "rutter apply --dry-run -f quotes.yaml", "1000000 rare forms"
     for command in ["apply --dry-run -f", "status --kubeconfig"]:
         yield f"rutter {command} aliases.yaml", "aliases may make up 99 %"
 

@@ -71,6 +71,9 @@ pub const YAML_FILE_ALIAS_NODES_MAX: usize = 1_250_000;
 pub const YAML_ANCHORS_MAX: usize = 100_000;
 /// The `%TAG` directives of one YAML document, whose cost is quadratic.
 pub const YAML_DIRECTIVES_MAX: usize = 100;
+/// The forms in one YAML document that Go's parser accepts, and that the library must be given
+/// with a marker. Each makes the text up to five bytes longer.
+pub const YAML_MARKERS_MAX: usize = 1_000_000;
 /// The memory of all manifests that are read together, unless the caller sets a limit.
 pub const MANIFESTS_MEMORY_BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// With its aliases expanded, the scalars of a YAML body may have this many times its bytes.

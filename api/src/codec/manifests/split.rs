@@ -5,7 +5,6 @@
 //! within quotes. kubectl stops at the first error, and this goes on to the next document.
 use crate::codec::yaml::{self, YamlError};
 use serde::de::IgnoredAny;
-use std::borrow::Cow;
 
 /// The text of one document.
 pub(super) struct Piece<'t> {
@@ -126,16 +125,6 @@ impl<'t> Iterator for Pieces<'t> {
             Mode::Yaml { follows_text } => self.next_yaml(follows_text),
         }
     }
-}
-
-/// Returns YAML as kubectl passes it on: each line ends in `\n`, also the last.
-pub(super) fn with_unix_lines(text: &str) -> Cow<'_, str> {
-    let mut lines: Cow<'_, str> =
-        if text.contains('\r') { text.replace("\r\n", "\n").into() } else { text.into() };
-    if !lines.ends_with('\n') {
-        lines.to_mut().push('\n');
-    }
-    lines
 }
 
 /// Returns where the next object probably begins after an error in the line `line`, from 1: at a

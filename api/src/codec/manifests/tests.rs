@@ -80,6 +80,17 @@ fn a_malformed_document_has_its_line_in_the_file_and_hides_no_other() {
 }
 
 #[test]
+fn windows_lines_and_an_escaped_quote_give_kubectls_values() {
+    let text = format!("{}a: \"x\\'\n  y\"\nb: |\n  x\\'\r\n  y", yaml("A")).replace('\n', "\r\n");
+    let value = &parse(&text).objects[0].value;
+    assert_eq!((&value["a"], &value["b"]), (&json!("x' y"), &json!("x\\'\ny\n")));
+
+    let many = parse(&format!("{}a: \"{}\"\n", yaml("A"), r"\'".repeat(1_000_001)));
+    assert_eq!(outline(&many), (String::new(), vec![3]));
+    assert!(many.malformed[0].message.contains("1000000 rare forms"));
+}
+
+#[test]
 fn only_a_comment_may_have_invalid_bytes() {
     let mut manifests = Manifests::default();
     let first = yaml("A");
@@ -102,7 +113,7 @@ fn files_share_a_budget_in_which_aliases_count() {
 
         manifests.add_text("third", &json("C"));
         assert_eq!(manifests.exceeded, None);
-        let kinds = if manifests.only_counts { "" } else { "BAC" };
+        let kinds = if manifests.only_counts { "" } else { "BC" };
         assert_eq!(outline(&manifests), (kinds.into(), vec![]));
     }
 

@@ -4,6 +4,7 @@
 //! rewrites what only Go accepts, and this module refuses what only the library accepts.
 mod source;
 
+pub(crate) use source::LineEnds;
 pub(super) use source::Source;
 
 use super::error::{UNKNOWN_ESCAPE, YamlError, line_of};

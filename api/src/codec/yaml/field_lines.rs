@@ -1,5 +1,5 @@
 //! Finds the line of a field in a YAML or JSON document, for an error that names the field's path.
-use super::events::{EventKind, Events, Source};
+use super::events::{EventKind, Events, LineEnds, Source};
 use super::scalars::Scalar;
 use model::json::depth::LEVELS_MAX;
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ impl FieldLines {
     pub fn new(document: &str) -> Self {
         let mut lines = Self::default();
         // The parser of the document's values reports any error.
-        let Ok(source) = Source::new(document) else { return lines };
+        let Ok(source) = Source::new(document, LineEnds::AsWritten) else { return lines };
         let mut events = Events::new(&source);
         let mut open: Vec<Collection> = Vec::new();
         // After an error, which that parser reports too, there are no more fields.

@@ -1,7 +1,7 @@
 //! Stores a document compactly, and measures it. An alias stays a reference, and adds the known
 //! size of its anchor, so even a document that would expand exponentially costs only its length.
 use super::error::{YamlCause, YamlError};
-use super::events::{Event, EventKind, Events, Source};
+use super::events::{Event, EventKind, Events, LineEnds, Source};
 use super::scalars::Tag;
 use super::size::{Limits, Size};
 use model::json::memory::{MAP_BYTES, VALUE_BYTES};
@@ -92,8 +92,13 @@ struct TreeBuilder<'l> {
 
 impl Tree {
     /// Parses the first document of `text`, and adds its size to `spent`.
-    pub(super) fn parse(text: &str, limits: &Limits, spent: &mut Size) -> Result<Self, YamlError> {
-        let source = Source::new(text)?;
+    pub(super) fn parse(
+        text: &str,
+        line_ends: LineEnds,
+        limits: &Limits,
+        spent: &mut Size,
+    ) -> Result<Self, YamlError> {
+        let source = Source::new(text, line_ends)?;
         let mut events = Events::new(&source);
         let mut builder = TreeBuilder {
             tree: Self::default(),

@@ -3,9 +3,10 @@
 //! Only a parser knows whether such a form is within quotes, a comment or a block. So each rewrite
 //! inserts a marker that is harmless in all of these places, and [`Source::restore`] removes it
 //! from the scalars again. No rewrite moves anything to another line, and all take linear time.
+//! The text is copied at most once, because a document may be far larger than its limits allow.
 use crate::codec::yaml::error::{YamlCause, YamlError};
 use libyaml_safer::ScalarStyle;
-use model::limits::YAML_DIRECTIVES_MAX;
+use model::limits::{YAML_DIRECTIVES_MAX, YAML_MARKERS_MAX};
 use std::borrow::Cow;
 
 /// Begins a marker. Unicode reserves this character for a program's own use. Where a document has
@@ -22,26 +23,37 @@ const BACKSLASH: &str = "\u{10ffff}1";
 const ADDED_BREAK: char = '\u{2028}';
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
+/// How the lines of a text reach Go's parser.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LineEnds {
+    AsWritten,
+    /// kubectl ends each line of a manifest with `\n`, also the last.
+    Unix,
+}
+
 /// A text as the library must see it.
 pub(crate) struct Source<'t> {
     text: Cow<'t, str>,
-    has_markers: bool,
+    is_rewritten: bool,
     has_added_break: bool,
 }
 
 impl<'t> Source<'t> {
-    pub(crate) fn new(text: &'t str) -> Result<Self, YamlError> {
+    pub(crate) fn new(text: &'t str, line_ends: LineEnds) -> Result<Self, YamlError> {
         // Each document may have a mark of its own, as after `cat` of several files.
         let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
         check_directives(text)?;
 
-        let mut text = with_markers(text);
-        let has_markers = matches!(text, Cow::Owned(_));
+        let mut text = rewrite(text, line_ends)?;
+        let is_rewritten = matches!(text, Cow::Owned(_));
+        if line_ends == LineEnds::Unix && !text.ends_with('\n') {
+            append(&mut text, '\n');
+        }
         let has_added_break = !text.ends_with(is_break);
         if has_added_break {
-            text.to_mut().push(ADDED_BREAK);
+            append(&mut text, ADDED_BREAK);
         }
-        Ok(Self { text, has_markers, has_added_break })
+        Ok(Self { text, is_rewritten, has_added_break })
     }
 
     pub(super) fn text(&self) -> &str {
@@ -53,11 +65,41 @@ impl<'t> Source<'t> {
         if self.has_added_break && end == self.text.len() && value.ends_with(ADDED_BREAK) {
             value.pop();
         }
-        if !self.has_markers || !value.contains(MARK) {
+        if !self.is_rewritten || !value.contains(MARK) {
             return value;
         }
-        let backslash = if style == ScalarStyle::DoubleQuoted { "" } else { r"\" };
-        value.replace(BACKSLASH, backslash).replace(NOTHING, "")
+        without_markers(value, style)
+    }
+}
+
+/// Works in place, because the scalar has not been counted yet.
+fn without_markers(value: String, style: ScalarStyle) -> String {
+    let mut bytes = value.into_bytes();
+    let mut read = 0;
+    let mut written = 0;
+    while let rest @ [first, ..] = &bytes[read..] {
+        let (length, kept) = if rest.starts_with(NOTHING.as_bytes()) {
+            (NOTHING.len(), None)
+        } else if rest.starts_with(BACKSLASH.as_bytes()) {
+            (BACKSLASH.len(), (style != ScalarStyle::DoubleQuoted).then_some(b'\\'))
+        } else {
+            (1, Some(*first))
+        };
+        read += length;
+        if let Some(byte) = kept {
+            bytes[written] = byte;
+            written += 1;
+        }
+    }
+    bytes.truncate(written);
+    String::from_utf8(bytes).expect("a marker consists of whole characters")
+}
+
+/// `Cow::to_mut` would copy a borrowed text twice: once to own it, and once to make room.
+fn append(text: &mut Cow<'_, str>, last: char) {
+    match text {
+        Cow::Borrowed(start) => *text = [*start, last.encode_utf8(&mut [0; 4])].concat().into(),
+        Cow::Owned(start) => start.push(last),
     }
 }
 
@@ -71,18 +113,20 @@ fn check_directives(text: &str) -> Result<(), YamlError> {
     Err(YamlError::new(YamlCause::Limit, text[..at].matches('\n').count() + 1, message))
 }
 
-fn with_markers(text: &str) -> Cow<'_, str> {
+fn rewrite(text: &str, line_ends: LineEnds) -> Result<Cow<'_, str>, YamlError> {
     let bytes = text.as_bytes();
     let mut out = String::new();
     let mut copied = 0;
     let mut tag_end = 0;
+    let mut markers = 0;
     for (at, byte) in bytes.iter().enumerate() {
-        if !matches!(byte, b'\\' | b':' | b'!' | 0xef | 0xf4) {
+        if !matches!(byte, b'\r' | b'\\' | b':' | b'!' | 0xef | 0xf4) {
             continue;
         }
         let (before, rest) = text.split_at(at);
         // The marker replaces these bytes.
         let (replaced, marker) = match byte {
+            b'\r' if line_ends == LineEnds::Unix && rest.starts_with("\r\n") => (at..at + 1, ""),
             b'\\' if rest.starts_with(r"\'") && begins_escape(before) => (at..at + 1, BACKSLASH),
             b'\\' if begins_with_escaped_mark(rest) => {
                 let end = at + ESCAPED_MARK.len();
@@ -102,11 +146,22 @@ fn with_markers(text: &str) -> Cow<'_, str> {
             }
             _ => continue,
         };
+        markers += usize::from(!marker.is_empty());
+        if markers > YAML_MARKERS_MAX {
+            let message = format!(
+                "a document may have {YAML_MARKERS_MAX} rare forms such as `\\'` and `a:,`; split it"
+            );
+            return Err(YamlError::new(YamlCause::Limit, before.lines().count(), message));
+        }
+        if out.capacity() == 0 {
+            // Room that stays unused takes no memory, whereas growing would copy the text again.
+            out.reserve(2 * text.len());
+        }
         out.push_str(&text[copied..replaced.start]);
         out.push_str(marker);
         copied = replaced.end;
     }
-    if out.is_empty() { text.into() } else { (out + &text[copied..]).into() }
+    Ok(if out.capacity() == 0 { text.into() } else { (out + &text[copied..]).into() })
 }
 
 fn is_break(character: char) -> bool {

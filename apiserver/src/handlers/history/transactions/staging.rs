@@ -2,8 +2,9 @@
 //! writes go to a draft.
 //!
 //! A dry run also accepts a part that the caller may only read. It must then teach the caller
-//! nothing more: no webhook or policy is asked, and the draft lacks the quotas and the LimitRanges
-//! that the caller may not read.
+//! nothing more: no webhook or policy is asked, the draft lacks the quotas and the LimitRanges
+//! that the caller may not read, and admission looks up no other such object.
+use crate::admission::LOOKUPS;
 use crate::audit;
 use crate::authorization::authorize;
 use crate::encoding::negotiation::ResponseFormat;
@@ -228,8 +229,7 @@ impl<'a> Staging<'a> {
         part.author = Author::ClusterForReader;
         if !self.draft.is_untried() {
             let message = format!(
-                "you may not write {}, so rights, webhooks, policies and quotas were not fully \
-                 tried",
+                "you may not write {}, so rights, admission and ports were not fully tried",
                 self.name(&part.key)
             );
             status.remark(Topic::Untried, message);
@@ -238,6 +238,13 @@ impl<'a> Staging<'a> {
 
         let view = self.draft.view();
         let kinds = self.request.state.kinds(&view);
+        for (plugin, resource) in LOOKUPS {
+            let kind = kinds.by_resource(resource).expect("the kind is built in");
+            let namespace = if kind.namespaced { &*part.key.namespace } else { "" };
+            if !self.may("list", kind, &Key::new(resource, namespace, "")).await {
+                self.draft.skip_plugin(plugin.name);
+            }
+        }
         for resource in NAMESPACE_LIMITS {
             let kind = kinds.by_resource(resource).expect("the kind is built in");
             let stored = view.list(resource, Some(&part.key.namespace));
