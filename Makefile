@@ -151,7 +151,8 @@ clean:         ## remove the pods and data of `make up`, and the build output
 	@if [ -d "$(RUTTER_DIR)/members/m1" ]; then \
 	  { [ -x $(TARGET)/debug/rutter ] || $(MAKE) build; } && \
 	  $(TARGET)/debug/rutter purge --dir "$(RUTTER_DIR)" && cd "$(RUTTER_DIR)" && \
-	  rm -rf --one-file-system members nodes cloud copy kubeconfig env up.lock && \
+	  rm -rf --one-file-system members nodes cloud copy registry kubeconfig env ranges marks.json \
+	    up.lock up.pid up.log && \
 	  rm -f cloud.log [mn][0-9]*.log && \
 	  rmdir --ignore-fail-on-non-empty "$$PWD"; fi
 	@cargo clean

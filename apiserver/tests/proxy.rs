@@ -39,7 +39,8 @@ impl Nodes for WebNode {
     ) -> BoxFuture<'static, Result<Box<dyn Duplex>, api::status::Status>> {
         async move {
             let (ours, mut theirs) = tokio::io::duplex(64 * 1024);
-            let (StreamKind::Forward { port } | StreamKind::Proxy { port }) = stream.what else {
+            let (StreamKind::Forward { port, .. } | StreamKind::Proxy { port }) = stream.what
+            else {
                 theirs.write_all(format!("{:?}", stream.what).as_bytes()).await.expect("written");
                 return Ok(Box::new(ours) as Box<dyn Duplex>);
             };

@@ -4,11 +4,15 @@ pub(crate) mod authority;
 pub(crate) mod backup;
 pub(crate) mod blame;
 pub(crate) mod check;
+pub(crate) mod clusters;
 pub(crate) mod console;
 pub(crate) mod diff;
+pub(crate) mod down;
 pub(crate) mod export;
 pub(crate) mod forecast;
+pub(crate) mod image;
 pub(crate) mod kubeconfig;
+pub(crate) mod launch;
 pub(crate) mod log;
 pub(crate) mod manual;
 pub(crate) mod mark;
@@ -32,8 +36,6 @@ pub(crate) mod cloud;
 pub(crate) mod control;
 #[cfg(target_os = "linux")]
 pub(crate) mod fork;
-#[cfg(target_os = "linux")]
-pub(crate) mod image;
 #[cfg(target_os = "linux")]
 pub(crate) mod ingress;
 #[cfg(target_os = "linux")]

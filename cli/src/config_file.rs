@@ -10,6 +10,7 @@ pub(crate) mod save;
 mod tests;
 
 use crate::failure::Failure;
+use crate::flags::launch;
 use crate::redaction;
 use api::codec::yaml;
 use api::format::shell;
@@ -109,6 +110,10 @@ pub(crate) fn add_settings(
     else {
         return Ok(arguments);
     };
+    // Outside Linux, the commands run no member and no node, and so have no settings.
+    if !rt::os::is_linux() {
+        return Ok(arguments);
+    }
     let flags = ConfigFlags::from_arg_matches(given).expect("each of the commands has these flags");
     let reader = Reader { program: &program, command };
 
@@ -224,7 +229,11 @@ impl Reader<'_> {
     fn flags(&self, command: &str) -> impl Iterator<Item = &Arg> {
         let command = self.program.find_subcommand(command).expect("the command exists");
         let all = command.get_arguments().chain(self.program.get_arguments());
-        all.filter(|flag| !matches!(flag.get_long(), Some("config" | "default-config" | "default")))
+        let launch: &[&str] = if command.get_name() == "up" { &launch::FLAGS } else { &[] };
+        all.filter(move |flag| {
+            let name = flag.get_long().unwrap_or_default();
+            !["config", "default-config", "default"].contains(&name) && !launch.contains(&name)
+        })
     }
 
     fn find(&self, command: &str, key: &str) -> Option<&Arg> {

@@ -5,6 +5,15 @@ use rt::durable::{self, Readers};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+/// The folder of this user's named clusters, and of a symbolic link to the directory of each
+/// running `rutter up` (XDG Base Directory Specification).
+pub(crate) fn state_dir() -> Option<PathBuf> {
+    let variable =
+        |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    let home = variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state")));
+    Some(home?.join("rutter"))
+}
+
 /// The paths in `dir`, sorted by name.
 pub(crate) fn entries(dir: &Path) -> Result<Vec<PathBuf>, Failure> {
     let listed: io::Result<Vec<PathBuf>> = match std::fs::read_dir(dir) {

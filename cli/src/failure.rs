@@ -26,6 +26,14 @@ pub enum Output {
     Yaml,
 }
 
+impl Output {
+    /// The flag that gives another process of this program the same format.
+    pub(crate) fn argument(self) -> String {
+        let format = clap::ValueEnum::to_possible_value(&self).expect("no format is hidden");
+        format!("--output={}", format.get_name())
+    }
+}
+
 /// A failed command. `next` always tells the user what to do.
 #[derive(Debug, thiserror::Error)]
 #[error("{what}; {next}")]

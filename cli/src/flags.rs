@@ -7,6 +7,7 @@ pub mod cluster;
 pub(crate) mod consent;
 pub mod election;
 pub(crate) mod join_token;
+pub(crate) mod launch;
 pub(crate) mod object;
 pub(crate) mod parts;
 pub(crate) mod passphrase;

@@ -2,9 +2,9 @@
 use clap::{Arg, Command};
 
 const COMMANDS: &[(&str, &[&str])] = &[
-    ("Run a cluster", &["up", "status", "console", "kubeconfig", "image"]),
+    ("Run a cluster", &["up", "down", "clusters", "status", "console", "kubeconfig", "image"]),
     ("Find out what happened", &["why", "log", "blame", "diff", "trace", "asof", "mark", "export"]),
-    ("Change and repair", &["forecast", "apply", "undo", "restore"]),
+    ("Change and repair", &["forecast", "apply", "undo", "restore", "reset"]),
     ("Try it on a copy", &["fork", "replay", "verify", "simulate"]),
     ("Use it beside Kubernetes", &["record", "test", "check"]),
     ("Manage machines", &["control", "node", "token", "member", "cloud", "purge"]),

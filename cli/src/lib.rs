@@ -17,16 +17,19 @@ mod export;
 pub mod failure;
 pub mod flags;
 mod help;
+mod home;
 pub mod kubeconfig;
 mod listing;
 mod local_time;
 mod log_directory;
 mod log_format;
 mod manifests;
+mod named;
 pub mod operator;
 mod origin;
 mod os;
 pub mod output;
+mod own_kubeconfig;
 pub mod program;
 mod redaction;
 pub mod replay;
@@ -58,6 +61,13 @@ struct Cli {
 enum Command {
     #[command(flatten)]
     Linux(os::LinuxCommand),
+    /// Stops a cluster with its pods: `rutter down --name dev`. --delete also removes its data.
+    Down(commands::down::Down),
+    /// Lists your clusters on this machine, with their ports.
+    Clusters,
+    /// Imports, lists or removes the images of this machine's nodes.
+    #[command(subcommand)]
+    Image(commands::image::Image),
     /// Shows the leader, the health and state hash of each member, and the nodes.
     ///
     /// If the cluster is degraded, it says what to do and exits with 5.
@@ -107,6 +117,10 @@ enum Command {
     Undo(commands::transaction::Undo),
     /// Brings back a deleted object or namespace: `rutter restore namespace/shop`.
     Restore(commands::transaction::Restore),
+    /// Puts the whole cluster back to a mark, with the files of its volumes: `rutter reset seeded`.
+    ///
+    /// It shows what will go, and asks first. `rutter reset before-reset` takes it back.
+    Reset(commands::transaction::reset::Reset),
     /// Runs a client such as kubectl or k9s against a past state:
     /// `rutter asof 15m -- kubectl get pods`.
     #[command(name = "asof")]
@@ -235,6 +249,9 @@ fn save_settings(arguments: &[String]) -> i32 {
 async fn run(cli: &Cli) -> Result<(), Failure> {
     match &cli.command {
         Command::Linux(command) => command.run(cli.output).await,
+        Command::Down(flags) => commands::down::run(flags, cli.output).await,
+        Command::Clusters => commands::clusters::run(cli.output),
+        Command::Image(command) => commands::image::run(command, cli.output).await,
         Command::Status(cluster) => status::run(cluster, cli.output).await,
         Command::Console(flags) => commands::console::run(flags, cli.output).await,
         Command::Authority(command) => commands::authority::run(command, cli.output).await,
@@ -251,6 +268,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Apply(apply) => commands::transaction::apply(apply, cli.output).await,
         Command::Undo(undo) => commands::transaction::undo(undo, cli.output).await,
         Command::Restore(restore) => commands::transaction::restore(restore, cli.output).await,
+        Command::Reset(reset) => commands::transaction::reset::run(reset, cli.output).await,
         Command::AsOf(asof) => asof::run(asof).await,
         Command::Kubeconfig(export) => commands::kubeconfig::run(export, cli.output).await,
         Command::Mcp(scope) => commands::mcp::run(scope).await,
@@ -305,7 +323,7 @@ mod tests {
         use clap::Subcommand as _;
         let real = os::LinuxCommand::augment_subcommands(clap::Command::new("rutter"));
         let names: Vec<&str> = real.get_subcommands().map(clap::Command::get_name).collect();
-        assert_eq!(names, os::NEED_LINUX);
+        assert_eq!(names, [&["up"][..], &os::NEED_LINUX].concat());
     }
 
     #[test]

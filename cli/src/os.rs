@@ -13,9 +13,14 @@ mod other;
 use crate::failure::Failure;
 use clap::{Arg, Command};
 #[cfg(target_os = "linux")]
-pub(crate) use linux::{LinuxCommand, run_internal_command, tune_allocator};
+pub(crate) use linux::{
+    LinuxCommand, machine, run_internal_command, tune_allocator, volume_files::VolumeFiles,
+};
 #[cfg(not(target_os = "linux"))]
-pub(crate) use other::{NoCommand as LinuxCommand, run_internal_command, tune_allocator};
+pub(crate) use other::{
+    ContainerCommand as LinuxCommand, machine, run_internal_command, tune_allocator,
+    volume_files::NoFiles as VolumeFiles,
+};
 
 #[cfg(not(target_os = "linux"))]
 pub(crate) mod lock {
@@ -25,9 +30,9 @@ pub(crate) mod lock {
     }
 }
 
-/// The names of the variants that `LinuxCommand` has on Linux.
-pub(crate) const NEED_LINUX: [&str; 10] =
-    ["up", "control", "node", "ingress", "image", "recover", "fork", "member", "cloud", "purge"];
+/// The names of the variants that `LinuxCommand` has only on Linux.
+pub(crate) const NEED_LINUX: [&str; 8] =
+    ["control", "node", "ingress", "recover", "fork", "member", "cloud", "purge"];
 
 /// Outside Linux, gives `definition` a placeholder for each command that needs Linux.
 pub(crate) fn with_placeholders(mut definition: Command) -> Command {

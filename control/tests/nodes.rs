@@ -425,7 +425,9 @@ async fn streams_reach_the_node() {
         loop {
             let (mut sender, mut receiver) = session.accept().await.expect("a stream");
             match receiver.json::<NodeStream>().await.expect("reads").expect("a head") {
-                NodeStream::Pod(PodStream { what: StreamKind::Forward { port: 80 }, .. }) => {
+                NodeStream::Pod(PodStream {
+                    what: StreamKind::Forward { port: 80, .. }, ..
+                }) => {
                     sender.json(&StreamReply::Ready).await.expect("sends");
                     let mut bytes = Vec::new();
                     receiver.read_to_end(&mut bytes).await.expect("reads");
@@ -442,8 +444,10 @@ async fn streams_reach_the_node() {
     });
     let stream =
         |what| PodStream { namespace: "ns".into(), pod: "p".into(), uid: String::new(), what };
-    let mut forward =
-        nodes.open("n1", stream(StreamKind::Forward { port: 80 })).await.expect("opens");
+    let mut forward = nodes
+        .open("n1", stream(StreamKind::Forward { port: 80, reset_is_end: false }))
+        .await
+        .expect("opens");
     forward.write_all(b"hello").await.expect("sends");
     forward.shutdown().await.expect("ends");
     let mut heard = String::new();
@@ -454,7 +458,7 @@ async fn streams_reach_the_node() {
         nodes.open("n1", stream(attach)).await.map(|_| ()).expect_err("no such container");
     assert_eq!((refused.code, refused.message.as_str()), (404, "no such container"));
     let absent = nodes
-        .open("n9", stream(StreamKind::Forward { port: 80 }))
+        .open("n9", stream(StreamKind::Forward { port: 80, reset_is_end: false }))
         .await
         .map(|_| ())
         .expect_err("no session");
@@ -494,7 +498,7 @@ async fn the_streams_of_one_namespace_do_not_block_another() {
     });
     let open = |namespace: &str| {
         let namespace = namespace.into();
-        let what = StreamKind::Forward { port: 80 };
+        let what = StreamKind::Forward { port: 80, reset_is_end: false };
         nodes.open("n1", PodStream { namespace, pod: "p".into(), uid: String::new(), what })
     };
     let mut first = Vec::new();

@@ -3,8 +3,8 @@
 //!
 //! An undo selects changes (`selection`), merges their reverse into the present (`reversal`), and
 //! brings back what they have deleted (`revival`), also through controllers (`casualties`). A
-//! restore only revives. Both then run the controllers on a copy, to complete their preview
-//! (`consequences`).
+//! restore only revives, and a reset also deletes what is newer (`reset`). All then run the
+//! controllers on a copy, to complete their preview (`consequences`).
 mod access;
 mod belongings;
 mod casualties;
@@ -18,6 +18,7 @@ pub mod kubectl;
 pub mod messages;
 pub mod plan;
 mod recorded;
+mod reset;
 mod restarts;
 pub mod restore;
 pub mod retry;

@@ -224,16 +224,18 @@ async fn open(head: NodeStream, services: &StreamServices) -> Result<OpenedStrea
             Ok(OpenedStream::Bytes(opened.map_err(refused)?, Payload::Frames))
         }
         StreamKind::Proxy { port } => {
-            connect(target::ready(&sandboxes, &target)?, host_ip, port).await
+            let stream = connect(target::ready(&sandboxes, &target)?, host_ip, port).await?;
+            Ok(OpenedStream::Bytes(stream, Payload::Connection { reset_is_end: false }))
         }
-        StreamKind::Forward { port } => {
+        StreamKind::Forward { port, reset_is_end } => {
             let sandbox = target::ready(&sandboxes, &target)?;
-            match runtime.forward(&sandbox.id, port).await {
-                Ok(stream) => Ok(OpenedStream::Bytes(stream, Payload::Connection)),
+            let stream = match runtime.forward(&sandbox.id, port).await {
+                Ok(stream) => stream,
                 // The server may listen only on the pod's address, or in a network stack of the
                 // runtime's own. The first error is the one that users of a kubelet know.
-                Err(error) => connect(sandbox, host_ip, port).await.map_err(|_| refused(error)),
-            }
+                Err(error) => connect(sandbox, host_ip, port).await.map_err(|_| refused(error))?,
+            };
+            Ok(OpenedStream::Bytes(stream, Payload::Connection { reset_is_end }))
         }
     }
 }
@@ -243,12 +245,12 @@ async fn connect(
     sandbox: &SandboxView,
     host_ip: &str,
     port: u16,
-) -> Result<OpenedStream, StreamReply> {
+) -> Result<BoxDuplex, StreamReply> {
     let ip = sandbox.ips.first().map_or(host_ip, String::as_str);
     let connected = rt::timeout(FORWARD_CONNECT_WAIT, TcpStream::connect((ip, port))).await;
     let connected = connected.unwrap_or_else(|| Err(std::io::ErrorKind::TimedOut.into()));
     match connected.and_then(PodSocket::new) {
-        Ok(stream) => Ok(OpenedStream::Bytes(Box::new(stream), Payload::Connection)),
+        Ok(stream) => Ok(Box::new(stream)),
         Err(error) => Err(refuse(503, &format!("dial tcp {ip}:{port}: {error}"))),
     }
 }

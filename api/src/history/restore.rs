@@ -16,6 +16,19 @@ fn schema() -> Value {
         ),
         "intoNewNamespace": field("boolean", "Allow objects of an earlier namespace of this name."),
         "inParts": field("boolean", "Bring back only as many missing objects as one change holds."),
+        "reset": {
+            "type": "object",
+            "description": "In place of object: put all objects back to the moment, and delete the \
+                newer ones. Repeat the request until status.remaining is 0.",
+            "properties": {
+                "began": field("integer", "What was created or edited after this revision stays."),
+                "savedClaims": {
+                    "type": "array", "items": {"type": "string"},
+                    "description": "The claims whose files the client puts back: NAMESPACE/NAME.",
+                },
+                "removeFinalizers": field("boolean", "Do not wait for the finalizers of operators."),
+            },
+        },
     });
     with_spec(
         "Brings back an object, or a namespace with its content. It is written like a Transaction.",

@@ -153,7 +153,10 @@ impl Connection {
     async fn run(self, input: mpsc::Receiver<Input>) {
         let session = self.session.clone();
         let Session { request, object, value } = &*session;
-        let node = open(request, object, value, StreamKind::Forward { port: self.port }).await;
+        // kubectl ends all its connections after an error of one, and PostgreSQL resets a
+        // connection at each logout.
+        let what = StreamKind::Forward { port: self.port, reset_is_end: true };
+        let node = open(request, object, value, what).await;
         relay(&request.state, node, input, self).await;
     }
 }

@@ -44,7 +44,8 @@ pub(super) async fn upgrade(request: ResourceRequest) -> Result<Response, Status
         Box::pin(async move {
             let mut connections = Vec::new();
             for port in ports {
-                let node = open(&request, &object, &value, StreamKind::Forward { port }).await;
+                let what = StreamKind::Forward { port, reset_is_end: false };
+                let node = open(&request, &object, &value, what).await;
                 connections.push((port, node));
             }
             let encoding = ChannelEncoding::of(protocol);

@@ -17,7 +17,6 @@ pub(crate) struct Purge {
 }
 
 pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
-    let mut removed = Vec::new();
     if !flags.dir.is_dir() {
         let what = format!("{}: no such directory", flags.dir.display());
         return Err(Failure::new(
@@ -26,26 +25,7 @@ pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
         ));
     }
     crate::flags::cluster::check_default_dir(&flags.dir)?;
-    let _lock = crate::os::lock::lock(&flags.dir)?;
-    let binary = std::env::current_exe().map_err(|error| {
-        Failure::new(
-            format!("cannot find the rutter executable: {error}"),
-            "start it by its full path",
-        )
-    })?;
-    let below = folders(&flags.dir.join("nodes"))?;
-    let nodes: Vec<PathBuf> = std::iter::once(flags.dir.clone()).chain(below).collect();
-    for node in &nodes {
-        let purged = node_linux::agent::purge(node, &binary).await;
-        removed.extend(purged.map_err(|error| {
-            Failure::new(
-                format!("{}: {error}", node.display()),
-                "stop the node, and purge as the user who ran it",
-            )
-        })?);
-    }
-    close_member_ports(&flags.dir).await?;
-    nodes.iter().try_for_each(|node| require_no_foreign_mount(node))?;
+    let removed = purge(&flags.dir).await?;
     output::print(output, &json!({"removed": removed}), |result| {
         let removed: Vec<&str> =
             result["removed"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
@@ -56,6 +36,32 @@ pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
         }
     });
     Ok(())
+}
+
+/// Returns the names of the removed pods.
+pub(crate) async fn purge(dir: &Path) -> Result<Vec<String>, Failure> {
+    let mut removed = Vec::new();
+    let _lock = crate::os::lock::lock(dir)?;
+    let binary = std::env::current_exe().map_err(|error| {
+        Failure::new(
+            format!("cannot find the rutter executable: {error}"),
+            "start it by its full path",
+        )
+    })?;
+    let below = folders(&dir.join("nodes"))?;
+    let nodes: Vec<PathBuf> = std::iter::once(dir.to_owned()).chain(below).collect();
+    for node in &nodes {
+        let purged = node_linux::agent::purge(node, &binary).await;
+        removed.extend(purged.map_err(|error| {
+            Failure::new(
+                format!("{}: {error}", node.display()),
+                "stop the node, and purge as the user who ran it",
+            )
+        })?);
+    }
+    close_member_ports(dir).await?;
+    nodes.iter().try_for_each(|node| require_no_foreign_mount(node))?;
+    Ok(removed)
 }
 
 /// Removes the rules that a member which was killed has left in the machine's firewall.

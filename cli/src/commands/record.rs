@@ -312,7 +312,7 @@ fn unusual_file(files: &KubeconfigFiles) -> Option<String> {
 /// The key stays in the user's home, so that a shared recording reveals no short password.
 fn hash_key() -> Vec<u8> {
     let new: Vec<u8> = (0..4).flat_map(|_| rt::random().to_le_bytes()).collect();
-    let Some(folder) = crate::flags::cluster::registry() else { return new };
+    let Some(folder) = crate::directory::state_dir() else { return new };
     let path = folder.join("recorder.key");
     read_or_save_key(&path, &new).unwrap_or_else(|error| {
         tracing::warn!(

@@ -1,6 +1,7 @@
 //! `rutter apply`, `rutter undo` and `rutter restore`: show what would be written, ask, and write
 //! it as one change.
 mod preview;
+pub(crate) mod reset;
 mod wait;
 
 use crate::failure::{EXIT_USAGE, Failure, Output};
@@ -133,6 +134,7 @@ pub(crate) async fn restore(flags: &Restore, output: Output) -> Result<(), Failu
         in_parts: flags.in_parts,
         into_new_namespace: flags.into_new_namespace,
         force: flags.force,
+        reset: None,
         expect: None,
     };
     let mut session = Session::open(&flags.writing, "Restore", flags.print, output).await?;

@@ -4,10 +4,13 @@
 mod cloud;
 mod kubeconfig;
 pub mod layout;
+mod listeners;
 mod load_balancer;
 pub mod members;
 mod nodes;
 pub mod process;
+pub(crate) mod ranges;
+mod registry;
 pub(crate) mod replace;
 mod supervisor;
 mod systemd;
@@ -23,12 +26,15 @@ use crate::flags::cloud::GroupFlags;
 use crate::flags::cluster::{DEFAULT_DIR, Registration, check_default_dir};
 use crate::flags::election::ElectionFlags;
 use crate::flags::images::ImageFlags;
+use crate::flags::launch::LaunchFlags;
 use crate::flags::network::NetworkFlags;
 use crate::flags::parts::PartFlags;
 use crate::flags::registration::NodeObjectFlags;
 use crate::flags::resources::ResourceFlags;
 use crate::flags::retention::RetentionFlags;
 use crate::flags::tasks::TaskFlags;
+use crate::named::background;
+use crate::named::slot::RELAY_OFFSET;
 use crate::operator;
 use crate::os::lock::lock;
 use ::cloud::local::state::CloudDir;
@@ -36,19 +42,21 @@ use api::format::shell;
 use api::parts::settings::APPROVE_COMMANDS;
 use futures::future::{Either, select};
 use layout::{Layout, POLL, is_fork};
+use listeners::Surroundings;
 use members::READY_WAIT;
 use model::ip_family::IpFamily;
 use node::pod::sysctl::SysctlPattern;
 use node_linux::runtime::handler::{self, HandlerFlag};
 use nodes::NodeState;
 use process::{ChildProcess, ProcessSpec};
+use ranges::RangeReservation;
+use registry::RegistryFlags;
 use rt::durable::{self, Readers};
 use serde_json::json;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
-use tokio::net::TcpListener;
 
 /// The runtime whose plain processes run only the commands of administrators.
 const FALLBACK: &str = "fallback";
@@ -57,8 +65,13 @@ const FALLBACK: &str = "fallback";
 pub(crate) struct Up {
     #[command(flatten)]
     _config: ConfigFlags,
+    #[command(flatten)]
+    launch: LaunchFlags,
+    /// Another `rutter up` has started this one, and tells the user how to use the cluster.
+    #[arg(long, hide = true)]
+    managed: bool,
     /// Data directory of the cluster.
-    #[arg(long, default_value = DEFAULT_DIR)]
+    #[arg(long, default_value = DEFAULT_DIR, conflicts_with = "name")]
     pub(crate) dir: PathBuf,
     /// Number of control plane members: 1, 3 or 5.
     #[arg(long, default_value_t = 3, value_parser = members_count)]
@@ -89,6 +102,8 @@ pub(crate) struct Up {
     _pod_routes: Option<String>,
     #[command(flatten)]
     pub(crate) images: ImageFlags,
+    #[command(flatten)]
+    registry: RegistryFlags,
     #[command(flatten)]
     resources: ResourceFlags,
     #[command(flatten)]
@@ -145,9 +160,20 @@ pub(crate) fn runtime(text: &str) -> Result<String, String> {
 }
 
 pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
+    if up.launch.name.is_some() || !rt::os::is_linux() {
+        return super::launch::run(&up.launch, None, output).await;
+    }
     check_flags(up)?;
     check_default_dir(&up.dir)?;
     let dir = absolute(&up.dir)?;
+    if up.launch.detach && !up.managed {
+        return super::launch::run(&up.launch, Some(&dir), output).await;
+    }
+    serve(up, dir, output).await
+}
+
+/// Runs the cluster in this process and its children.
+async fn serve(up: &Up, dir: PathBuf, output: Output) -> Result<(), Failure> {
     // A new, empty cluster beside a member's files would look like the loss of all their objects.
     if dir.join("identity.json").exists() && !dir.join("members").exists() {
         return Err(Failure::new(
@@ -159,6 +185,7 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     up.tasks.collector()?;
     let runtime = choose_runtime(up).await?;
     let _lock = lock(&dir)?;
+    let _announcement = background::announce(&dir)?;
     node_linux::oom::protect();
     let _registration = Registration::new(&dir);
     let report = |what: &str, text: String| match output {
@@ -166,16 +193,16 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
         Output::Yaml => println!("--- {}", json!({"event": what, "text": text})),
         Output::Json => println!("{}", json!({"event": what, "text": text})),
     };
-    let address = SocketAddr::from(([127, 0, 0, 1], up.api_port));
-    let listener = TcpListener::bind(address).await.map_err(|error| {
-        Failure::new(
-            format!("port {} is not free: {error}", up.api_port),
-            "stop the program that uses it, or choose another with --api-port",
-        )
-    })?;
+    let surroundings = Surroundings::detect();
+    let listener = surroundings.listen(up.api_port).await?;
+    up.registry.start(&dir, up.api_port).await?;
+    if surroundings == Surroundings::Container {
+        let relay = surroundings.listen(up.api_port + RELAY_OFFSET).await?;
+        rt::spawn("relay", listeners::serve_relay(relay));
+    }
 
     let mut children = Vec::new();
-    let layout = Layout {
+    let mut layout = Layout {
         dir: dir.clone(),
         members: up.members,
         api_port: up.api_port,
@@ -189,6 +216,7 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
         load_generator: false,
         program: None,
     };
+    let _ranges = reserve_ranges(up, runtime, &mut layout).await?;
     let start_provider = || cloud::start(&dir, up.groups, runtime, node_flags(up));
     let provider = up.cloud.is_some().then(start_provider).transpose()?;
     let mut settings = up.parts.arguments();
@@ -197,7 +225,13 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     }
     let started = members::start(&layout, &settings, &mut children, &report).await;
     let target = started.map_err(|failure| members::explain(&mut children, failure))?;
-    let environment = write_environment(&kubeconfig::write(&layout)?, runtime)?;
+    let registry = up.registry.host(up.api_port);
+    let environment =
+        write_environment(&kubeconfig::write(&layout)?, runtime, registry.as_deref())?;
+    up.registry.announce(&dir, up.api_port, &target).await?;
+    if let Some(host) = registry {
+        report("registry", if up.managed { host } else { format!("the registry is {host}") });
+    }
     let members = (1..=up.members)
         .map(|number| SocketAddr::from(([127, 0, 0, 1], up.api_port + number)))
         .collect();
@@ -229,6 +263,25 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
         Either::Left((result, _)) => result,
         Either::Right(((), supervise)) => supervise.await,
     }
+}
+
+/// Gives a new cluster free ranges, and keeps other clusters from those of this one. Plain
+/// processes and hollow nodes use no address of them.
+async fn reserve_ranges(
+    up: &Up,
+    runtime: Option<&str>,
+    layout: &mut Layout,
+) -> Result<Option<RangeReservation>, Failure> {
+    let has_containers = !matches!(runtime, Some("process" | FALLBACK));
+    if !has_containers || up.nodes == 0 || is_fork(&layout.dir) {
+        return Ok(None);
+    }
+    if !layout.joined().is_empty() {
+        return ranges::reserve_again(&layout.dir).map(Some);
+    }
+    let (addresses, reservation) = ranges::choose(&layout.dir, &up.addresses).await?;
+    layout.addresses = addresses;
+    Ok(Some(reservation))
 }
 
 /// Returns the value of the nodes' `--runtime`, or `None` for their default.
@@ -285,8 +338,12 @@ fn check_flags(up: &Up) -> Result<(), Failure> {
 }
 
 /// Writes the shell script `env` next to the kubeconfig. It sets KUBECONFIG, adds this binary to
-/// PATH, and gives a further `rutter node` the runtime of the cluster's nodes.
-fn write_environment(kubeconfig: &Path, runtime: Option<&str>) -> Result<PathBuf, Failure> {
+/// PATH, gives a further `rutter node` the runtime of the cluster's nodes, and names the registry.
+fn write_environment(
+    kubeconfig: &Path,
+    runtime: Option<&str>,
+    registry: Option<&str>,
+) -> Result<PathBuf, Failure> {
     let mut text = format!("export KUBECONFIG={}\n", shell::path(kubeconfig));
     if let Some(folder) = std::env::current_exe().ok().as_deref().and_then(Path::parent) {
         text += &format!("export PATH={}:\"$PATH\"\n", shell::path(folder));
@@ -296,6 +353,9 @@ fn write_environment(kubeconfig: &Path, runtime: Option<&str>) -> Result<PathBuf
         Some(runtime) => text += &format!("export RUTTER_RUNTIME={runtime}\n"),
         None => text += "unset RUTTER_RUNTIME\n",
     }
+    if let Some(host) = registry {
+        text += &format!("export KO_DOCKER_REPO={host} SKAFFOLD_DEFAULT_REPO={host}\n");
+    }
     let path = kubeconfig.with_file_name("env");
     durable::write(&path, text.as_bytes(), Readers::All).map_err(|error| {
         Failure::new(format!("{}: {error}", path.display()), "check that the directory is writable")
@@ -304,6 +364,9 @@ fn write_environment(kubeconfig: &Path, runtime: Option<&str>) -> Result<PathBuf
 }
 
 fn next_steps(environment: &Path, up: &Up, nodes: u16, ready: &[NodeState]) -> String {
+    if up.managed {
+        return nodes::limitations(&up.dir, ready).unwrap_or_default();
+    }
     if is_fork(&up.dir) {
         return format!(
             "The cluster is up. It is a fork: its nodes are hollow, and run no programs. In \
@@ -372,6 +435,7 @@ fn node_process(
 /// The flags that all nodes get, except for the runtime.
 fn node_flags(up: &Up) -> Vec<String> {
     let mut arguments = up.images.arguments();
+    arguments.extend(up.registry.node_arguments(up.api_port));
     arguments.extend(up.network.arguments());
     arguments.extend(up.resources.arguments());
     arguments.extend(up.object.arguments());

@@ -1,8 +1,9 @@
 //! The flags for the cluster's ranges, its domain and the names of its API. They have k3s's names.
+use crate::named::slot::Slot;
 use api::cluster_network::{
     NetworkChoice, NodePrefixes, parse_domain, parse_pod_range, parse_service_range,
 };
-use api::pod_range::Cidrs;
+use api::pod_range::{Cidr, Cidrs};
 use api::validation::names;
 use control::config::AddressSettings;
 use std::net::IpAddr;
@@ -14,11 +15,12 @@ pub struct AddressFlags {
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = certificate_name)]
     tls_san: Vec<String>,
     /// Range of pod addresses in a new cluster. For dual stack, give one of IPv4 and one of IPv6,
-    /// separated by a comma; the first is the primary family. Default: 10.224.0.0/11.
+    /// separated by a comma; the first is the primary family. Default: 10.224.0.0/11, or for a
+    /// second `rutter up` a free range.
     #[arg(long, value_name = "CIDR", value_parser = parse_pod_range)]
     cluster_cidr: Option<Cidrs>,
     /// Range of Service addresses in a new cluster, with the families of --cluster-cidr in the same
-    /// order. Default: 10.96.0.0/16.
+    /// order. Default: 10.96.0.0/16, or for a second `rutter up` a free range.
     #[arg(long, value_name = "CIDR", value_parser = parse_service_range)]
     service_cidr: Option<Cidrs>,
     /// Prefix length of each node's pod range in a new cluster with one IP family. A /24 holds 253
@@ -50,6 +52,24 @@ impl AddressFlags {
             domain,
             node_prefixes,
         }
+    }
+
+    /// The ranges of a new cluster with these flags. It has none if the flags contradict each other.
+    pub(crate) fn ranges(&self) -> Vec<Cidr> {
+        let chosen = self.network().for_new_cluster().map(|network| network.choice());
+        let both = chosen.into_iter().flat_map(|chosen| [chosen.pods, chosen.services]);
+        both.flatten().flat_map(Cidrs::iter).collect()
+    }
+
+    /// These flags, with the ranges of `slot` where they name none.
+    pub(crate) fn or_ranges_of(&self, slot: Slot) -> Self {
+        let flags = Self {
+            cluster_cidr: self.cluster_cidr.or(Some(slot.pods())),
+            service_cidr: self.service_cidr.or(Some(slot.services())),
+            ..self.clone()
+        };
+        // A slot has only IPv4, and may be too small for the chosen ranges of the nodes.
+        if flags.network().for_new_cluster().is_ok() { flags } else { self.clone() }
     }
 
     /// `hints` are the addresses of `--join`.

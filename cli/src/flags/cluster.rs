@@ -1,8 +1,10 @@
 //! Finds the cluster for a command: from the flags, or else `$KUBECONFIG`, or else the clusters on
 //! this machine.
 use crate::client::ApiClient;
+use crate::directory::state_dir;
 use crate::failure::Failure;
 use crate::kubeconfig::{self, KubeconfigFiles};
+use crate::named;
 use crate::os::lock::is_locked;
 use crate::replay;
 use crate::stopped;
@@ -16,15 +18,15 @@ use std::path::{Path, PathBuf};
 /// The default directory of `rutter up`.
 pub(crate) const DEFAULT_DIR: &str = ".rutter";
 /// The directories of the systemd units `rutter`, `rutter-member` and `rutter-node`.
-const SERVICE_DIR: &str = "/var/lib/rutter";
+pub(crate) const SERVICE_DIR: &str = "/var/lib/rutter";
 const MEMBER_SERVICE_DIR: &str = "/var/lib/rutter-member";
 const NODE_SERVICE_DIR: &str = "/var/lib/rutter-node";
 
 /// The flags that select a cluster.
 #[derive(Debug, Default, clap::Args)]
 pub struct ClusterFlags {
-    /// Kubeconfig of the cluster. Default: $KUBECONFIG, or else the cluster that runs on this
-    /// machine.
+    /// Kubeconfig of the cluster. Default: $KUBECONFIG, the current context if it is of a named
+    /// cluster, or else the cluster that runs on this machine.
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
     /// The directory of `rutter up`, or of one member. Commands that read the history also accept a
@@ -56,6 +58,10 @@ impl ClusterFlags {
         if (is_kubectl_plugin() || self.context.is_some())
             && let Some(own) = kubeconfig::path_in_home()
         {
+            return Ok(KubeconfigFiles::optional(own));
+        }
+        // Only a cluster in the working directory is closer than the one that kubectl uses.
+        if let Some(own) = named_context().filter(|_| !is_locked(Path::new(DEFAULT_DIR))) {
             return Ok(KubeconfigFiles::optional(own));
         }
         let local = local_kubeconfig()?;
@@ -170,9 +176,7 @@ fn local_dir(service: &str) -> Result<PathBuf, Failure> {
         check_default_dir(&dir)?;
         return Ok(dir);
     }
-    // A directory that is missing or closed to this user has no cluster that the user can reach.
-    let known = links().chain([SERVICE_DIR.into()]).filter_map(|dir| dir.canonicalize().ok());
-    let mut running: BTreeSet<PathBuf> = known.filter(|dir| is_locked(dir)).collect();
+    let mut running = running_dirs();
     if running.len() > 1 {
         let dirs: Vec<String> = running.iter().map(|dir| dir.display().to_string()).collect();
         let what = format!("several clusters run on this machine: {}", dirs.join(", "));
@@ -185,21 +189,29 @@ fn local_dir(service: &str) -> Result<PathBuf, Failure> {
     Ok(dir)
 }
 
-/// The folder in which each `rutter up` of this user has a symbolic link to its directory (XDG Base
-/// Directory Specification).
-pub(crate) fn registry() -> Option<PathBuf> {
-    let variable =
-        |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    Some(
-        variable("XDG_STATE_HOME")
-            .or_else(|| Some(variable("HOME")?.join(".local/state")))?
-            .join("rutter"),
-    )
+/// The directories of the running `rutter up` of this user, and of the systemd unit.
+pub(crate) fn running_dirs() -> BTreeSet<PathBuf> {
+    // A directory that is missing or closed to this user has no cluster that the user can reach.
+    let known = links().chain([SERVICE_DIR.into()]).filter_map(|dir| dir.canonicalize().ok());
+    known.filter(|dir| is_locked(dir)).collect()
+}
+
+/// Removes the links of killed processes.
+pub(crate) fn remove_stale_registrations() {
+    links().filter(|link| !is_locked(link)).for_each(|link| drop(Registration(link)));
+}
+
+/// The user's kubeconfig, if its current context is that of a named cluster.
+fn named_context() -> Option<PathBuf> {
+    let path = kubeconfig::path_in_home()?;
+    let current = KubeconfigFiles::named(&path).select(None).ok()?.name;
+    let dir = named::dir_of(current.strip_prefix("rutter-")?).ok()?;
+    dir.join(named::RECORD).exists().then_some(path)
 }
 
 fn links() -> impl Iterator<Item = PathBuf> {
     // The registry is a convenience: without it, commands need `--dir`.
-    let entries = registry().and_then(|registry| std::fs::read_dir(registry).ok());
+    let entries = state_dir().and_then(|registry| std::fs::read_dir(registry).ok());
     entries
         .into_iter()
         .flatten()
@@ -215,9 +227,8 @@ impl Registration {
     /// Registers the locked, absolute directory `dir`. `None` if the user has no home to write to:
     /// commands then need `--dir`.
     pub fn new(dir: &Path) -> Option<Self> {
-        // Remove the stale links of killed processes.
-        links().filter(|link| !is_locked(link)).for_each(|link| drop(Self(link)));
-        let registry = registry().filter(|_| dir != Path::new(SERVICE_DIR))?;
+        remove_stale_registrations();
+        let registry = state_dir().filter(|_| dir != Path::new(SERVICE_DIR))?;
         let link = registry.join(format!("{:016x}", rt::random()));
         std::fs::create_dir_all(registry)
             .and_then(|()| std::os::unix::fs::symlink(dir, &link))

@@ -1,12 +1,16 @@
 //! The commands that exist only on Linux, because they run or change members and nodes.
 mod allocator;
+pub(crate) mod machine;
+pub(crate) mod volume_files;
 
-use crate::commands::{cloud, control, fork, image, ingress, member, node, purge, recover, up};
+use crate::commands::{cloud, control, fork, ingress, member, node, purge, recover, up};
 use crate::failure::{Failure, Output};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum LinuxCommand {
-    /// Runs a whole cluster on this machine. Ctrl-C stops it, and the same command resumes it.
+    /// Runs a whole cluster on this machine, or in Docker: `rutter up --name dev --detach`.
+    ///
+    /// Without --detach, Ctrl-C stops it. The same command resumes it.
     Up(Box<up::Up>),
     /// Runs one control plane member.
     Control(Box<control::Control>),
@@ -14,9 +18,6 @@ pub(crate) enum LinuxCommand {
     Node(Box<node::Node>),
     /// Runs the ingress proxy. The cluster starts it in a pod while an Ingress exists.
     Ingress(ingress::Ingress),
-    /// Imports, lists or removes the images of this machine's nodes.
-    #[command(subcommand)]
-    Image(image::Image),
     /// Brings back a cluster that has lost its majority, from a surviving member or a backup.
     Recover(recover::Recover),
     /// Copies a cluster at any moment into a directory for `rutter up`, with hollow nodes.
@@ -38,7 +39,6 @@ impl LinuxCommand {
             Self::Control(flags) => control::run(flags, output).await,
             Self::Node(flags) => node::run(flags, output).await,
             Self::Ingress(flags) => ingress::run(flags, output).await,
-            Self::Image(flags) => image::run(flags, output).await,
             Self::Recover(flags) => recover::run(flags, output).await,
             Self::Fork(flags) => fork::run(flags, output).await,
             Self::Member(command) => member::run(command, output).await,

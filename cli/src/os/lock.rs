@@ -7,13 +7,7 @@ use std::fs::File;
 use std::path::Path;
 
 const FILE: &str = "up.lock";
-const WHOLE_FILE: libc::flock = libc::flock {
-    l_type: libc::F_WRLCK as _,
-    l_whence: libc::SEEK_SET as _,
-    l_start: 0,
-    l_len: 0,
-    l_pid: 0,
-};
+const WHOLE_FILE: libc::flock = crate::named::background::whole_file();
 
 /// Locks `dir` until the result is dropped.
 pub(crate) fn lock(dir: &Path) -> Result<File, Failure> {

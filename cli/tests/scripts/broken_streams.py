@@ -254,8 +254,10 @@ def break_relayed_streams(member):
             # The pod may have died with its shim.
             with contextlib.suppress(ProcessLookupError):
                 os.kill(int(pid), signal.SIGKILL)
-        # The log of a dead container is complete.
-        streams.expect_errors(streams.names("exec", "attach", "forward", "proxy"))
+        # The log of a dead container is complete, and a port-forward outlasts a pod's reset.
+        streams.expect_errors(streams.names("exec", "attach", "proxy"))
+        for name, connection in streams.sockets.items():
+            streams.check(name, connection.recv(4) == b"", "has not ended its connection")
 
     with Streams("the relaying member stops", member) as streams:
         with stopped(session_member(), signal.SIGTERM):

@@ -74,7 +74,11 @@ pub(super) fn judge(
     })
 }
 
-fn is_changed_by_client(past: Past<'_>, after: Revision, object: &Object) -> Result<bool, Status> {
+pub(super) fn is_changed_by_client(
+    past: Past<'_>,
+    after: Revision,
+    object: &Object,
+) -> Result<bool, Status> {
     let query = ChangeQuery::newest(Scope::object(&object.key), usize::MAX);
     let query = ChangeQuery { after, authors: Authors::Clients, ..query };
     let is_wanted = |change: &RecordedChange| can_be_undone(past, change);

@@ -10,7 +10,9 @@ use api::kinds::core::service_account::{self, ACCOUNT_UID, ROOT_CA, TOKEN_SECRET
 use api::server_side_apply::difference::FieldPath;
 use api::typed::apps_v1::StatefulSet;
 use api::unstructured::{self, set, unset};
-use api::volume_binding::objects::{BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIMS, SELECTED_NODE};
+use api::volume_binding::objects::{
+    BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIMS, PROVISIONED_BY, SELECTED_NODE, VOLUMES,
+};
 use model::object::Object;
 use model::object::facet::Owner;
 use model::object::key::Key;
@@ -23,6 +25,7 @@ pub(super) const NAMESPACES: &str = "namespaces";
 /// The uid of the deleted namespace from which this one was restored.
 pub(super) const RESTORED_FROM: &[&str] = &["metadata", "annotations", "rutter.dev/restored-from"];
 const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
+const BOOTSTRAP_TOKEN: &str = "bootstrap.kubernetes.io/token";
 const JOBS: &str = "jobs.batch";
 const NODES: &str = "nodes";
 const PODS: &str = "pods";
@@ -55,7 +58,7 @@ pub fn gives_access(key: &Key, object: &Value) -> bool {
     let secret = api::typed::core_v1::Secret::new(object);
     match (&*key.resource, secret.r#type()) {
         (SECRETS, TOKEN_SECRET) => secret.data().get("token").is_some(),
-        (SECRETS, "bootstrap.kubernetes.io/token") => true,
+        (SECRETS, BOOTSTRAP_TOKEN) => true,
         (resource, _) => resource.ends_with(".rbac.authorization.k8s.io"),
     }
 }
@@ -92,6 +95,41 @@ pub(super) fn is_record(object: &Object) -> bool {
 /// Whether `undo` ignores the changes of this object.
 pub(super) fn is_never_undone(object: &Object) -> bool {
     is_record(object) || holds_marks(&object.key)
+}
+
+/// Whether a reset leaves the object as it is. A provisioned volume follows its claim, and the
+/// others belong to the machines, which do not go back.
+pub(super) fn outlasts_reset(object: &Object) -> bool {
+    match &*object.key.resource {
+        "certificatesigningrequests.certificates.k8s.io"
+        | "csinodes.storage.k8s.io"
+        | "volumeattachments.storage.k8s.io" => true,
+        VOLUMES => !object.value_at(&["metadata", "annotations", PROVISIONED_BY]).is_null(),
+        SECRETS if object.facet.field("type") == Some(BOOTSTRAP_TOKEN) => true,
+        _ => is_never_undone(object),
+    }
+}
+
+/// Whether the object stands for a machine, which a reset neither adds nor removes.
+pub(super) fn is_machine(key: &Key) -> bool {
+    &*key.resource == NODES
+}
+
+pub(super) fn is_pod_of_workload(object: &Object) -> bool {
+    &*object.key.resource == PODS && has_controller(object)
+}
+
+/// Whether the object can be deleted and made again without a loss of content, files or tokens.
+pub(super) fn is_replaceable(key: &Key) -> bool {
+    content(key).is_none() && !is_initial(key) && ![CLAIMS, VOLUMES].contains(&&*key.resource)
+}
+
+/// Whether the cluster itself removes this finalizer.
+pub(super) fn is_own_finalizer(name: &str) -> bool {
+    let domain = name.split('/').next().unwrap_or_default();
+    let is_below = |own: &str| domain == own || domain.ends_with(&format!(".{own}"));
+    ["orphan", "foregroundDeletion"].contains(&name)
+        || ["kubernetes.io", "apiextensions.k8s.io", "rutter.dev"].into_iter().any(is_below)
 }
 
 /// Whether a controller makes such an object again when it is missing.

@@ -68,8 +68,23 @@ pub struct RestoreSpec {
     /// Let controllers delete the claims and the dependents that are in conflict.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// In place of `object`: all objects of the cluster, of which the newer ones are deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reset: Option<ResetSpec>,
     /// As in `TransactionSpec`.
     pub expect: Option<String>,
+}
+
+/// One round of a reset.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct ResetSpec {
+    /// What was created or edited after this revision stays. Default: the newest.
+    pub began: Option<u64>,
+    /// The claims whose files the client puts back itself, as `NAMESPACE/NAME`.
+    pub saved_claims: Vec<String>,
+    /// Remove the finalizers of operators from the objects that are being deleted.
+    pub remove_finalizers: bool,
 }
 
 /// What a transaction or a restore has written, or in a dry run would write.
@@ -105,8 +120,11 @@ pub struct TransactionStatus {
     pub selection: Option<crate::changes::selected::Selected>,
     /// The revision whose objects a restore brings back.
     pub at: Option<u64>,
-    /// The objects that a restore in parts has left for the next part.
+    /// The objects that a restore in parts, or a reset, has left for the next request.
     pub remaining: usize,
+    /// The first of the objects whose deletion a reset awaits.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub awaited: Vec<String>,
     /// The first and the last revision of the command, if it has changed anything.
     pub revisions: Option<[u64; 2]>,
 }

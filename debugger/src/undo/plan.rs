@@ -27,6 +27,8 @@ use store::history::query::{ChangeQuery, CommandHeader, RecordedChange};
 
 /// In the logs of earlier versions, the note of a second command that set the owner references.
 pub const COMPLETION: &str = "completion";
+/// The note of each command of a reset.
+pub(super) const RESET: &str = "reset";
 
 /// The user who asks, and the namespace of the request.
 #[derive(Clone, Copy)]
@@ -69,6 +71,8 @@ pub struct Plan {
     pub initial_versions: BTreeMap<Key, Value>,
     /// For a Secret, the owners and the namespace with which it comes back.
     pub roots_of_secrets: BTreeMap<Key, BTreeSet<Key>>,
+    /// The claims whose files the client puts back itself.
+    pub saved_claims: BTreeSet<Key>,
     /// The answer, without the parts that only the steps can show.
     pub status: TransactionStatus,
 }

@@ -8,7 +8,7 @@ use super::messages::RestoreSpec;
 use super::plan::{Caller, Plan, too_large};
 use super::revival::{Purpose, Revival};
 use super::version::Version;
-use super::{access, kinds, secrets, volumes};
+use super::{access, kinds, reset, secrets, volumes};
 use crate::deletion::is_deletion;
 use crate::describe::{Author, short_name};
 use crate::past::Past;
@@ -22,7 +22,8 @@ use std::collections::BTreeSet;
 use store::history::query::{ChangeQuery, RecordedChange, Scope};
 
 /// Without a moment, only missing objects come back. With one, existing objects get their earlier
-/// fields too. No step deletes anything, but controllers may, until `is_late` ends their trial.
+/// fields too. Only the steps of a reset delete anything, but controllers may, until `is_late` ends
+/// their trial.
 ///
 /// # Errors
 /// 403 if the caller may not get a Secret's value back, 404 if the object did not exist then, 409
@@ -34,6 +35,15 @@ pub fn plan(
     spec: &RestoreSpec,
     is_late: &dyn Fn() -> bool,
 ) -> Result<Plan, Status> {
+    if let Some(round) = &spec.reset {
+        let Some(at) = spec.at.as_deref().filter(|_| spec.object.is_empty()) else {
+            return Err(Status::bad_request(
+                "a reset has spec.at and no spec.object; correct that",
+            ));
+        };
+        return reset::plan(past, caller, at, round, is_late);
+    }
+
     let namespace = caller.namespace;
     let last = reference::find(past, namespace, &spec.object)?;
     let name = short_name(past.kinds, &last.key);

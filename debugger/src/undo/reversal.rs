@@ -7,7 +7,7 @@ use super::casualties::{Casualties, is_deleted_by_client};
 use super::conflicts::{self, Later, Search};
 use super::consequences::{self, Guard};
 use super::messages::{Conflict, Topic, UndoSpec};
-use super::plan::{Caller, OnConflict, Options, Plan, Step, too_large, transaction_of};
+use super::plan::{Caller, OnConflict, Options, Plan, RESET, Step, too_large, transaction_of};
 use super::revival::{self, Purpose, Revival};
 use super::selection;
 use super::version::Version;
@@ -50,6 +50,11 @@ pub fn plan(
     }
     summarize(&changes, &mut plan);
     plan.status.partial |= plan.status.selection.as_ref().is_some_and(Selected::has_irreversible);
+    if changes.iter().any(|change| transaction_of(&change.command).as_deref() == Some(RESET)) {
+        let message = "the files that the reset has put back; `rutter reset before-reset` takes \
+                       back the last reset as a whole";
+        plan.status.remark(Topic::Lost, message.into());
+    }
     if spec.by.is_some() && !options.force {
         plan.on_conflict = OnConflict::Keep;
     }

@@ -255,7 +255,7 @@ impl<'a> Revival<'a> {
     }
 
     /// Adds the content or the dependents of `root`.
-    fn add_all(
+    pub(super) fn add_all(
         &mut self,
         root: &Key,
         mut objects: Vec<Arc<Object>>,

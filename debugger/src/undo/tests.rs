@@ -1,5 +1,5 @@
 //! Undoes changes whose effects pass through the real controllers.
-use super::messages::{ObjectAction, RestoreSpec, Topic, TransactionStatus, UndoSpec};
+use super::messages::{ObjectAction, ResetSpec, RestoreSpec, Topic, TransactionStatus, UndoSpec};
 use super::plan::{Options, Plan, Step};
 use super::{Caller, restore, supposed};
 use crate::past::ReadAccess;
@@ -549,4 +549,90 @@ fn the_restore_of_a_large_namespace_needs_no_trial() {
     let spec = RestoreSpec { object: "ns/shop".into(), ..Default::default() };
     let plan = restore::plan(cluster.past(), CALLER, &spec, &|| panic!("the trial runs"));
     assert!(remarks(&plan.expect("a plan").status, Topic::Note).contains("too much to list"));
+}
+
+/// Writes the rounds of a reset until nothing remains, and returns the answer to the first.
+fn reset(cluster: &mut TestCluster, moment: Revision) -> TransactionStatus {
+    let round = ResetSpec { began: Some(cluster.view().revision().0), ..Default::default() };
+    let spec =
+        RestoreSpec { at: Some(moment.to_string()), reset: Some(round), ..Default::default() };
+    let mut answers = Vec::new();
+    for _ in 0..5 {
+        let plan = restore::plan(cluster.past(), CALLER, &spec, &|| false).expect("a plan");
+        if plan.steps.is_empty() && plan.status.remaining == 0 {
+            return answers.into_iter().next().unwrap_or(plan.status);
+        }
+        let writes = supposed::writes(cluster.past(), &plan).expect("the objects are small");
+        cluster.write("root", "rutter", writes);
+        rest(cluster);
+        answers.push(plan.status);
+    }
+    panic!("the reset does not end: {answers:?}");
+}
+
+/// The names of the objects, and the fields that the tests of a reset change.
+fn outline(cluster: &TestCluster) -> Vec<String> {
+    let resources = ["namespaces", "configmaps", "statefulsets.apps", "deployments.apps", CLAIMS];
+    let objects = resources.iter().flat_map(|resource| cluster.view().list(resource, None));
+    let describe = |object: &Arc<Object>| {
+        let value = object.value();
+        let spec = &value["spec"];
+        let fields = [&value["data"], &spec["replicas"], &spec["selector"], &spec["volumeName"]];
+        format!("{} {}", object.key, json!(fields))
+    };
+    objects.map(describe).collect()
+}
+
+#[test]
+fn a_reset_gives_all_objects_their_earlier_state_and_can_be_taken_back() {
+    let mut cluster = shop(2);
+    for name in ["edited", "deleted"] {
+        add_map(&mut cluster, "ann", name, None);
+    }
+    cluster.apply("ann", "kubectl", objects::deployment("shop", "web", 1));
+    rest(&mut cluster);
+    let moment = cluster.view().revision();
+    let marked = outline(&cluster);
+
+    cluster.edit("bob", "kubectl", &key("configmaps", "edited"), |map| map["data"] = json!({}));
+    cluster.delete("bob", "kubectl", &key("configmaps", "deleted"));
+    add_map(&mut cluster, "bob", "new", None);
+    scale(&mut cluster, "bob", 1);
+    cluster.delete("bob", "kubectl", &key("deployments.apps", "web"));
+    rest(&mut cluster);
+    let mut other = objects::deployment("shop", "web", 3);
+    other["spec"]["selector"]["matchLabels"]["tier"] = "x".into();
+    other["spec"]["template"]["metadata"]["labels"]["tier"] = "x".into();
+    for object in [other, objects::namespace("trial"), objects::deployment("trial", "web", 1)] {
+        cluster.apply("bob", "kubectl", object);
+    }
+    rest(&mut cluster);
+    let before_reset = cluster.view().revision();
+    let experiment = outline(&cluster);
+
+    let first = reset(&mut cluster, moment);
+    assert_eq!(outline(&cluster), marked);
+    assert_eq!(cluster.view().list("pods", None).count(), 3);
+    assert_eq!(remarks(&first, Topic::Lost).matches("no mark has saved them").count(), 2);
+    assert!(remarks(&first, Topic::Note).contains("deployment/web in shop is deleted, and then"));
+
+    reset(&mut cluster, before_reset);
+    assert_eq!(outline(&cluster), experiment);
+}
+
+#[test]
+fn a_later_round_of_a_reset_spares_the_work_that_followed_its_beginning() {
+    let mut cluster = shop(1);
+    add_map(&mut cluster, "ann", "edited", None);
+    let moment = cluster.view().revision();
+    let began = add_map(&mut cluster, "ann", "early", None);
+    add_map(&mut cluster, "operator", "late", None);
+    cluster.edit("operator", "go", &key("configmaps", "edited"), |map| map["data"] = json!({}));
+
+    let round = ResetSpec { began: Some(began.0), ..Default::default() };
+    let spec =
+        RestoreSpec { at: Some(moment.to_string()), reset: Some(round), ..Default::default() };
+    let plan = restore::plan(cluster.past(), CALLER, &spec, &|| false).expect("a plan");
+    let keys = Vec::from_iter(plan.steps.iter().filter_map(Step::key));
+    assert_eq!(keys, [&key("configmaps", "early")]);
 }

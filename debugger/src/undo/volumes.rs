@@ -63,13 +63,11 @@ pub(super) fn reconnect(
     if key.name.is_empty() || !kinds::has_data(source) {
         return Ok(());
     }
-    match fate(past, source, &key)? {
-        Fate::Free(volume) => {
-            plan.status.remark(Topic::Data, describe_return(past, &source.key, &volume));
-        }
+    let (topic, message) = match fate(past, source, &key)? {
+        Fate::Free(volume) => (Topic::Data, describe_return(past, &source.key, &volume)),
         Fate::Released(volume) => {
-            plan.status.remark(Topic::Data, describe_return(past, &source.key, &volume));
             add_reservation(past, &source.key, &volume, plan);
+            (Topic::Data, describe_return(past, &source.key, &volume))
         }
         Fate::Lost(reason) => {
             PersistentVolumeClaim::FIELD.spec().volume_name().remove(claim);
@@ -77,8 +75,11 @@ pub(super) fn reconnect(
                 remove_annotation(claim, annotation);
             }
             let name = short_name(past.kinds, &source.key);
-            plan.status.remark(Topic::Lost, format!("the data of {name}: {reason}"));
+            (Topic::Lost, format!("the data of {name}: {reason}"))
         }
+    };
+    if !plan.saved_claims.contains(&source.key) {
+        plan.status.remark(topic, message);
     }
     Ok(())
 }
@@ -270,6 +271,12 @@ pub(super) fn users<'v>(past: Past<'v>, claim: &'v Object) -> Vec<&'v Arc<Object
     let pods = past.present.list(Pod::RESOURCE, Some(&claim.key.namespace));
     let pods = pods.filter(|pod| pod.mentions(&Pod::FIELD.spec().volumes(), name));
     pods.filter(|pod| volume_claims(&pod.value()).any(|used| *used.name == **name)).collect()
+}
+
+/// The claims to which a pod refers.
+pub(super) fn claims_of(pod: &Object) -> Vec<Key> {
+    let value = pod.value();
+    volume_claims(&value).map(|used| Key::new(CLAIMS, &pod.key.namespace, &used.name)).collect()
 }
 
 fn add_reservation(past: Past<'_>, claim: &Key, volume: &Arc<Object>, plan: &mut Plan) {

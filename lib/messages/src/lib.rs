@@ -302,7 +302,12 @@ pub enum StreamKind {
     /// As `Exec`, but connected to the container's main process.
     Attach { container: String, stdin: bool, tty: bool },
     /// The bytes of one TCP connection to the pod's port, both ways.
-    Forward { port: u16 },
+    Forward {
+        port: u16,
+        /// A reset by the pod ends the stream in order. Otherwise it breaks the stream.
+        #[serde(default)]
+        reset_is_end: bool,
+    },
     /// As `Forward`, but to the pod's address and never to its loopback address.
     Proxy { port: u16 },
 }

@@ -75,6 +75,8 @@ const RESOLVER: &str = "/etc/resolv.conf";
 /// The file in the agent's directory that says what the embedded runtime's pods lack on this
 /// machine, and why. The agent writes it before it connects.
 pub const LIMITATIONS_FILE: &str = "limitations.txt";
+/// A running agent has a lock on this file.
+const LOCK_FILE: &str = "agent.lock";
 /// The file beside it that says why the trial pod has failed at the agent's start. It is empty if
 /// the pod has run.
 pub const PROBLEM_FILE: &str = "problem.txt";
@@ -337,7 +339,7 @@ fn create_private_dir(dir: &Path) -> Result<(), AgentError> {
 
 /// Locks the directory against a second agent.
 fn lock_dir(dir: &Path) -> Result<std::fs::File, AgentError> {
-    let path = dir.join("agent.lock");
+    let path = dir.join(LOCK_FILE);
     let opened = std::fs::OpenOptions::new().create(true).append(true).open(&path);
     let file = opened.at(&path)?;
     match file.try_lock() {
@@ -642,6 +644,12 @@ fn open_dns(config: &Config, dir: &Path, runtime: &RuntimeInfo) -> Arc<dyn Clust
     let resolver = config.resolv_conf.as_deref().unwrap_or(Path::new(RESOLVER));
     let id = agent_id(&config.name, dir);
     Arc::new(DnsSupervisor::new(dir, &config.binary, resolver, &id, foreign_pods))
+}
+
+/// Whether an agent runs in `dir`.
+#[must_use]
+pub fn is_running(dir: &Path) -> bool {
+    std::fs::File::open(dir.join(LOCK_FILE)).is_ok_and(|file| file.try_lock_shared().is_err())
 }
 
 /// Stops all pods of the agent in `dir` and removes its state file, shims, namespaces, links, rules

@@ -10,6 +10,7 @@ pub mod garbage_collection;
 mod hasher;
 mod integrity;
 pub(crate) mod layers;
+pub mod local_registry;
 mod platform;
 pub mod progress;
 pub mod registries;

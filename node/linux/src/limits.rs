@@ -253,3 +253,16 @@ pub const PATHS_BROKEN_AFTER: Duration = Duration::from_secs(5);
 pub const PATHS_WORKING_AFTER: Duration = Duration::from_secs(10);
 /// How long a new node's readiness waits for the first updates of its routes and its DNS.
 pub const PATHS_FIRST_WAIT: Duration = Duration::from_secs(20);
+
+/// How long a pod may take to pause before its volumes are copied, and the interval of the checks.
+pub const FREEZE_WAIT: Duration = Duration::from_secs(10);
+pub const FREEZE_POLL: Duration = Duration::from_millis(2);
+/// How often a volume is copied if its files change meanwhile.
+pub const VOLUME_COPY_ATTEMPTS: usize = 3;
+
+/// The manifests that the local registry keeps. It saves their list at each push.
+pub const LOCAL_IMAGES_MAX: usize = 1_000;
+/// The uploads to that registry that wait for their next request. Each has an open file.
+pub const LOCAL_UPLOADS_MAX: usize = 256;
+/// After this time without a request, an upload, or a blob without a manifest, counts as abandoned.
+pub const LOCAL_UPLOAD_IDLE_MAX: Duration = Duration::from_secs(300);

@@ -15,3 +15,5 @@ pub(crate) mod probe_pods;
 mod routing_table;
 mod source_checks;
 mod vxlan;
+
+pub use routing_table::{default_gateway, host_networks};

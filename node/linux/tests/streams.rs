@@ -229,7 +229,7 @@ fn attach(uid: &str, container: &str) -> NodeStream {
 }
 
 fn forward(uid: &str, port: u16) -> NodeStream {
-    let what = StreamKind::Forward { port };
+    let what = StreamKind::Forward { port, reset_is_end: false };
     to_pod(uid, what)
 }
 

@@ -8,6 +8,7 @@ use link::session::{Receiver, Sender};
 use std::io;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::io::AsyncWriteExt as _;
 
 /// What a pod's stream carries.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -16,7 +17,7 @@ pub(super) enum Payload {
     /// they need no reset, which could discard that message.
     Frames,
     /// The bytes of a TCP connection. The client may still send after the pod's side has ended.
-    Connection,
+    Connection { reset_is_end: bool },
 }
 
 /// Copies until the pod's side ends. If the member's stream breaks, `pod` is dropped without a
@@ -27,7 +28,7 @@ pub(super) async fn bidirectional(
     pod: BoxDuplex,
     payload: Payload,
 ) {
-    if payload == Payload::Connection {
+    if payload != Payload::Frames {
         sender.reset_unless_finished();
     }
     let last_activity = AtomicU64::new(rt::now().0);
@@ -35,9 +36,9 @@ pub(super) async fn bidirectional(
     let copying = async {
         let (from_pod, to_pod) = tokio::io::split(pod);
         let inward = pin!(copy(receiver, to_pod, note_activity));
-        let outward = pin!(send_output(from_pod, &mut sender, note_activity));
+        let outward = pin!(send_output(from_pod, &mut sender, payload, note_activity));
         match select(outward, inward).await {
-            Either::Left((Ok(()), inward)) if payload == Payload::Connection => {
+            Either::Left((Ok(()), inward)) if payload != Payload::Frames => {
                 rt::timeout(STREAM_LINGER, inward).await.unwrap_or_else(timed_out)
             }
             Either::Left((result, _)) => result,
@@ -60,9 +61,16 @@ pub(super) async fn bidirectional(
 async fn send_output(
     pod: impl tokio::io::AsyncRead + Unpin,
     sender: &mut Sender,
+    payload: Payload,
     on_progress: impl Fn(),
 ) -> Result<(), CopyError> {
-    let result = copy(pod, sender, on_progress).await;
+    let result = copy(pod, &mut *sender, on_progress).await;
+    if let Err(CopyError::Read(error)) = &result
+        && error.kind() == io::ErrorKind::ConnectionReset
+        && payload == (Payload::Connection { reset_is_end: true })
+    {
+        return sender.shutdown().await.map_err(CopyError::Write);
+    }
     if matches!(result, Err(CopyError::Read(_))) {
         // A server that refuses an upload often sends its answer, and then resets the connection.
         rt::sleep(STREAM_RESET_DELAY).await;

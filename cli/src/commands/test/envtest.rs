@@ -51,7 +51,7 @@ pub(super) fn make_assets(folder: Option<&Path>) -> Result<PathBuf, Failure> {
     let own = std::env::current_exe().map_err(failed)?;
     let name = format!("assets-{}", model::object::Uid::derive(own.as_os_str().as_encoded_bytes()));
     let folder =
-        folder.map(Path::to_owned).or_else(|| Some(crate::flags::cluster::registry()?.join(name)));
+        folder.map(Path::to_owned).or_else(|| Some(crate::directory::state_dir()?.join(name)));
     let folder = folder.ok_or_else(|| failed(std::io::Error::other("HOME is not set")))?;
     std::fs::create_dir_all(&folder).map_err(failed)?;
 

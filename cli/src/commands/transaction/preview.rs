@@ -14,6 +14,15 @@ const ACTIONS: [(ObjectAction, &str); 3] = [
 
 /// Objects outside `namespace` are shown with their own. Losses come last, near the question.
 pub(super) fn of(status: &TransactionStatus, namespace: &str) -> String {
+    with_last_line(status, namespace, status.describe_result())
+}
+
+/// A reset may have files to put back, although it has no object to write.
+pub(super) fn of_reset(status: &TransactionStatus, namespace: &str, has_work: bool) -> String {
+    with_last_line(status, namespace, if has_work { None } else { status.describe_result() })
+}
+
+fn with_last_line(status: &TransactionStatus, namespace: &str, last: Option<String>) -> String {
     let mut lines: Vec<String> = Vec::new();
     for conflict in &status.conflicts {
         lines.push(labelled("conflict", &localize(&conflict.message)));
@@ -48,7 +57,7 @@ pub(super) fn of(status: &TransactionStatus, namespace: &str) -> String {
         };
         lines.push(labelled(label, &localize(&remark.message)));
     }
-    lines.extend(status.describe_result());
+    lines.extend(last);
 
     let mut text = String::new();
     if !status.summary.is_empty() {

@@ -2,6 +2,7 @@
 //! it works while any member is down. It is rewritten when the member renews its certificate.
 use super::layout::{Layout, address};
 use crate::failure::Failure;
+use crate::named::{NamedCluster, context};
 use rt::durable::{self, Readers};
 use std::path::PathBuf;
 
@@ -27,7 +28,7 @@ pub(crate) fn write(layout: &Layout) -> Result<PathBuf, Failure> {
     Ok(path)
 }
 
-/// Rewrites the kubeconfig if the member's has other certificates.
+/// Rewrites the kubeconfig, and the context of a named cluster, if the member's has other certificates.
 pub(crate) fn refresh(layout: &Layout) -> Result<(), Failure> {
     // A member that is being replaced has no kubeconfig yet.
     let Ok(original) = std::fs::read_to_string(layout.kubeconfig()) else { return Ok(()) };
@@ -35,7 +36,8 @@ pub(crate) fn refresh(layout: &Layout) -> Result<(), Failure> {
     if copy.is_ok_and(|copy| has_credentials_of(&copy, &original)) {
         return Ok(());
     }
-    write(layout).map(drop)
+    write(layout)?;
+    NamedCluster::in_dir(&layout.dir)?.map_or(Ok(()), |cluster| context::renew(&cluster))
 }
 
 /// Compares only certificates and keys, so that an edit with `kubectl config` is not undone.

@@ -1,7 +1,7 @@
 //! Loads images from a tar archive: an OCI image layout or the output of `docker save`. Names and
 //! digests in it are untrusted.
 use super::hasher::Hasher;
-use super::store::ImageStore;
+use super::store::{ImageStore, LayerCheck, TemporaryPath};
 use super::tar_reader::{Kind, TarReader};
 use super::unpack::{decompressed, normalize};
 use super::{Image, Index, IndexOrManifest};
@@ -13,6 +13,7 @@ use node::system_error::SystemError;
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io;
 use std::io::{Read, Write as _};
 use std::path::Path;
@@ -61,8 +62,21 @@ pub fn load(
     path: &Path,
     name: Option<&str>,
 ) -> Result<Vec<Image>, ArchiveError> {
+    load_file(images, File::open(path).cannot_on("open", path)?, path, name)
+}
+
+/// Like [`load`], for an open file or a pipe. The errors call it `path`.
+///
+/// # Errors
+/// As [`load`].
+pub fn load_file(
+    images: &ImageStore,
+    file: File,
+    path: &Path,
+    name: Option<&str>,
+) -> Result<Vec<Image>, ArchiveError> {
     let _lock = images.hold()?;
-    let file = super::progress::open(path, "reading the archive", &images.progress)
+    let file = super::progress::report(file, "reading the archive", &images.progress)
         .cannot_on("open", path)?;
     let mut source = io::BufReader::new(decompressed(file).cannot_on("read", path)?);
     let mut archive = TarReader::new(&mut source);
@@ -136,8 +150,8 @@ fn file_key(path: &Path) -> String {
 /// Streams one file into the store and returns its digest and size.
 fn store_file(images: &ImageStore, from: &mut impl Read) -> Result<(String, u64), ArchiveError> {
     const OPERATION: &str = "copy a file from the archive";
-    let temporary = images.temporary_path();
-    let mut file = std::fs::File::create(&temporary).cannot(OPERATION)?;
+    let temporary = TemporaryPath(images.temporary_path());
+    let mut file = File::create(&temporary.0).cannot(OPERATION)?;
     let mut hasher = Hasher::new();
     let mut size = 0_u64;
     let mut buffer = vec![0; 64 * 1024];
@@ -151,7 +165,11 @@ fn store_file(images: &ImageStore, from: &mut impl Read) -> Result<(String, u64)
         file.write_all(&buffer[..count]).cannot(OPERATION)?;
     }
     let digest = hasher.digest();
-    images.commit_blob(&temporary, &digest)?;
+    // Most of an archive is its base layers, and syncing them again would be most of the load.
+    let is_stored = images.blob(&digest)?.metadata().is_ok_and(|stored| stored.len() == size);
+    if !is_stored || images.load_check == LayerCheck::Content {
+        images.commit_blob(&temporary.0, &digest)?;
+    }
     Ok((digest, size))
 }
 

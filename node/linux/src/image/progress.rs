@@ -24,7 +24,15 @@ pub(super) fn open<'a>(
     step: &'a str,
     progress: &'a Progress,
 ) -> io::Result<impl io::BufRead + use<'a>> {
-    let file = File::open(path)?;
+    report(File::open(path)?, step, progress)
+}
+
+/// Like `open`, for a file that is open already.
+pub(super) fn report<'a>(
+    file: File,
+    step: &'a str,
+    progress: &'a Progress,
+) -> io::Result<impl io::BufRead + use<'a>> {
     let total = file.metadata()?.len();
     Ok(BufReader::with_capacity(
         READ_BYTES,

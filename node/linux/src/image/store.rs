@@ -38,6 +38,8 @@ pub struct ImageStore {
     pub(super) allows_local_registries: bool,
     /// The size limit of one image, if there is one.
     pub(super) gibibytes_max: Option<u32>,
+    /// For the layers of an archive.
+    pub(super) load_check: LayerCheck,
     /// Held while a file of `names` is replaced.
     naming: Mutex<()>,
     /// Held while an image is unpacked again.
@@ -54,8 +56,10 @@ pub struct ImageStore {
 
 /// What must be right in a stored layer, so that it is kept.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum LayerCheck {
+pub enum LayerCheck {
+    /// The number and the size of its files.
     Size,
+    /// Each byte, for which the layer is unpacked again.
     Content,
 }
 
@@ -93,6 +97,7 @@ impl ImageStore {
             importing: Arc::default(),
             allows_local_registries: false,
             gibibytes_max: None,
+            load_check: LayerCheck::Size,
             naming: Mutex::default(),
             upgrading: Mutex::default(),
             fetching: KeyedLocks::default(),
@@ -146,6 +151,12 @@ impl ImageStore {
     #[must_use]
     pub fn with_size_limit(self, gibibytes: u32) -> Self {
         Self { gibibytes_max: Some(gibibytes), ..self }
+    }
+
+    /// Sets how a load checks the layers that the store has already.
+    #[must_use]
+    pub fn with_load_check(self, load_check: LayerCheck) -> Self {
+        Self { load_check, ..self }
     }
 
     /// Sets the callback for progress in reading archives and unpacking layers.
@@ -224,7 +235,7 @@ impl ImageStore {
         reference: &Reference,
         manifest_digest: &str,
     ) -> Result<Image, ImageError> {
-        self.name(reference, self.unpack(reference, manifest_digest, LayerCheck::Content)?)
+        self.name(reference, self.unpack(reference, manifest_digest, self.load_check)?)
     }
 
     /// The ID of the image that was last pulled under `reference`, if it still has that name.
@@ -534,9 +545,10 @@ mod tests {
     }
 
     #[test]
-    fn a_load_repairs_damage_that_keeps_the_size() {
+    fn only_a_load_that_checks_the_content_unpacks_a_layer_again() {
         let dir = tempfile::tempdir().expect("a directory");
-        let images = ImageStore::open(dir.path(), Path::new("/none")).expect("opens");
+        let open = || ImageStore::open(dir.path(), Path::new("/none")).expect("opens");
+        let images = open().with_load_check(LayerCheck::Content);
         std::fs::write(dir.path().join("file"), "right").expect("writes");
         let mut archive = tar::Builder::new(Vec::new());
         archive.append_path_with_name(dir.path().join("file"), "file").expect("appends");
@@ -548,6 +560,8 @@ mod tests {
         let layers = std::fs::read_dir(dir.path().join("layers")).expect("lists");
         assert_eq!(layers.count(), 1, "an intact layer is kept");
         std::fs::write(&file, "wrong").expect("writes");
+        register_layers(&open(), &Value::Null, 1, layer.clone()).expect("an image");
+        assert_eq!(std::fs::read(&file).expect("reads"), b"wrong");
         load();
         assert_eq!(std::fs::read(file).expect("reads"), b"right");
     }

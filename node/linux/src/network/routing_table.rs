@@ -88,6 +88,23 @@ impl RouteEntry {
     }
 }
 
+/// The IPv4 networks of this machine, with the bridges of all its clusters.
+///
+/// # Errors
+/// If the routing table cannot be read.
+pub async fn host_networks() -> Result<Vec<HostNetwork>, RoutesError> {
+    Ok(RoutingTable::read(IpFamily::Ipv4).await?.networks())
+}
+
+/// The next hop of the default route of IPv4.
+///
+/// # Errors
+/// If the routing table cannot be read.
+pub async fn default_gateway() -> Result<Option<IpAddr>, RoutesError> {
+    let table = RoutingTable::read(IpFamily::Ipv4).await?;
+    Ok(table.entries.iter().filter(|entry| entry.range.length() == 0).find_map(|entry| entry.via))
+}
+
 impl RoutingTable {
     pub(super) async fn read(family: IpFamily) -> Result<Self, RoutesError> {
         let handle = open()?;

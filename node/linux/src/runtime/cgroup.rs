@@ -1,6 +1,7 @@
 //! The machine's cgroup hierarchies, and a container's view of its own cgroup at `/sys/fs/cgroup`,
 //! where programs read their limits (Java, .NET, Node and Go among them).
 mod controllers;
+pub(crate) mod freezer;
 mod layout;
 mod limit;
 mod missing;

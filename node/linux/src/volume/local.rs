@@ -10,6 +10,7 @@ mod deleted;
 mod mount_options;
 mod pod_mounts;
 mod reclaimed;
+pub mod saved;
 
 use super::layout::{KUBELET_DIR, Layout, path_component};
 use super::{empty_dir, fs_group, host_path, mount};
