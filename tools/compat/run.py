@@ -57,6 +57,7 @@ SUITES = {
     "pods": [PYTHON, str(HERE / "kubelet/compare.py")],
     "application": [sys.executable, str(HERE / "application/run.py")],
     "hosts": [sys.executable, str(HERE / "hosts/run.py")],
+    "dev-loop": [PYTHON, str(HERE / "dev-loop/run.py")],
     "incidents": [
         str(HERE.parent / "scripts/isolated"),
         sys.executable,
@@ -79,6 +80,7 @@ LONG_SUITES = (
     "lost-nodes",
     "pods",
     "hosts",
+    "dev-loop",
     "incidents",
     "recorded-incidents",
     "test-command",

@@ -151,7 +151,7 @@ def start_containerd(home, archives, plugin="bridge"):
     settings = CONTAINERD.format(home=home, plugins=CNI_PLUGINS, pause=PAUSE_IMAGE)
     (home / "containerd.toml").write_text(settings)
     start(home, "containerd", f"--config={home}/containerd.toml")
-    clusters.eventually("containerd", lambda: run("ctr", "version"), PATIENCE, 1, AssertionError)
+    clusters.eventually("containerd", lambda: run("ctr", "version"), PATIENCE, 0.02, AssertionError)
     for archive in archives:
         run("ctr", "--namespace=k8s.io", "images", "import", archive)
 

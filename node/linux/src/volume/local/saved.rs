@@ -12,12 +12,15 @@ use crate::limits::VOLUME_COPY_ATTEMPTS;
 use crate::runtime::cgroup::freezer::{Freezer, FrozenPods};
 use crate::volume::layout::path_component;
 use crate::{disk_usage, tree};
+use nix::sys::prctl::set_pdeathsig;
+use nix::sys::signal::Signal;
 use node::system_error::SystemError;
 use rt::durable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{DirBuilder, File, Metadata};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -82,6 +85,9 @@ impl LocalVolume {
         create_parent(&target)?;
         let mut copy = Command::new("cp");
         copy.args(["--archive", "--reflink=auto", "--one-file-system", "--no-target-directory"]);
+        // A copy that outlived a killed command would write into that of the next one.
+        // SAFETY: `prctl` is safe to call between fork and exec.
+        unsafe { copy.pre_exec(|| Ok(set_pdeathsig(Signal::SIGKILL)?)) };
         let output =
             copy.arg(source).arg(&target).stdin(Stdio::null()).output().cannot("run cp")?;
         if output.status.success() {
