@@ -150,8 +150,8 @@ def require_network(cluster):
     """Exits if the node has no pod network, because each later step would wait for its timeout."""
     if any("NetworkUnavailable" in notice for notice in cluster.status()["notices"]):
         sys.exit(
-            "the node has no pod network: stop any other cluster on this machine, and run "
-            "`rutter purge --dir DIR` for its directory (those of tests are /tmp/.rutter-*/cluster)"
+            "the node has no pod network: `rutter status` says why, and `rutter purge --dir DIR` "
+            "removes what a killed test has left in /tmp/.rutter-*/cluster"
         )
 
 

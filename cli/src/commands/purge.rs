@@ -60,6 +60,7 @@ pub(crate) async fn purge(dir: &Path) -> Result<Vec<String>, Failure> {
         })?);
     }
     close_member_ports(dir).await?;
+    super::up::ranges::remove_private_address(dir).await?;
     nodes.iter().try_for_each(|node| require_no_foreign_mount(node))?;
     Ok(removed)
 }

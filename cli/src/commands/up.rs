@@ -121,7 +121,8 @@ pub(crate) struct Up {
     /// API port for the kubeconfig. The members listen on the following ports.
     #[arg(long, default_value_t = 6443, value_parser = layout::base_port())]
     pub(crate) api_port: u16,
-    /// Address of the nodes, as for `rutter node`.
+    /// Address of the nodes, as for `rutter node`. A named or a second cluster has one of its own
+    /// by default, which only this machine reaches.
     #[arg(long, value_name = "IP", value_delimiter = ',')]
     node_ip: Vec<IpAddr>,
     #[command(flatten)]
@@ -217,7 +218,8 @@ async fn serve(up: &Up, dir: PathBuf, output: Output) -> Result<(), Failure> {
         program: None,
     };
     let _ranges = reserve_ranges(up, runtime, &mut layout).await?;
-    let start_provider = || cloud::start(&dir, up.groups, runtime, node_flags(up));
+    let node_ips = prepare_node_ips(up, &dir).await?;
+    let start_provider = || cloud::start(&dir, up.groups, runtime, node_flags(up, &node_ips));
     let provider = up.cloud.is_some().then(start_provider).transpose()?;
     let mut settings = up.parts.arguments();
     if runtime == Some(FALLBACK) {
@@ -250,7 +252,7 @@ async fn serve(up: &Up, dir: PathBuf, output: Output) -> Result<(), Failure> {
                 operator::token(&target, pki::token::Role::Node, Some(format!("n{number}")))
                     .await
                     .map_err(|failure| members::explain(&mut children, failure))?;
-            let process = node_process(&layout, up, runtime, number, token);
+            let process = node_process(&layout, up, runtime, &node_ips, number, token);
             children.push(ChildProcess::start(process)?);
         }
     }
@@ -282,6 +284,18 @@ async fn reserve_ranges(
     let (addresses, reservation) = ranges::choose(&layout.dir, &up.addresses).await?;
     layout.addresses = addresses;
     Ok(Some(reservation))
+}
+
+/// Returns the nodes' `--node-ip`, and gives the machine the cluster's private address if it is
+/// that. The balancers of the local cloud have their own addresses already.
+async fn prepare_node_ips(up: &Up, dir: &Path) -> Result<Vec<IpAddr>, Failure> {
+    let is_wanted = up.node_ip.is_empty() && up.cloud.is_none();
+    let Some(address) = ranges::private_address(dir).filter(|_| is_wanted) else {
+        return Ok(up.node_ip.clone());
+    };
+    let next = "start the cluster as root, or choose an address with --node-ip";
+    address.add().await.map_err(|error| Failure::new(error, next))?;
+    Ok(vec![address.ip()])
 }
 
 /// Returns the value of the nodes' `--runtime`, or `None` for their default.
@@ -423,17 +437,18 @@ fn node_process(
     layout: &Layout,
     up: &Up,
     runtime: Option<&str>,
+    ips: &[IpAddr],
     number: u16,
     token: String,
 ) -> ProcessSpec {
     let join: Vec<String> = (1..=up.members).map(|member| layout.link(member)).collect();
-    let mut flags = node_flags(up);
+    let mut flags = node_flags(up, ips);
     flags.extend(runtime.into_iter().flat_map(|runtime| ["--runtime".into(), runtime.into()]));
     ProcessSpec::node(&layout.dir, &format!("n{number}"), &join.join(","), &flags, token)
 }
 
 /// The flags that all nodes get, except for the runtime.
-fn node_flags(up: &Up) -> Vec<String> {
+fn node_flags(up: &Up, ips: &[IpAddr]) -> Vec<String> {
     let mut arguments = up.images.arguments();
     arguments.extend(up.registry.node_arguments(up.api_port));
     arguments.extend(up.network.arguments());
@@ -448,7 +463,7 @@ fn node_flags(up: &Up) -> Vec<String> {
     if let Some(port) = up.kubelet_port {
         arguments.extend(["--kubelet-port".into(), port.to_string()]);
     }
-    arguments.extend(up.node_ip.iter().map(|ip| format!("--node-ip={ip}")));
+    arguments.extend(ips.iter().map(|ip| format!("--node-ip={ip}")));
     for handler in &up.runtime_handlers {
         arguments.extend(["--runtime-handler".into(), handler.to_string()]);
     }

@@ -30,8 +30,12 @@ impl Slot {
         (0..SLOTS).map(Self)
     }
 
+    pub(crate) fn number(self) -> u8 {
+        self.0
+    }
+
     pub(crate) fn api_port(self) -> u16 {
-        FIRST_PORT + PORTS_PER_SLOT * u16::from(self.0)
+        FIRST_PORT + PORTS_PER_SLOT * u16::from(self.number())
     }
 
     /// Room for 128 nodes.

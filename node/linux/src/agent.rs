@@ -28,6 +28,7 @@ use crate::network::cni::plugins::{self, CniNetwork};
 use crate::network::cni::{Cni, CniPaths};
 use crate::network::kernel::{self, KernelRoutes, RoutingMode};
 use crate::network::policy::NftablesPolicies;
+use crate::network::private_address::PrivateAddress;
 use crate::privileges;
 use crate::runtime::cri::Cri;
 use crate::runtime::embedded::{Embedded, StartHealth};
@@ -219,7 +220,8 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<(Agent, Background), 
     }
 
     let mtu = kernel::pod_mtu(identity.families, &ips, config.pod_routes).await;
-    let pods = pod_network(&identity, dir).with_mtu(mtu);
+    let private = PrivateAddress::of(ips[0]);
+    let pods = pod_network(&identity, dir).with_mtu(mtu).with_private_address(private);
     let plugins = open_plugins(config, &pods, dir)?;
     let pods = PodNetworks { bridge: Arc::new(pods), plugins };
     let OpenedRuntime { runtime, network, cni } = open_runtime(config, dir, pods).await?;
@@ -231,7 +233,8 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<(Agent, Background), 
     }
     let bridge = if cni.is_none() { network.clone() } else { None };
     let (network, routes) = open_network(network, cni, &identity, dir, &ips, config.pod_routes);
-    let services = open_service_proxy(config, dir, identity.families, network.as_deref()).await?;
+    let services =
+        open_service_proxy(config, dir, identity.families, private, network.as_deref()).await?;
     let names = open_dns(config, dir, &runtime.info());
     report_limitations(config, dir, &runtime.info());
 
@@ -615,18 +618,19 @@ async fn open_service_proxy(
     config: &Config,
     dir: &Path,
     families: IpFamilies,
+    private: Option<PrivateAddress>,
     network: Option<&dyn PodNetwork>,
 ) -> Result<Arc<dyn ServiceProxy>, AgentError> {
     let id = agent_id(&config.name, dir);
     match (network, config.services) {
         (None, None | Some(ProxyChoice::Userspace)) => {
-            Ok(ProxyChoice::Userspace.open(&id, families))
+            Ok(ProxyChoice::Userspace.open(&id, families, private))
         }
         (None, Some(_)) => Err(AgentError::ProxyWithoutPodNetwork),
         (Some(_), choice) => {
             let choice = choice.unwrap_or(ProxyChoice::Nftables);
             choice.replace_last(&id, dir, families).await?;
-            Ok(choice.open(&id, families))
+            Ok(choice.open(&id, families, private))
         }
     }
 }
@@ -681,7 +685,7 @@ pub fn purge<'a>(
         let (network, routes) = open_network(network, cni, &identity, &dir, &[], RoutingMode::None);
         let proxy =
             if network.is_some() { ProxyChoice::last(&dir)? } else { ProxyChoice::Userspace };
-        let services = proxy.open(&agent_id(&identity.node, &dir), identity.families);
+        let services = proxy.open(&agent_id(&identity.node, &dir), identity.families, None);
         let volumes = Directory::new(&dir);
         let (plugins, csi) = volumes::open_plugins(&identity.node, &dir, "").await?;
         csi.settle().await;

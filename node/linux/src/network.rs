@@ -11,6 +11,7 @@ pub(crate) mod netns;
 pub(crate) mod paths;
 mod ping;
 pub mod policy;
+pub mod private_address;
 pub(crate) mod probe_pods;
 mod routing_table;
 mod source_checks;

@@ -33,11 +33,12 @@ def reach_everything():
     return True
 
 
-def use(step, engine):
+def start(step, engine):
+    """Returns the command that has started the cluster, and its registry."""
     up = f"rutter up --name dev --detach --in {engine} --local-registry"
     with step("a missing image gets one line"):
         refused(up, "has no image localhost/rutter-cluster", f"{engine} load")
-    run(f'{engine} load -i "$CLUSTER_IMAGE" && {up}')
+    run(f'{engine} load <"$CLUSTER_IMAGE" && {up}')
     registry = cluster("dev")["registry"]
 
     with step("the API, an Ingress, a load balancer and the registry answer on localhost"):
@@ -49,6 +50,11 @@ def use(step, engine):
             kubectl expose deployment site --type=LoadBalancer --port=8000 --target-port=8080""")
         wait("all addresses", reach_everything)
         equal(local_port("default/site"), 8000)
+    return up, registry
+
+
+def use(step, engine):
+    up, registry = start(step, engine)
     with step("a pod can reach neither the registry nor the relay"):
         url = f"http://{address(engine)}:{registry.split(':')[1]}/v2/"
         run(f"kubectl exec deployment/site -- busybox wget -qO- --header 'Host: localhost' {url}", 1)
@@ -144,4 +150,20 @@ def podman(step):
         delete(step, "podman")
 
 
-SCENARIOS = {"docker": docker, "podman": podman}
+def rootless(step):
+    engines.become_rootless()
+    if not Path("/sys/fs/cgroup/cgroup.controllers").exists():
+        with step("cgroup v1 gets one line"):
+            run('podman load <"$CLUSTER_IMAGE"')
+            refused("rutter up --name dev --detach --in podman", "needs cgroup v2")
+            run("podman rmi --all && podman system migrate")
+    with engines.delegated_cgroup():
+        up, _ = start(step, "podman")
+        with step("it resumes"):
+            run(f"rutter down && {up}")
+            wait("all addresses", reach_everything)
+        resets.return_and_take_back(step, resets.seed())
+        delete(step, "podman")
+
+
+SCENARIOS = {"docker": docker, "podman": podman, "rootless": rootless}

@@ -24,7 +24,8 @@ FRACTIONS = (0.02, 0.15, 0.35, 0.6, 0.85)
 def traces():
     """All that a cluster could leave on the machine."""
     return run("""
-        ip -brief link | cut -d ' ' -f 1; ip route; nft list tables; ss -Hltun; findmnt -rn
+        ip -brief link | cut -d ' ' -f 1; ip route; ip -brief address show lo
+        nft list tables; ss -Hltun; findmnt -rn
         ps -eo stat=,args= | { grep '^[^Z]* [^ ]*rutter' || true; } | grep -v grep || true
         find "$XDG_STATE_HOME" /run/rutter -mindepth 1 ! -type d -o -path '*/clusters/*'
         kubectl config view""")
@@ -77,6 +78,21 @@ def life_cycle(step):
         equal(traces(), clean)
 
 
+def publish_hello(flags):
+    """Opens the same ports in each cluster, and returns when only the pod with them is left."""
+    host_port = {"containerPort": 8080, "hostPort": 8001}
+    patch = [{"op": "add", "path": "/spec/template/spec/containers/0/ports", "value": [host_port]}]
+    run(f"""
+        k() {{ kubectl {flags} "$@"; }}
+        old=$(k get pods -o name)
+        k create ingress hello '--rule=/*=hello:80'
+        k expose deployment hello --name=lb --type=LoadBalancer --port=8000 --target-port=8080 \\
+            --overrides='{{"spec": {{"ports": [{{"port": 8000, "targetPort": 8080,
+                                               "nodePort": 30080}}]}}}}'
+        k patch deployment hello --type=json -p '{json.dumps(patch)}'
+        k wait --for=delete "$old" --timeout=90s""")
+
+
 def side_by_side(step):
     clean = prepare_home()
     names = [f"c{number}" for number in range(10)]
@@ -97,6 +113,15 @@ def side_by_side(step):
             pod = run(f"kubectl {flags} get pods -o jsonpath={{.items[0].metadata.name}}")
             wait("the Service", lambda flags=flags: call_hello(flags))
             assert all(pod in call_hello(flags) for _ in range(3))
+    with step("each has its own Ingress, load balancer, node port and host port"):
+        rivals = [everyone[0], *unnamed, everyone[1]]
+        for flags in rivals:
+            publish_hello(flags)
+        for flags in rivals:
+            pod = run(f"kubectl {flags} get pods -o jsonpath={{.items[0].metadata.name}}")
+            ip = run(f"kubectl {flags} get node n1 -o jsonpath={{.status.addresses[0].address}}")
+            for port in (80, 8000, 30080, 8001):
+                wait(port, lambda url=f"{ip}:{port}", pod=pod: run(f"curl -m 2 {url} | grep {pod}"))
     with step("down needs a name then, and removes each"):
         refused("rutter down", "several clusters")
         run(f"printf '%s\\n' {' '.join(names)} | xargs -P 10 -n 1 rutter down --delete --name")

@@ -38,7 +38,7 @@ def state():
 
 
 def seed():
-    run(f"rutter image load {development.postgres_archive()}")
+    run(f"rutter image load - <{development.postgres_archive()}")
     run("kubectl apply -f -", stdin=development.DATABASE)
     run("kubectl create configmap settings --from-literal=mode=seeded")
     query("create table orders as select generate_series(1, 1000) as id")

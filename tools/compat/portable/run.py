@@ -17,7 +17,7 @@ from tap import done, equal, eventually, step  # noqa: E402
 import clusters  # noqa: E402
 
 RUTTER = os.environ["RUTTER"]
-NEED_LINUX = "up control node ingress image recover fork member cloud purge".split()
+NEED_LINUX = "control node ingress recover fork member cloud purge".split()
 
 
 def run(line, code=0):
@@ -32,7 +32,9 @@ def refusals():
             for line in (name, f"{name} --help", f"{name} list --dir a", f"-o text {name} --x=1"):
                 (text,) = run(f"rutter {line}", code=1).splitlines()
                 assert f"`rutter {name}` needs Linux" in text, text
+    with step("a cluster needs a name and an engine"):
         assert "needs Linux" in str(json.loads(run("rutter up -o json", code=1)))
+        assert "needs Linux" in run("rutter up --name portable --in host", code=1)
     with step("the help and the completion know those commands"):
         equal(set(re.findall(r"(\w+) +Needs Linux", run("rutter help"))), set(NEED_LINUX))
         assert "simulate" in run("rutter completion zsh")

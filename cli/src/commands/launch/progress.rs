@@ -144,7 +144,13 @@ impl StartProgress {
                     let next = event["next"].as_str().unwrap_or_default();
                     self.failure = Some(Failure::new(what, next));
                 }
-                (None, None) => output::remark(line),
+                // The entry point of a container tells a failure as text.
+                (None, None) => {
+                    match line.strip_prefix("rutter: ").and_then(|one| one.split_once("; ")) {
+                        Some((what, next)) => self.failure = Some(Failure::new(what, next)),
+                        None => output::remark(line),
+                    }
+                }
             }
         }
         Ok(started)

@@ -4,12 +4,16 @@
 //! other's Service addresses. So a running `rutter up` reserves each of its ranges as an abstract
 //! Unix socket. That is atomic, counts for all users of one network namespace, and ends with the
 //! process. The pods of a stopped cluster still have their bridge.
+//!
+//! A cluster with a slot also has a private address for its nodes, which counts as a further range.
 use crate::failure::Failure;
 use crate::flags::addresses::AddressFlags;
 use crate::named::slot::Slot;
 use crate::named::{NamedCluster, unwritable};
 use api::pod_range::Cidr;
+use model::ip_family::IpFamily;
 use node::network::plan::HostNetwork;
+use node_linux::network::private_address::PrivateAddress;
 use rt::durable::{self, Readers};
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener};
@@ -35,14 +39,29 @@ pub(crate) async fn in_use() -> Result<Vec<Cidr>, Failure> {
 /// Reserves the ranges with which the cluster in `dir` was founded. If an earlier version has
 /// founded it, only its node notices a collision.
 pub(super) fn reserve_again(dir: &Path) -> Result<RangeReservation, Failure> {
-    let text = std::fs::read_to_string(dir.join(FILE)).unwrap_or_default();
-    let ranges = Vec::from_iter(text.lines().filter_map(Cidr::parse_any));
-    reserve(&ranges, &[]).map_err(|range| {
+    reserve(&saved(dir), &[]).map_err(|range| {
         Failure::new(
             format!("another cluster on this machine has addresses of this one's range {range}"),
             "stop that one of `rutter clusters` with `rutter down`",
         )
     })
+}
+
+/// The address that the cluster in `dir` has for its nodes, if it does not use the machine's.
+pub(crate) fn private_address(dir: &Path) -> Option<PrivateAddress> {
+    saved(dir).into_iter().find_map(|range| PrivateAddress::of(range.network()))
+}
+
+/// Takes the private address of a stopped cluster from the machine, unless another one has it now.
+pub(crate) async fn remove_private_address(dir: &Path) -> Result<(), Failure> {
+    let Some(address) = private_address(dir) else { return Ok(()) };
+    let Ok(_reservation) = reserve(&[Cidr::single(address.ip())], &[]) else { return Ok(()) };
+    address.remove().await.map_err(|error| Failure::new(error, "repeat the command as root"))
+}
+
+fn saved(dir: &Path) -> Vec<Cidr> {
+    let text = std::fs::read_to_string(dir.join(FILE)).unwrap_or_default();
+    text.lines().filter_map(Cidr::parse_any).collect()
 }
 
 /// Reserves ranges for a new cluster, and returns `flags` with them. It takes those of its name,
@@ -57,15 +76,20 @@ pub(super) async fn choose(
     let networks = Vec::from_iter(networks.iter().map(|network| network.range));
     let named = NamedCluster::all()?;
 
-    let own = NamedCluster::in_dir(dir)?.map(|cluster| flags.or_ranges_of(cluster.record.slot));
+    let own = NamedCluster::in_dir(dir)?.map(|cluster| cluster.record.slot);
     // Named clusters take the slots from the other end.
     let free = Slot::all().rev().filter(|slot| {
         !slot.collides(&networks) && named.iter().all(|cluster| cluster.record.slot != *slot)
     });
-    let others = free.map(|slot| flags.or_ranges_of(slot));
     let mut collision = None;
-    for candidate in [own.unwrap_or_else(|| flags.clone())].into_iter().chain(others) {
-        let ranges = candidate.ranges();
+    for slot in [own].into_iter().chain(free.map(Some)) {
+        let candidate = slot.map_or_else(|| flags.clone(), |slot| flags.or_ranges_of(slot));
+        let mut ranges = candidate.ranges();
+        // There are no private addresses of IPv6, so a dual-stack cluster has the machine's.
+        if ranges.iter().all(|range| range.family() == IpFamily::Ipv4) {
+            let address = slot.and_then(|slot| PrivateAddress::numbered(slot.number()));
+            ranges.extend(address.map(|address| Cidr::single(address.ip())));
+        }
         match reserve(&ranges, &bridges) {
             Ok(reservation) => {
                 let text = String::from_iter(ranges.iter().map(|range| format!("{range}\n")));

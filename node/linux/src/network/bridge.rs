@@ -4,6 +4,7 @@ mod probing;
 
 use super::frame_hook::{self, FrameHook};
 use super::host_ports::{self, UdpPorts};
+use super::private_address::PrivateAddress;
 use super::probe_pods::ProbePods;
 use super::{links, netns, source_checks};
 use crate::context::Context as _;
@@ -32,6 +33,7 @@ pub struct Bridge {
     families: IpFamilies,
     /// The pods' MTU, if it is not the default.
     mtu: Option<u32>,
+    private_address: Option<PrivateAddress>,
     range: Mutex<Option<Cidrs>>,
     checks_sources: AtomicBool,
     /// It changes only under the lock of `state`.
@@ -64,6 +66,7 @@ impl Bridge {
             table: nft::table("rutter_pods", agent),
             families: IpFamilies::Ipv4,
             mtu: None,
+            private_address: None,
             range: Mutex::new(None),
             checks_sources: AtomicBool::new(true),
             probe_pods: Mutex::new(None),
@@ -121,6 +124,11 @@ impl Bridge {
     }
 
     #[must_use]
+    pub fn with_private_address(self, private_address: Option<PrivateAddress>) -> Self {
+        Self { private_address, ..self }
+    }
+
+    #[must_use]
     pub fn with_families(self, families: IpFamilies) -> Self {
         Self { families, ..self }
     }
@@ -154,7 +162,9 @@ impl Bridge {
             let chains = port_chains(id);
             let rules: String = ips
                 .iter()
-                .map(|ip| host_ports::rules(&self.table, &chains, *ip, &spec.ports))
+                .map(|ip| {
+                    host_ports::rules(&self.table, &chains, *ip, &spec.ports, self.private_address)
+                })
                 .collect();
             std::fs::write(self.dir.join("ports").join(id), &rules)
                 .cannot("save the hostPort rules")?;

@@ -1,4 +1,5 @@
 //! The rules of a pod's host ports, and the UDP flows that contradict them. Pure.
+use super::private_address::{self, PrivateAddress};
 use crate::conntrack::Flow;
 use crate::nft;
 use model::ip_family::IpFamily;
@@ -7,7 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 /// The rules in two chains: one for incoming connections, one for local processes.
-pub(super) fn rules(table: &str, chains: &[String; 2], ip: IpAddr, ports: &[HostPort]) -> String {
+pub(super) fn rules(
+    table: &str,
+    chains: &[String; 2],
+    ip: IpAddr,
+    ports: &[HostPort],
+    node: Option<PrivateAddress>,
+) -> String {
     let family = IpFamily::of(ip);
     let keyword = nft::keyword(family);
     let table = format!("{keyword} {table}");
@@ -27,7 +34,7 @@ pub(super) fn rules(table: &str, chains: &[String; 2], ip: IpAddr, ports: &[Host
                 Some(address) if !address.is_unspecified() => format!("{keyword} daddr {address} "),
                 // The port is only for the other family.
                 None if !port.address.is_empty() => continue,
-                _ => String::new(),
+                _ => private_address::nft_match(node, family),
             };
             let protocol = match port.protocol.as_str() {
                 protocol @ ("udp" | "sctp") => protocol,

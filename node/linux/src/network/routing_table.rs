@@ -1,5 +1,6 @@
 //! Reads and changes the host's routing table and the node's pod gateway address with rtnetlink.
 use super::links::{address_family, open};
+use super::private_address::PrivateAddress;
 use crate::context::Context as _;
 use api::pod_range::Cidr;
 use futures::TryStreamExt as _;
@@ -102,7 +103,7 @@ pub async fn host_networks() -> Result<Vec<HostNetwork>, RoutesError> {
 /// If the routing table cannot be read.
 pub async fn default_gateway() -> Result<Option<IpAddr>, RoutesError> {
     let table = RoutingTable::read(IpFamily::Ipv4).await?;
-    Ok(table.entries.iter().filter(|entry| entry.range.length() == 0).find_map(|entry| entry.via))
+    Ok(table.default_routes().find_map(|entry| entry.via))
 }
 
 impl RoutingTable {
@@ -161,7 +162,15 @@ impl RoutingTable {
         self.link_with(ip).map(|link| link.name.as_str())
     }
 
+    fn default_routes(&self) -> impl Iterator<Item = &RouteEntry> {
+        self.entries.iter().filter(|entry| entry.range.length() == 0)
+    }
+
+    /// A private address counts as one of the link by which packets leave the machine.
     fn link_with(&self, ip: IpAddr) -> Option<&Link> {
+        if PrivateAddress::of(ip).is_some() {
+            return self.links.get(&self.default_routes().next()?.device);
+        }
         let one = self.addresses.iter().find(|one| local(one) == Some(ip))?;
         self.links.get(&one.header.index)
     }
@@ -219,6 +228,20 @@ impl RoutingTable {
             IpFamily::Ipv4 => AddressAttribute::Label(format!("lo:{agent:08x}")),
             IpFamily::Ipv6 => AddressAttribute::RoutePriority(agent),
         }
+    }
+
+    pub(super) async fn add_to_loopback(&self, ip: IpAddr) -> Result<(), RoutesError> {
+        let lo = self.device("lo").ok_or(RoutesError::NoLoopback)?;
+        let added = self.handle.address().replace_ip(lo, ip, self.family.bits()).execute().await;
+        Ok(added.cannot(format_args!("add the address {ip}"))?)
+    }
+
+    pub(super) async fn remove_address(&self, ip: IpAddr) -> Result<(), RoutesError> {
+        for one in self.addresses.iter().filter(|one| local(one) == Some(ip)) {
+            let deleted = self.handle.address().del(one.clone()).execute().await;
+            deleted.cannot(format_args!("remove the address {ip}"))?;
+        }
+        Ok(())
     }
 
     /// Assigns the pod gateway address to `lo` for `agent`, replacing the previous one. Also

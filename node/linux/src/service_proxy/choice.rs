@@ -5,6 +5,7 @@ use super::iptables::Iptables;
 use super::nftables::Nftables;
 use super::userspace::Userspace;
 use crate::context::Context as _;
+use crate::network::private_address::PrivateAddress;
 use crate::shim::protocol;
 use model::ip_family::IpFamilies;
 use node::service_proxy::{ServiceProxy, ServiceProxyError};
@@ -48,11 +49,16 @@ impl ProxyChoice {
         Ok(protocol::read_record(&dir.join(FILE))?.unwrap_or(Self::Nftables))
     }
 
-    pub(crate) fn open(self, agent: &str, families: IpFamilies) -> Arc<dyn ServiceProxy> {
+    pub(crate) fn open(
+        self,
+        agent: &str,
+        families: IpFamilies,
+        private: Option<PrivateAddress>,
+    ) -> Arc<dyn ServiceProxy> {
         match self {
             Self::Nftables if families.secondary().is_some() => Arc::new(DualStack::new(agent)),
-            Self::Nftables => Arc::new(Nftables::for_family(agent, families.primary())),
-            Self::Iptables => Arc::new(Iptables::new(agent, "iptables")),
+            Self::Nftables => Arc::new(Nftables::for_family(agent, families.primary()).at(private)),
+            Self::Iptables => Arc::new(Iptables::new(agent, "iptables").at(private)),
             Self::Userspace => Arc::new(Userspace::new()),
             Self::External => Arc::new(External::new(agent)),
         }
@@ -67,9 +73,9 @@ impl ProxyChoice {
     ) -> Result<(), ServiceProxyError> {
         let last = Self::last(dir)?;
         if last != self {
-            last.open(agent, families).remove().await?;
+            last.open(agent, families, None).remove().await?;
             // Fail before the choice is saved if its programs are missing: it could not be undone.
-            self.open(agent, families).remove().await?;
+            self.open(agent, families, None).remove().await?;
             let file = dir.join(FILE);
             protocol::write_file(&file, &self).cannot_on("write", &file)?;
         }

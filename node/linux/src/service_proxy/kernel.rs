@@ -3,6 +3,7 @@
 use super::flows::{self, FlowCheck, Frontend, Frontends};
 use super::index::{PortIndex, TableChange};
 use super::listeners::{HealthChecks, TableExtent, bound_socket};
+use crate::network::private_address::PrivateAddress;
 use crate::{conntrack, nft};
 use api::pod_range::Cidr;
 use model::ip_family::IpFamily;
@@ -26,6 +27,7 @@ pub struct NodeNetwork {
     /// Whether bridged traffic between pods passes netfilter. If not, replies would bypass the
     /// reverse NAT.
     pub bridge_netfilter: bool,
+    pub private_address: Option<PrivateAddress>,
 }
 
 /// The step from one table to the next.
@@ -62,6 +64,7 @@ pub trait PacketFilter: Send + Sync {
 pub struct KernelProxy<F: PacketFilter> {
     filter: F,
     family: IpFamily,
+    private_address: Option<PrivateAddress>,
     health_checks: HealthChecks,
     pod_ranges: Mutex<Vec<Cidr>>,
     /// One transaction at a time.
@@ -99,16 +102,27 @@ impl<F: PacketFilter> KernelProxy<F> {
         Self {
             filter,
             family,
+            private_address: None,
             health_checks: HealthChecks::default(),
             pod_ranges: Mutex::default(),
             written: tokio::sync::Mutex::default(),
         }
     }
 
+    /// Keeps the node's ports to its private address, if it has one.
+    pub(super) fn at(self, private_address: Option<PrivateAddress>) -> Self {
+        Self { private_address, ..self }
+    }
+
     fn node_network(&self) -> NodeNetwork {
         let pod_ranges = self.pod_ranges.lock().clone();
         let bridge_netfilter = nft::filters_bridges(self.family);
-        NodeNetwork { family: self.family, pod_ranges, bridge_netfilter }
+        NodeNetwork {
+            family: self.family,
+            pod_ranges,
+            bridge_netfilter,
+            private_address: self.private_address,
+        }
     }
 
     async fn serve(
@@ -119,7 +133,7 @@ impl<F: PacketFilter> KernelProxy<F> {
         for ports in table.values_mut() {
             ports.retain(|port| port.family == self.family);
         }
-        let checked = HealthChecks::wanted(&table);
+        let checked = HealthChecks::wanted(&table, self.private_address.map(PrivateAddress::ip));
         let taken = table.values_mut().flat_map(|ports| remove_taken_ports(ports, is_taken));
         let mut unserved: Vec<UnservedPort> = taken.collect();
 

@@ -11,7 +11,7 @@ use node::service_proxy::table::{PortTable, Protocol, ServicePort};
 use rt::IgnoreError as _;
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -171,12 +171,14 @@ impl Default for HealthChecks {
 }
 
 impl HealthChecks {
-    pub(super) fn wanted(table: &PortTable) -> WantedListeners {
+    /// They listen on all addresses of the machine, or on `only`.
+    pub(super) fn wanted(table: &PortTable, only: Option<IpAddr>) -> WantedListeners {
         let listener = |ports: &[ServicePort]| {
             // The ports of a Service share its check. The one with the most endpoints answers it.
             let checks = ports.iter().filter_map(|port| Some((port.health_check?, port)));
             let (check, port) = checks.max_by_key(|(check, _)| check.ready)?;
-            Some((SocketAddr::new(port.family.unspecified(), check.port), Arc::new(port.clone())))
+            let ip = only.unwrap_or(port.family.unspecified());
+            Some((SocketAddr::new(ip, check.port), Arc::new(port.clone())))
         };
         let mut wanted = WantedListeners::new();
         for (service, ports) in table {

@@ -64,7 +64,7 @@ impl Userspace {
             }
         }
         unserved.extend(self.listeners.set(wanted, extent).await);
-        unserved.extend(self.health_checks.set(HealthChecks::wanted(table), extent).await);
+        unserved.extend(self.health_checks.set(HealthChecks::wanted(table, None), extent).await);
         unserved
     }
 }

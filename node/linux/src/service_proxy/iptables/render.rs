@@ -3,6 +3,7 @@
 //!
 //! The table `nat` cannot drop or reject a packet. It sets a mark, on which `filter` acts.
 use crate::limits::SERVICE_NAME_SHOWN;
+use crate::network::private_address;
 use crate::service_proxy::kernel::NodeNetwork;
 use node::service_proxy::table::{Endpoint, PortTable, ServicePort, TrafficPolicy};
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,7 +63,13 @@ pub(super) fn nat_chains(prefix: &str, table: &PortTable, network: &NodeNetwork)
         table.values().flatten().flat_map(|port| &port.cluster_addresses).collect();
     cluster.extend(addresses.iter().map(|ip| format!("-d {ip} ! -p icmp -j {prefix}{REFUSE}")));
     let node_ports = builder.add(NODE_PORTS, node_ports);
-    let local = vec![format!("! -d 127.0.0.0/8 -m addrtype --dst-type LOCAL {node_ports}")];
+    let local = match network.private_address {
+        Some(own) => vec![format!("-d {} {node_ports}", own.ip())],
+        None => vec![
+            format!("-d {} -j RETURN", private_address::range()),
+            format!("! -d 127.0.0.0/8 -m addrtype --dst-type LOCAL {node_ports}"),
+        ],
+    };
     builder.add(DISPATCH, [cluster, balancer, external, local].concat());
     builder.chains
 }

@@ -7,6 +7,7 @@
 use super::ruleset::{Chain, Ruleset};
 use super::shared::{SharedPart, source_set};
 use crate::limits::{SERVICE_CHOICES_BY_RULE, SERVICE_NAME_SHOWN};
+use crate::network::private_address;
 use crate::nft::{self, MARK};
 use crate::service_proxy::kernel::NodeNetwork;
 use model::ip_family::IpFamily;
@@ -239,6 +240,7 @@ fn base_ruleset(node_network: &NodeNetwork) -> Ruleset {
 fn dispatch(node_network: &NodeNetwork) -> Vec<String> {
     let family = nft::keyword(node_network.family);
     let loopback = if node_network.family == IpFamily::Ipv4 { "127.0.0.0/8" } else { "::1" };
+    let own = private_address::nft_match(node_network.private_address, node_network.family);
     let mut rules = Vec::new();
     if !node_network.pod_ranges.is_empty() {
         let not_from_pods: String = node_network
@@ -253,8 +255,8 @@ fn dispatch(node_network: &NodeNetwork) -> Vec<String> {
         format!("{family} daddr @{CLUSTER_ADDRESSES} meta l4proto {{ tcp, udp, sctp }} {REFUSE}"),
         format!("{family} {DESTINATION} vmap @{EXTERNAL_SERVERS}"),
         format!(
-            "fib daddr type local {family} daddr != {loopback} meta l4proto . th dport vmap \
-             @{NODE_PORTS}"
+            "fib daddr type local {family} daddr != {loopback} {own}meta l4proto . th dport \
+             vmap @{NODE_PORTS}"
         ),
     ]);
     rules

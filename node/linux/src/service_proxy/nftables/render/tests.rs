@@ -27,7 +27,12 @@ fn objects(name: &str, spec: Value, endpoints: &[&str]) -> (Value, Value) {
 
 fn network() -> NodeNetwork {
     let range = Cidr::parse("10.1.0.0/24").expect("a range");
-    NodeNetwork { family: IpFamily::Ipv4, pod_ranges: vec![range], bridge_netfilter: true }
+    NodeNetwork {
+        family: IpFamily::Ipv4,
+        pod_ranges: vec![range],
+        bridge_netfilter: true,
+        private_address: None,
+    }
 }
 
 fn table(objects: &[(Value, Value)]) -> PortTable {
