@@ -13,6 +13,7 @@
 //! - If no policy or webhook can apply to a request, the chain does not copy its object.
 pub(crate) mod certificates;
 mod dynamic;
+pub(crate) mod lookups;
 pub(crate) mod namespace_lifecycle;
 pub mod node_restriction;
 mod options;
@@ -69,17 +70,6 @@ const ORDER: &[&Plugin] = &[
     &api::admission::ingress::PLUGIN,
     &pod_topology_labels::PLUGIN,
     &api::admission::approval::PLUGIN,
-];
-
-/// The plug-ins that copy from other objects, or name them in a refusal, each with their resource.
-pub(crate) const LOOKUPS: [(&Plugin, &str); 7] = [
-    (&service_account::PLUGIN, "serviceaccounts"),
-    (&priority::PLUGIN, "priorityclasses.scheduling.k8s.io"),
-    (&default_storage_class::PLUGIN, "storageclasses.storage.k8s.io"),
-    (&persistent_volume_claim_resize::PLUGIN, "storageclasses.storage.k8s.io"),
-    (&runtime_class::PLUGIN, "runtimeclasses.node.k8s.io"),
-    (&default_ingress_class::PLUGIN, "ingressclasses.networking.k8s.io"),
-    (&pod_topology_labels::PLUGIN, "nodes"),
 ];
 
 /// The plug-ins that `ServerConfig::disabled_plugins` may name.

@@ -111,7 +111,7 @@ pub(crate) fn add_settings(
         return Ok(arguments);
     };
     // Outside Linux, the commands run no member and no node, and so have no settings.
-    if !rt::os::is_linux() {
+    if !crate::os::machine::runs_servers() {
         return Ok(arguments);
     }
     let flags = ConfigFlags::from_arg_matches(given).expect("each of the commands has these flags");

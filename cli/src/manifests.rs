@@ -108,8 +108,8 @@ pub(crate) fn read(
         has_read_any |= source.content.is_ok() && manifests.exceeded.is_none();
         if let Some(Exceeded { file, line, .. }) = manifests.exceeded.take() {
             let message = format!(
-                "with their aliases expanded, the objects up to here need more memory than the \
-                 limit of {} MiB; use fewer aliases, or name fewer files",
+                "with any aliases expanded, the objects up to here need more memory than the \
+                 limit of {} MiB; use fewer aliases, or divide the input",
                 memory_bytes >> 20
             );
             manifests.add_unreadable(&file, line, message);
@@ -149,7 +149,11 @@ fn require_well_formed(manifests: &Manifests) -> Result<(), Failure> {
     }
     match problems.len() {
         0 => Ok(()),
-        1 => Err(Failure::new(what, "correct the file")),
+        // The message of a problem ends with its own remedy, if it has one.
+        1 => {
+            let (what, next) = what.rsplit_once("; ").unwrap_or((&what, "correct the file"));
+            Err(Failure::new(what, next))
+        }
         _ => Err(Failure::new(what, "correct the files")),
     }
 }

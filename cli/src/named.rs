@@ -24,7 +24,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 pub(crate) const RECORD: &str = "cluster.json";
-/// With the prefix, a name must still be a host name, and leave room for sockets below it.
+/// With the prefix, a name must still be a host name, and short enough for a socket's path.
 const NAME_BYTES_MAX: usize = 40;
 
 #[derive(Clone, Debug)]
@@ -127,7 +127,7 @@ pub(crate) fn take_turn(dir: &Path) -> Result<File, Failure> {
 }
 
 pub(crate) fn unwritable(dir: &Path, error: &io::Error) -> Failure {
-    let next = "check that the directory is writable, and that its disk has room";
+    let next = "check that the directory is writable, and that its disk is not full";
     Failure::new(format!("{}: {error}", dir.display()), next)
 }
 

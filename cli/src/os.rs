@@ -7,6 +7,7 @@
 mod linux;
 #[cfg(target_os = "linux")]
 pub(crate) mod lock;
+pub(crate) mod machine;
 #[cfg(not(target_os = "linux"))]
 mod other;
 
@@ -14,11 +15,11 @@ use crate::failure::Failure;
 use clap::{Arg, Command};
 #[cfg(target_os = "linux")]
 pub(crate) use linux::{
-    LinuxCommand, machine, run_internal_command, tune_allocator, volume_files::VolumeFiles,
+    LinuxCommand, run_internal_command, tune_allocator, volume_files::VolumeFiles,
 };
 #[cfg(not(target_os = "linux"))]
 pub(crate) use other::{
-    ContainerCommand as LinuxCommand, machine, run_internal_command, tune_allocator,
+    ContainerCommand as LinuxCommand, run_internal_command, tune_allocator,
     volume_files::NoFiles as VolumeFiles,
 };
 

@@ -26,6 +26,7 @@ use ::model::command::Write;
 use ::model::object::Object;
 use ::model::object::key::Key;
 use ::model::watch_event::WatchEvent;
+use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
 use api::status::{Reason, Status};
 use api::typed::admissionregistration_v1::{
     MutatingAdmissionPolicyBinding, ValidatingAdmissionPolicyBinding,
@@ -80,7 +81,7 @@ pub struct Request<'a> {
 /// 404 for an object that does not exist or that the caller may not read; 400 for one that cannot
 /// be scaled; 409 if a condition of the writes fails.
 pub fn forecast(past: Past<'_>, request: Request<'_>) -> Result<Forecast, Status> {
-    let Request { namespace, spec, writes, left_out, may_create_pods, is_late } = request;
+    let Request { namespace, spec, writes, mut left_out, may_create_pods, is_late } = request;
     let (mut writes, condition) = first_writes(past, namespace, spec, writes)?;
     let mut outlook = Outlook::new(past);
     let sees_nodes =
@@ -93,6 +94,14 @@ pub fn forecast(past: Past<'_>, request: Request<'_>) -> Result<Forecast, Status
         let removals = hidden::without_limits(past, &writes);
         writes.retain(|write| removals.iter().all(|removal| removal.key != write.key));
         model.write(ACTOR, ACTOR, removals);
+        let is_compared = |write: &mut Write| {
+            matches!(spec, ForecastSpec::Apply(_))
+                && hidden::is_compared_with_hidden(past, &outlook, write)
+        };
+        left_out.extend(writes.extract_if(.., is_compared).map(|write| {
+            let name = describe::short_name(past.kinds, &write.key);
+            format!("what {name} does: it depends on a class or a volume that you may not read")
+        }));
     }
     let mut needs_nodes = false;
     if placement == Placement::Supposed && matches!(spec, ForecastSpec::Apply(_)) {
@@ -145,6 +154,11 @@ pub fn forecast(past: Past<'_>, request: Request<'_>) -> Result<Forecast, Status
         unknown.push(text.into());
     }
     unknown.extend(hidden_data(&outlook, &copy, spec));
+    if matches!(spec, ForecastSpec::Delete(_))
+        && copy.changed.iter().any(|key| &*key.resource == DEFINITIONS)
+    {
+        unknown.push("what the loss of all objects of this kind does to their operator".into());
+    }
     unknown.extend(outlook.unknown);
 
     let mut forecast = Forecast {

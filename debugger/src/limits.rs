@@ -214,7 +214,7 @@ pub const KEEPING_ROUNDS_MAX: usize = 4;
 pub const TRIED_CREATIONS_MAX: usize = 256;
 /// The objects that come back in one command. It also has their addresses, volumes and quotas.
 pub const RESTORED_OBJECTS_MAX: usize = model::limits::COMMAND_WRITES_MAX / 2;
-/// The deletions of one round of a reset. With the restored objects, they leave room for the
+/// The deletions of one round of a reset. With the restored objects, they leave capacity for the
 /// addresses and the volumes that the same command writes.
 pub const RESET_DELETIONS_MAX: usize = model::limits::COMMAND_WRITES_MAX / 4;
 /// Their bytes, without the last one. Encryption makes Secrets larger.

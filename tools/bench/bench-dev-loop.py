@@ -15,11 +15,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from measured import clusters, servers
-
+TOOLS = Path(__file__).resolve().parents[1]
+sys.path += [str(TOOLS / folder) for folder in ("compat", "compat/kube-apiserver", "testing")]
+import clusters
 import development
-
-sys.path.append(str(Path(__file__).resolve().parents[1] / "compat"))
+import servers  # type: ignore[import-not-found]
 from kubelet import images, nodes  # type: ignore[import-not-found]
 
 RUTTER = os.path.abspath(sys.argv[1])
@@ -34,15 +34,16 @@ PORT = 8000
 SERVER = ["/bin/sh", "-c", f"trap exit TERM; /bin/busybox httpd -f -p {PORT} -h /www & wait"]
 # With PostgreSQL's header, these rows make a table of 100 MB.
 ROWS = "create table orders as select id, repeat(md5(id::text), 30) from generate_series(1, 1e5) id"
-METHOD = f"""Kubernetes is that of the section on one machine, with `docker-registry`. That registry,
-and Docker with Rutter's image, run before the clock starts. kind does not run on the measured
-machine. Rutter is `rutter up --name dev --detach --local-registry`, and all figures are medians of
-{ROUNDS} rounds.
+METHOD = f"""\
+Kubernetes is that of the section on one machine, with `docker-registry`. That registry, and Docker
+with Rutter's image, run before the clock starts. kind does not run on the measured machine. Rutter
+is `rutter up --name dev --detach --local-registry`, and all figures are medians of {ROUNDS}
+rounds.
 
 A start lasts from empty directories, through the push of BusyBox's image, until a Deployment
-answers through its Service, which inside Docker is a load balancer on localhost. A change lasts from
-the push of a new top layer until the Service has its text. The reset lasts until PostgreSQL has
-counted the rows of a table of 100 MB again, and its peer is the start of Kubernetes."""
+answers through its Service, which inside Docker is a load balancer on localhost. A change lasts
+from the push of a new top layer until the Service has its text. The reset lasts until PostgreSQL
+has counted the rows of a table of 100 MB again, and its peer is the start of Kubernetes."""
 
 
 class Running(NamedTuple):
@@ -99,7 +100,10 @@ def send(cluster: Running, method: str, path: str, body: object, media: str = "j
 def deploy(cluster: Running, image: str) -> str:
     """Returns the URL of the new Service."""
     labels = {"app": "web"}
-    pod = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "web", "image": image}]}}
+    pod = {
+        "metadata": {"labels": labels},
+        "spec": {"containers": [{"name": "web", "image": image}]},
+    }
     spec = {"selector": {"matchLabels": labels}, "template": pod}
     send(cluster, "POST", DEPLOYMENTS, {"metadata": {"name": "web"}, "spec": spec})
     ports = {"type": "LoadBalancer", "selector": labels, "ports": [{"port": PORT}]}

@@ -10,6 +10,7 @@ use super::json;
 use super::yaml::{self, FieldLines, Limits, Size, YamlCause, YamlError};
 use model::json::memory;
 use model::json::parsed::Parsed;
+use model::limits::{FILE_DOCUMENTS_MAX, REQUEST_BYTES_MAX};
 use serde_json::Value;
 use split::{Form, Piece, Pieces};
 use std::fmt;
@@ -124,6 +125,10 @@ impl Manifests {
     pub fn add_text(&mut self, file: &str, text: &str) {
         if self.exceeded.is_some() {
             return;
+        }
+        if let Some((at, _)) = text.match_indices("\n---").nth(FILE_DOCUMENTS_MAX) {
+            let message = format!("a file may have {FILE_DOCUMENTS_MAX} documents; divide it");
+            return self.add_unreadable(file, text[..at].lines().count() + 1, message);
         }
         // Aliases let a short file fill the whole budget, so such a file is counted before any of
         // its objects is built.
@@ -252,8 +257,12 @@ impl Manifests {
                 let bytes = piece.text.as_bytes();
                 let blank = piece.text.len() - piece.text.trim_start().len();
                 let first_line = piece.text[..blank].matches('\n').count() + 1;
-                self.spent.text_bytes += bytes.iter().filter(|byte| **byte > b' ').count();
+                let text_bytes = bytes.iter().filter(|byte| **byte > b' ').count();
+                self.spent.text_bytes += text_bytes;
                 self.spend_memory(memory::estimate(bytes), first_line)?;
+                if text_bytes > REQUEST_BYTES_MAX && !piece.text.contains("\"items\"") {
+                    return Err(yaml::too_large_object(first_line));
+                }
                 if self.only_counts { Ok(None) } else { parse_json(piece.text).map(Some) }
             }
         }

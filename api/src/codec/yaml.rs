@@ -34,6 +34,7 @@ use crate::status::Status;
 use events::LineEnds;
 use model::json::memory;
 use model::json::parsed::Parsed;
+use model::limits::{DECODED_DOCUMENT_BYTES_MAX, REQUEST_BYTES_MAX};
 use serde_json::Value;
 use tree::Tree;
 use values::Built;
@@ -98,12 +99,36 @@ pub fn documents(mut text: &str) -> impl Iterator<Item = &str> {
 
 /// Parses a document of a manifest with the YAML parser, and adds its size to `spent`.
 pub(super) fn read(text: &str, limits: &Limits, spent: &mut Size) -> Result<Parsed, YamlError> {
-    values::build(&Tree::parse(text, LineEnds::Unix, limits, spent)?).map(|built| built.parsed)
+    values::build(&parse_manifest(text, limits, spent)?).map(|built| built.parsed)
 }
 
 /// Like [`read`], but builds no value.
 pub(super) fn measure(text: &str, limits: &Limits, spent: &mut Size) -> Result<(), YamlError> {
-    Tree::parse(text, LineEnds::Unix, limits, spent).map(drop)
+    parse_manifest(text, limits, spent).map(drop)
+}
+
+/// Refuses an object that no request could have, before its values are built. Only a list of
+/// objects may be larger.
+fn parse_manifest(text: &str, limits: &Limits, spent: &mut Size) -> Result<Tree, YamlError> {
+    let mut after = *spent;
+    let tree = Tree::parse(text, LineEnds::Unix, limits, &mut after)?;
+    let is_too_large = after.text_bytes - spent.text_bytes > REQUEST_BYTES_MAX
+        || after.memory_bytes - spent.memory_bytes > DECODED_DOCUMENT_BYTES_MAX;
+    if is_too_large && !tree.has_root_key("items") {
+        return Err(too_large_object(tree.line(0)));
+    }
+    *spent = after;
+    Ok(tree)
+}
+
+pub(super) fn too_large_object(line: usize) -> YamlError {
+    let message = format!(
+        "with any aliases expanded, this object is larger than the limit of {} MiB as JSON or {} \
+         MiB in memory; divide it, or keep its data in a volume",
+        REQUEST_BYTES_MAX >> 20,
+        DECODED_DOCUMENT_BYTES_MAX >> 20
+    );
+    YamlError::new(YamlCause::Limit, line, message)
 }
 
 /// Gives the numbers of JSON the form in which kubectl sends them, so that `2.0` is an integer.

@@ -26,7 +26,7 @@ fn schema() -> Value {
                     "type": "array", "items": {"type": "string"},
                     "description": "The claims whose files the client puts back: NAMESPACE/NAME.",
                 },
-                "removeFinalizers": field("boolean", "Do not wait for the finalizers of operators."),
+                "removeFinalizers": field("boolean", "Do not wait for operators' finalizers."),
             },
         },
     });

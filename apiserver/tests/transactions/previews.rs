@@ -18,10 +18,11 @@ impl Cluster {
         cluster
     }
 
-    /// Lets `eve` read ConfigMaps, pods, Services, RoleBindings and the past, and ask for forecasts.
+    /// Lets `eve` read ConfigMaps, pods, Services, RoleBindings and the past, and get forecasts.
     async fn add_reader(&self) {
         let rules = json!([
-            {"apiGroups": [""], "resources": ["configmaps", "pods", "services"], "verbs": ["get", "list"]},
+            {"apiGroups": [""], "resources": ["configmaps", "pods", "services"],
+             "verbs": ["get", "list"]},
             {"apiGroups": [RBAC], "resources": ["rolebindings"], "verbs": ["get", "list"]},
             {"apiGroups": ["history.rutter.dev"], "resources": ["moments"], "verbs": ["get"]},
             {"apiGroups": ["history.rutter.dev"], "resources": ["forecasts"], "verbs": ["create"]},

@@ -60,7 +60,8 @@ fn describe(cluster: &NamedCluster) -> Value {
     json!({
         "name": cluster.name, "state": state, "context": cluster.context(), "dir": cluster.dir,
         "in": record.engine.map_or("host", |engine| engine.program()),
-        "server": server(&cluster.dir), "registry": has_registry.then(|| localhost(REGISTRY_OFFSET)),
+        "server": server(&cluster.dir),
+        "registry": has_registry.then(|| localhost(REGISTRY_OFFSET)),
         "ingress": record.engine.map(|_| ingress), "loadBalancers": forwards,
     })
 }

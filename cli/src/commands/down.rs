@@ -4,7 +4,8 @@ use crate::failure::{Failure, Output};
 use crate::flags::cluster::{check_default_dir, remove_stale_registrations, running_dirs};
 use crate::named::container::ClusterContainer;
 use crate::named::{self, ClusterPhase, NamedCluster, background, context, unwritable, valid_name};
-use crate::{os, output};
+use crate::os::machine;
+use crate::output;
 use api::format::shell;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -69,7 +70,7 @@ pub(crate) async fn stop(dir: &Path) -> Result<(), Failure> {
     match NamedCluster::in_dir(dir)?.as_ref().and_then(ClusterContainer::of) {
         Some(container) => container.remove(),
         None => {
-            os::machine::remove_pods(dir).await?;
+            machine::remove_pods(dir).await?;
             remove_stale_registrations();
             Ok(())
         }
@@ -94,7 +95,7 @@ pub(crate) async fn delete(dir: &Path) -> Result<(), Failure> {
 
     let others = entries(dir)?.into_iter().filter(|path| !path.ends_with(named::RECORD));
     for path in others.chain([dir.to_owned()]) {
-        os::machine::remove_tree(&path).map_err(|error| unwritable(&path, &error))?;
+        machine::remove_tree(&path).map_err(|error| unwritable(&path, &error))?;
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ pub(crate) enum Image {
     /// Imports images into each node on this machine: `rutter image load shop:dev`.
     Load(ImageLoad),
     /// Lists the images of each node on this machine.
-    List(NodeFlags),
+    List(StoreFlags),
     /// Removes images that no pod uses from each node on this machine.
     Remove(ImageRemove),
 }
@@ -27,11 +27,11 @@ pub(crate) struct ImageRemove {
     #[arg(required = true)]
     names: Vec<String>,
     #[command(flatten)]
-    nodes: NodeFlags,
+    nodes: StoreFlags,
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct NodeFlags {
+pub(crate) struct StoreFlags {
     /// The directory of `rutter up`, or of one `rutter node`. Default: that of the current context,
     /// or else of the cluster on this machine.
     #[arg(long)]
@@ -54,7 +54,7 @@ pub(crate) struct ImageLoad {
     #[arg(long)]
     repair: bool,
     #[command(flatten)]
-    nodes: NodeFlags,
+    nodes: StoreFlags,
 }
 
 pub(crate) async fn run(image: &Image, output: Output) -> Result<(), Failure> {
@@ -109,7 +109,7 @@ fn run_inside(
     container.run_to_end(&mut container.rutter(&line)?)
 }
 
-impl NodeFlags {
+impl StoreFlags {
     fn home(&self) -> Result<ClusterHome, Failure> {
         let flags =
             ClusterFlags { dir: self.dir.clone(), context: self.context.clone(), kubeconfig: None };

@@ -37,6 +37,7 @@ use crate::named::background;
 use crate::named::slot::RELAY_OFFSET;
 use crate::operator;
 use crate::os::lock::lock;
+use crate::os::machine;
 use ::cloud::local::state::CloudDir;
 use api::format::shell;
 use api::parts::settings::APPROVE_COMMANDS;
@@ -161,7 +162,7 @@ pub(crate) fn runtime(text: &str) -> Result<String, String> {
 }
 
 pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
-    if up.launch.name.is_some() || !rt::os::is_linux() {
+    if up.launch.name.is_some() || !machine::runs_servers() {
         return super::launch::run(&up.launch, None, output).await;
     }
     check_flags(up)?;
@@ -294,7 +295,9 @@ async fn prepare_node_ips(up: &Up, dir: &Path) -> Result<Vec<IpAddr>, Failure> {
         return Ok(up.node_ip.clone());
     };
     let next = "start the cluster as root, or choose an address with --node-ip";
-    address.add().await.map_err(|error| Failure::new(error, next))?;
+    node_linux::network::add_private_address(address)
+        .await
+        .map_err(|error| Failure::new(error, next))?;
     Ok(vec![address.ip()])
 }
 

@@ -54,7 +54,7 @@ impl AddressFlags {
         }
     }
 
-    /// The ranges of a new cluster with these flags. It has none if the flags contradict each other.
+    /// The ranges of a new cluster with these flags. It has none if they contradict each other.
     pub(crate) fn ranges(&self) -> Vec<Cidr> {
         let chosen = self.network().for_new_cluster().map(|network| network.choice());
         let both = chosen.into_iter().flat_map(|chosen| [chosen.pods, chosen.services]);

@@ -198,6 +198,7 @@ pub(crate) fn running_dirs() -> BTreeSet<PathBuf> {
 
 /// Removes the links of killed processes.
 pub(crate) fn remove_stale_registrations() {
+    // Dropping a registration removes its link.
     links().filter(|link| !is_locked(link)).for_each(|link| drop(Registration(link)));
 }
 

@@ -3,7 +3,7 @@ use super::kustomize::{self, KustomizeFlag};
 use super::limits::{PATHS_MAX, PIPED_BYTES_MAX};
 use crate::failure::Failure;
 use control::member::manifests::walk;
-use rt::input::read_within;
+use rt::input::{read_file_within, read_within};
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
@@ -97,7 +97,7 @@ impl Sources {
         self.bytes -= listed_bytes;
 
         let name = path.display().to_string();
-        let content = File::open(path).and_then(|file| read_within(file, self.bytes_left()));
+        let content = read_file_within(path, self.bytes_left());
         let content = content.transpose().ok_or_else(|| self.too_large(&name))?;
         self.bytes += content.as_ref().map_or(0, Vec::len);
         Ok(Some(Source { name, content }))

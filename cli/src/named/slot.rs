@@ -38,7 +38,7 @@ impl Slot {
         FIRST_PORT + PORTS_PER_SLOT * u16::from(self.number())
     }
 
-    /// Room for 128 nodes.
+    /// Enough for 128 nodes.
     pub(crate) fn pods(self) -> Cidrs {
         self.half(0)
     }

@@ -1,6 +1,5 @@
 //! The commands that exist only on Linux, because they run or change members and nodes.
 mod allocator;
-pub(crate) mod machine;
 pub(crate) mod volume_files;
 
 use crate::commands::{cloud, control, fork, ingress, member, node, purge, recover, up};

@@ -1,5 +1,4 @@
 //! The items of the module `linux`, for a system that runs neither members nor nodes.
-pub(crate) mod machine;
 pub(crate) mod volume_files;
 
 use crate::commands::launch;

@@ -205,8 +205,10 @@ def limits():
             yield f"{command} -f {file}", "16 MiB"
         yield f"PATH=endless:$PATH {command} -k .", "16 MiB"
         yield f"{command} -f many", "50000"
-    for file in ["10-mb.yaml", "list.yaml", "string.yaml"]:
+    for file in ["10-mb.yaml", "list.yaml"]:
         yield f"rutter apply --dry-run -f {file}", "3 MiB"
+    for command in ["apply --dry-run -f", "check"]:
+        yield f"rutter {command} string.yaml", "6 MiB"
     for file in ["maps.yaml", "documents.yaml"]:
         yield f"rutter apply --dry-run -f {file}", "64 MiB"
     for command in ["rutter check {}", "rutter test run --setup {} -- true"]:

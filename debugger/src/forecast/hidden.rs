@@ -6,10 +6,13 @@
 //! are hidden.
 use super::copy::ACTOR;
 use crate::past::Past;
+use crate::why::outlook::Outlook;
 use api::kinds::core::limit_range;
-use api::typed::core_v1::{Pod, ResourceQuota};
+use api::typed::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod, PodTemplateSpec, ResourceQuota};
+use api::typed::node_v1::RuntimeClass;
+use api::typed::scheduling_v1::PriorityClass;
 use controllers::framework::writes::remove;
-use model::command::Write;
+use model::command::{Change, Write};
 use model::watch_event::{EventType, WatchEvent};
 use reconciler::Reconciler;
 use reconciler::cluster_model::{Model, pods};
@@ -66,4 +69,28 @@ pub(super) fn without_limits(past: Past<'_>, writes: &[Write]) -> Vec<Write> {
         }
     }
     removals
+}
+
+/// Whether admission or a controller would compare a value of the written object with an object
+/// that the caller may not read. Its complaint would tell the other value, or confirm a guess.
+pub(super) fn is_compared_with_hidden(past: Past<'_>, outlook: &Outlook<'_>, write: &Write) -> bool {
+    let Change::Put(body) = &write.change else { return false };
+    let value = model::json::value(&body.text).unwrap_or_default();
+    let is_hidden = |resource| !outlook.could_read_all(resource, "");
+    if &*write.key.resource == PersistentVolumeClaim::RESOURCE {
+        let volume = |claim| PersistentVolumeClaim::new(claim).spec().volume_name();
+        let stored = past.present.get_key(&write.key).map(|claim| claim.value()).unwrap_or_default();
+        return volume(&value) != volume(&stored) && is_hidden(PersistentVolume::RESOURCE);
+    }
+
+    let kind = past.kinds.by_resource(&write.key.resource);
+    let Some(template) = kind.and_then(|kind| api::kinds::pod_template(kind, &value)) else {
+        return false;
+    };
+    let spec = PodTemplateSpec::new(template).spec().json();
+    let has_any = |fields: &[&str]| fields.iter().any(|field| !spec[field].is_null());
+    has_any(&["priority", "preemptionPolicy"]) && is_hidden(PriorityClass::RESOURCE)
+        || has_any(&["runtimeClassName"])
+            && has_any(&["nodeSelector", "overhead"])
+            && is_hidden(RuntimeClass::RESOURCE)
 }

@@ -74,6 +74,11 @@ pub const YAML_DIRECTIVES_MAX: usize = 100;
 /// The forms in one YAML document that Go's parser accepts, and that the library must be given
 /// with a marker. Each makes the text up to five bytes longer.
 pub const YAML_MARKERS_MAX: usize = 1_000_000;
+/// The text of one YAML value, with the comments before it. The parser collects a value whole, and
+/// this is four times what an object can store.
+pub const YAML_VALUE_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
+/// The documents of one file. Each costs time and memory, even if it is empty.
+pub const FILE_DOCUMENTS_MAX: usize = 250_000;
 /// The memory of all manifests that are read together, unless the caller sets a limit.
 pub const MANIFESTS_MEMORY_BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// With its aliases expanded, the scalars of a YAML body may have this many times its bytes.

@@ -53,6 +53,22 @@ pub fn read_within(source: impl Read, bytes_max: usize) -> io::Result<Option<Vec
     }
 }
 
+/// Like [`read_within`], but the bytes of a regular file are in memory only once.
+///
+/// # Errors
+/// Those of `std::fs::read`.
+pub fn read_file_within(path: impl AsRef<Path>, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
+    let file = File::open(path)?;
+    let length = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
+    if length == 0 {
+        // A pipe, a device and the files of the kernel tell no length.
+        return read_within(file, bytes_max);
+    }
+    let mut bytes = Vec::with_capacity(length.min(bytes_max) + 1);
+    file.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
+    Ok((bytes.len() <= bytes_max).then_some(bytes))
+}
+
 /// Runs a program to its end, and returns its status and its standard output. Kills it and returns
 /// `None` as soon as it has printed more than `bytes_max`.
 ///
@@ -82,7 +98,7 @@ pub fn decode(bytes: &[u8]) -> io::Result<String> {
 }
 
 fn read_bytes(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
-    read_within(File::open(path)?, FILE_BYTES_MAX)?.ok_or_else(|| {
+    read_file_within(path, FILE_BYTES_MAX)?.ok_or_else(|| {
         let limit = FILE_BYTES_MAX >> 20;
         let message = format!(
             "the file is larger than the limit of {limit} MiB; name the right file, or shorten it"

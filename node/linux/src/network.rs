@@ -17,4 +17,6 @@ mod routing_table;
 mod source_checks;
 mod vxlan;
 
-pub use routing_table::{default_gateway, host_networks};
+pub use routing_table::{
+    add_private_address, default_gateway, host_networks, remove_private_address,
+};

@@ -5,15 +5,25 @@ import os
 import shutil
 from pathlib import Path
 
-from terminal import RUTTER, SERVER, call_hello, cluster, deploy_hello, page, refused, run, site, wait
-from terminal import duration, killed_after
-
+import development
 import engines
 import loop
 import resets
 from tap import equal
-
-import development
+from terminal import (
+    RUTTER,
+    SERVER,
+    call_hello,
+    cluster,
+    deploy_hello,
+    duration,
+    killed_after,
+    page,
+    refused,
+    run,
+    site,
+    wait,
+)
 
 
 def address(engine):
@@ -57,7 +67,9 @@ def use(step, engine):
     up, registry = start(step, engine)
     with step("a pod can reach neither the registry nor the relay"):
         url = f"http://{address(engine)}:{registry.split(':')[1]}/v2/"
-        run(f"kubectl exec deployment/site -- busybox wget -qO- --header 'Host: localhost' {url}", 1)
+        run(
+            f"kubectl exec deployment/site -- busybox wget -qO- --header 'Host: localhost' {url}", 1
+        )
     with step("it survives a restart of its container at another address"):
         before = address(engine)
         run(f"{engine} kill rutter-dev")

@@ -5,9 +5,8 @@ import os
 import shutil
 from pathlib import Path
 
-from terminal import RUTTER, run, wait
-
 import development
+from terminal import RUTTER, run, wait
 
 # Podman's own limits on files and processes are above those that some machines may set.
 PODMAN = """

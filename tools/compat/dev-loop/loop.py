@@ -3,14 +3,12 @@
 import socket
 from pathlib import Path
 
-from terminal import SERVER, cluster, refused, run, served_by, site, wait
-
+import clusters
+import development
 import engines
 from kubelet import images
 from tap import equal, free_ports
-
-import clusters
-import development
+from terminal import SERVER, cluster, refused, run, served_by, site, wait
 
 DOCKERFILE = """FROM scratch
 ADD base.tar /
@@ -18,7 +16,9 @@ COPY index.html /www/
 CMD ["/bin/busybox", "httpd", "-f", "-p", "8080", "-h", "/www"]
 """
 TILTFILE = "docker_build('shop', '.')\nk8s_yaml('shop.yaml')\n"
-GO_PROGRAM = 'package main\nimport "time"\nfunc main() { println("by ko"); time.Sleep(time.Hour) }\n'
+GO_PROGRAM = (
+    'package main\nimport "time"\nfunc main() { println("by ko"); time.Sleep(time.Hour) }\n'
+)
 # This server ends without reading its input, so the kernel resets each connection.
 RESETTING = "busybox nc -ll -p 5432 -e sh -c 'echo hello; busybox sleep 0.3'"
 

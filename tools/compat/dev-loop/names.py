@@ -4,11 +4,9 @@ import json
 import os
 from pathlib import Path
 
-from terminal import call_hello, cluster, deploy_hello, duration, killed_after, refused, run, wait
-
-from tap import equal
-
 import clusters
+from tap import equal
+from terminal import call_hello, cluster, deploy_hello, duration, killed_after, refused, run, wait
 
 OWN_KUBECONFIG = """
 {apiVersion: v1, kind: Config, current-context: prod,

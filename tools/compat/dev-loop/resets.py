@@ -2,11 +2,9 @@
 
 import json
 
-from terminal import duration, killed_after, refused, run, wait
-
-from tap import equal
-
 import development
+from tap import equal
+from terminal import duration, killed_after, refused, run, wait
 
 DEFINITION = """
 apiVersion: apiextensions.k8s.io/v1
@@ -86,7 +84,9 @@ def database(step):
         query("create table orders as select 1 as id")
         run("rutter reset seeded --yes")
         equal(state(), seeded)
-        run("kubectl delete statefulset/db pvc/data-db-0 --timeout=60s && rutter reset seeded --yes")
+        run(
+            "kubectl delete statefulset/db pvc/data-db-0 --timeout=60s && rutter reset seeded --yes"
+        )
         equal(state(), seeded)
     with step("the same command completes a reset that was killed, which can still be taken back"):
         experiment()
@@ -105,7 +105,11 @@ def database(step):
             killed_after(fraction * seconds, "rutter mark other")
             equal(rows(), "1000")
     with step("--force lets go the objects of an operator that is gone"):
-        run("kubectl apply -f - && kubectl wait --for=condition=Established crd --all", 0, DEFINITION)
+        run(
+            "kubectl apply -f - && kubectl wait --for=condition=Established crd --all",
+            0,
+            DEFINITION,
+        )
         run("kubectl apply -f -", stdin=BOAT)
         run("rutter reset seeded --yes --force")
         equal(state(), seeded)

@@ -12,6 +12,7 @@ from pathlib import Path
 # This import comes first, because it adds the other suites' modules to the path.
 from terminal import ROOT, RUTTER
 
+# isort: split
 import containers
 import development
 import loop

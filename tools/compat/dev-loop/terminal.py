@@ -13,6 +13,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1]))
 from kubelet import images
 from tap import eventually
 
+# isort: split
 import clusters
 import development
 
@@ -40,7 +41,11 @@ def refused(line, *texts, code=1):
 
 def killed_after(seconds, line):
     """Ends the command with SIGKILL, and leaves its children running."""
-    quiet = {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+    quiet = {
+        "stdin": subprocess.DEVNULL,
+        "stdout": subprocess.DEVNULL,
+        "stderr": subprocess.DEVNULL,
+    }
     with subprocess.Popen(line.split(), **quiet) as process:
         with contextlib.suppress(subprocess.TimeoutExpired):
             process.wait(seconds)

@@ -6,9 +6,11 @@ use crate::repository::{assert_none, code_of, crate_folders, production_sources,
 const SIGNS: [&str; 4] = ["target_os", "is_linux()", "\"/proc", "\"/sys/"];
 
 /// The beginnings of the paths that may have such a sign, and what differs there.
-const ALLOWED: [(&str, &str); 14] = [
+const ALLOWED: [(&str, &str); 16] = [
     ("cli/src/commands.rs", "lists the commands that need Linux"),
     ("cli/src/commands/cloud/", "belongs to such a command"),
+    ("cli/src/commands/image.rs", "the images of nodes exist only on Linux"),
+    ("cli/src/commands/up/ranges.rs", "belongs to a command that runs servers"),
     ("cli/src/flags.rs", "lists the flags of nodes"),
     ("cli/src/lib.rs", "allows the code that only those commands use"),
     ("cli/src/os", "the commands that need Linux, the allocator and the browser"),

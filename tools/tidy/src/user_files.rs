@@ -8,13 +8,16 @@ const CRATES: [&str; 7] =
     ["cli", "cloud", "control", "lib/client", "lib/https", "lib/recorder", "lib/testbed"];
 
 /// The files that read only what Rutter, a child process or the system has written.
-const ALLOWED: [&str; 10] = [
+const ALLOWED: [&str; 13] = [
     "cli/src/child.rs",
     "cli/src/commands/cloud/agents.rs",
+    "cli/src/commands/clusters.rs",
     "cli/src/commands/console.rs",
     "cli/src/commands/record.rs",
     "cli/src/commands/up/",
     "cli/src/local_time.rs",
+    "cli/src/named.rs",
+    "cli/src/os/linux/volume_files.rs",
     "cloud/src/local/state.rs",
     "control/src/directory.rs",
     "lib/testbed/src/races/trial.rs",

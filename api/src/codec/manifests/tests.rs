@@ -132,3 +132,23 @@ fn the_documents_of_a_request_share_the_limits_of_one_body() {
     let kept = Manifests::of_request(&format!("{}items: [1]", yaml("A")), Lists::Keep);
     assert_eq!(kept.objects[0].value["items"], json!([1]));
 }
+
+#[test]
+fn an_oversized_value_object_or_file_is_refused_and_a_long_list_is_not() {
+    let text = "x".repeat(1 << 20);
+    let with = |rest: String| format!("{}{rest}\n---\n{}", yaml("A"), yaml("B"));
+    let json = json!({"apiVersion": "v1", "kind": "A", "a": text.repeat(4)});
+    for (file, kinds, line, limit) in [
+        (with(format!("a: {}", text.repeat(7))), "B", 3, "limit of 6 MiB"),
+        (with(format!("a: &a {text}\nb: [*a, *a, *a]")), "B", 1, "limit of 3 MiB"),
+        (format!("\n{json}"), "", 2, "limit of 3 MiB"),
+        ("---\n".repeat(300_000), "", 250_002, "250000 documents"),
+    ] {
+        let manifests = parse(&file);
+        assert_eq!(outline(&manifests), (kinds.into(), vec![line]));
+        assert!(manifests.malformed[0].message.contains(limit));
+    }
+
+    let items = format!("- a: {text}\n").repeat(7);
+    assert_eq!(outline(&parse(&format!("{}items:\n{items}", yaml("AList")))).0, "A".repeat(7));
+}

@@ -7,10 +7,13 @@ mod source;
 pub(crate) use source::LineEnds;
 pub(super) use source::Source;
 
-use super::error::{UNKNOWN_ESCAPE, YamlError, line_of};
+use super::error::{UNKNOWN_ESCAPE, YamlCause, YamlError, line_of};
 use super::scalars::Tag;
 use libyaml_safer::{Encoding, EventData, MappingStyle, Mark, Parser, ScalarStyle, SequenceStyle};
-use std::io::BufReader;
+use model::limits::YAML_VALUE_BYTES_MAX;
+use std::cell::Cell;
+use std::io::{self, BufReader, Read};
+use std::rc::Rc;
 
 /// The parser checks all characters that it has read ahead. Go reads this many bytes at a time, and
 /// so does not see a control character far behind the first document.
@@ -38,25 +41,57 @@ pub(super) enum EventKind {
 /// The events of the first document.
 pub(super) struct Events<'s> {
     source: &'s Source<'s>,
-    parser: Parser<BufReader<&'s [u8]>>,
+    parser: Parser<BufReader<MeteredText<'s>>>,
+    /// The bytes that the parser has read since its last event.
+    unanswered: Rc<Cell<usize>>,
+    /// That of the last event.
+    line: usize,
     /// The number of open collections that are within brackets.
     flow_depth: usize,
+}
+
+/// Fails when one event takes too much text, so that the parser collects no endless value.
+struct MeteredText<'s> {
+    rest: &'s [u8],
+    unanswered: Rc<Cell<usize>>,
+}
+
+impl Read for MeteredText<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.rest.read(buffer)?;
+        self.unanswered.update(|bytes| bytes + length);
+        if self.unanswered.get() > YAML_VALUE_BYTES_MAX {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        Ok(length)
+    }
 }
 
 impl<'s> Events<'s> {
     pub(super) fn new(source: &'s Source<'s>) -> Self {
         let mut parser = Parser::new();
         parser.set_encoding(Encoding::Utf8);
-        parser.set_input(BufReader::with_capacity(READ_AHEAD_BYTES, source.text().as_bytes()));
-        Self { source, parser, flow_depth: 0 }
+        let unanswered = Rc::new(Cell::new(0));
+        let text = MeteredText { rest: source.text().as_bytes(), unanswered: unanswered.clone() };
+        parser.set_input(BufReader::with_capacity(READ_AHEAD_BYTES, text));
+        Self { source, parser, unanswered, line: 1, flow_depth: 0 }
     }
 
     /// Returns `None` at the end of the document. It must not be called after that, or an error.
     pub(super) fn next(&mut self) -> Result<Option<Event>, YamlError> {
         loop {
             let parsed = self.parser.parse();
+            if self.unanswered.take() > YAML_VALUE_BYTES_MAX {
+                let message = format!(
+                    "a value or a comment is longer than the limit of {} MiB; keep such data in a \
+                     volume or an image",
+                    YAML_VALUE_BYTES_MAX >> 20
+                );
+                return Err(YamlError::new(YamlCause::Limit, self.line, message));
+            }
             let event = parsed.map_err(|error| YamlError::of_parser(&error, self.source.text()))?;
             let line = line_of(event.start_mark);
+            self.line = line;
             let (kind, anchor, tag) = match event.data {
                 EventData::DocumentStart { version_directive: Some(version), .. }
                     if version.minor != 1 =>

@@ -131,6 +131,12 @@ impl Tree {
         }
     }
 
+    pub(super) fn has_root_key(&self, name: &str) -> bool {
+        let TreeNode::Map(children) = self.node(0) else { return false };
+        let is_named = |key| matches!(self.node(key), TreeNode::Scalar(text, _) if text == name);
+        children.step_by(2).any(is_named)
+    }
+
     /// Returns the text and the tag of a key.
     pub(super) fn key(&self, index: usize) -> Result<(&str, Tag), YamlError> {
         if let TreeNode::Scalar(text, tag) = self.node(index) {

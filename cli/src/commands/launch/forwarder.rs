@@ -110,6 +110,7 @@ fn load_balancer_ports(list: &Value) -> BTreeMap<u16, String> {
         let name = format!("{}/{}", service.metadata().namespace(), service.metadata().name());
         let all = api::unstructured::items(service.json(), "/spec/ports").iter();
         let numbers = all.filter(|port| port["protocol"] == "TCP").map(|port| &port["port"]);
+        // The server has validated each number.
         let numbers = numbers.filter_map(|number| u16::try_from(number.as_u64()?).ok());
         ports.extend(numbers.map(|number| (number, name.clone())));
     }

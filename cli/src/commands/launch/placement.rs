@@ -5,7 +5,8 @@ use crate::named::container::ClusterContainer;
 use crate::named::engine::Engine;
 use crate::named::slot::{SLOTS, Slot};
 use crate::named::{self, ClusterPhase, ClusterRecord, NamedCluster, background, context};
-use crate::{os, output, own_kubeconfig};
+use crate::os::machine;
+use crate::{output, own_kubeconfig};
 use api::format::shell;
 use rt::IgnoreError as _;
 use std::path::{Path, PathBuf};
@@ -98,7 +99,7 @@ fn engine_of(place: ClusterPlace) -> Option<Engine> {
 
 /// Returns `None` for this machine.
 fn choose_engine(flags: &LaunchFlags, arguments: &[String]) -> Result<Option<Engine>, Failure> {
-    let is_linux = rt::os::is_linux();
+    let is_linux = machine::runs_servers();
     match flags.place.map(engine_of) {
         Some(Some(engine)) => return engine.check().map(|()| Some(engine)),
         Some(None) if is_linux => return Ok(None),
@@ -107,7 +108,7 @@ fn choose_engine(flags: &LaunchFlags, arguments: &[String]) -> Result<Option<Eng
     }
     // A user who names a runtime means one of this machine.
     let has_runtime = arguments.iter().any(|word| word.split('=').next() == Some("--runtime"));
-    let reason = match os::machine::obstacle_to_containers() {
+    let reason = match machine::obstacle_to_containers() {
         _ if flags.image.is_some() => "--image is given",
         _ if !is_linux => "this is no Linux",
         Some(obstacle) if !has_runtime => obstacle,
@@ -128,7 +129,7 @@ fn choose_engine(flags: &LaunchFlags, arguments: &[String]) -> Result<Option<Eng
 /// A stopped cluster keeps its slot.
 async fn free_slot() -> Result<Slot, Failure> {
     let others = NamedCluster::all()?;
-    let networks = os::machine::used_ranges().await?;
+    let networks = machine::used_ranges().await?;
     let is_free = |slot: &Slot| {
         others.iter().all(|other| other.record.slot != *slot)
             && !slot.collides(&networks)

@@ -102,6 +102,7 @@ impl StartProgress {
     }
 
     pub(super) async fn follow_to_end(&mut self) {
+        // Only `rutter down --delete` takes the log away, and that ends the cluster too.
         while self.is_running() && self.read_events().is_ok() {
             rt::sleep(FOLLOW_EVERY).await;
         }

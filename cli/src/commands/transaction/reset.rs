@@ -3,9 +3,9 @@
 //! The objects come first, so that no pod of the experiment is left to write into the restored
 //! files. The pods that use those files are then deleted, and further rounds bring them back.
 //!
-//! Before the first write, the mark `before-reset` gets the present moment, and an annotation beside
-//! it notes the reset. While that is there, the mark stays. So the same command completes a reset
-//! that was killed, and that can still be taken back as a whole.
+//! Before the first write, the mark `before-reset` gets the present moment, and an annotation
+//! beside it notes the reset. While that is there, the mark stays. So the same command completes a
+//! reset that was killed, and that can still be taken back as a whole.
 use super::{DRY_RUN, Session, WritingFlags, preview};
 use crate::commands::mark;
 use crate::failure::{Failure, Output};
@@ -154,7 +154,8 @@ impl ResetRun<'_> {
         }
         self.end().await?;
 
-        written.result = format!("The cluster is reset; `rutter reset {BEFORE}` takes that back.");
+        let back = api::format::shell::Command::new("rutter reset").word(BEFORE);
+        written.result = format!("The cluster is reset; `{back}` takes that back.");
         let mut result = json!(written);
         result["restoredClaims"] = json!(restored);
         result["before"] = before.into();

@@ -28,7 +28,8 @@ pub(crate) fn write(layout: &Layout) -> Result<PathBuf, Failure> {
     Ok(path)
 }
 
-/// Rewrites the kubeconfig, and the context of a named cluster, if the member's has other certificates.
+/// Rewrites the kubeconfig, and the context of a named cluster, if the member's has other
+/// certificates.
 pub(crate) fn refresh(layout: &Layout) -> Result<(), Failure> {
     // A member that is being replaced has no kubeconfig yet.
     let Ok(original) = std::fs::read_to_string(layout.kubeconfig()) else { return Ok(()) };

@@ -56,7 +56,8 @@ pub(crate) fn private_address(dir: &Path) -> Option<PrivateAddress> {
 pub(crate) async fn remove_private_address(dir: &Path) -> Result<(), Failure> {
     let Some(address) = private_address(dir) else { return Ok(()) };
     let Ok(_reservation) = reserve(&[Cidr::single(address.ip())], &[]) else { return Ok(()) };
-    address.remove().await.map_err(|error| Failure::new(error, "repeat the command as root"))
+    let removed = node_linux::network::remove_private_address(address).await;
+    removed.map_err(|error| Failure::new(error, "repeat the command as root"))
 }
 
 fn saved(dir: &Path) -> Vec<Cidr> {

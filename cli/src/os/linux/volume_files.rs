@@ -179,7 +179,7 @@ fn announce(verb: &str, volume: &LocalVolume) {
 fn disk_failure(error: SystemError) -> Failure {
     let next = match error.kind() {
         ErrorKind::PermissionDenied => "run the command as the user who runs the cluster",
-        _ => "check that the disk has room, and run the command again",
+        _ => "check that the disk is not full, and run the command again",
     };
     Failure::new(error, next)
 }

@@ -64,7 +64,7 @@ impl ManifestSource for ManifestFiles {
 
     fn read(&self, name: &str, stamp: Stamp) -> Result<Vec<u8>, Cause> {
         let path = self.paths.lock().get(name).cloned().ok_or("it has been removed")?;
-        let bytes = rt::input::read_within(fs::File::open(&path)?, MANIFEST_FILE_BYTES_MAX)?;
+        let bytes = rt::input::read_file_within(&path, MANIFEST_FILE_BYTES_MAX)?;
         let bytes = bytes.ok_or_else(|| {
             let limit = MANIFEST_FILE_BYTES_MAX >> 20;
             format!("it is larger than the limit of {limit} MiB; divide it into several files")

@@ -78,3 +78,24 @@ fn hidden_claims_are_not_named_and_not_denied() {
         assert!(!text.contains("data-db-0") && !text.contains("pvc-"), "{text}");
     }
 }
+
+#[test]
+fn a_template_cannot_probe_the_values_of_a_hidden_class() {
+    let mut cluster = cluster();
+    let class = json!({
+        "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
+        "metadata": {"name": "high"}, "value": 777_123,
+    });
+    cluster.apply("root", "kubectl", class);
+    let [wrong, right] = [1, 777_123].map(|priority| {
+        let web = cluster.view().get("deployments.apps", "default", "web").expect("it exists");
+        let mut probe = web.value();
+        probe["spec"]["template"]["spec"]["priorityClassName"] = "high".into();
+        probe["spec"]["template"]["spec"]["priority"] = priority.into();
+        let writes = Vec::from_iter(replace(web, &probe).expect("it is valid"));
+        let spec = ForecastSpec::Apply(vec![probe]);
+        let request = Request { may_create_pods: false, ..request(&spec, writes) };
+        forecast(cluster.past_for(&Reader(&[])), request).expect("it is answered").sentences
+    });
+    assert!(wrong == right && wrong.concat().contains("a class or a volume"), "{wrong:?}");
+}

@@ -12,9 +12,9 @@ use crate::limits::MANIFEST_BYTES_MAX;
 use bytes::Bytes;
 use content::{PushError, RegistryContent, Upload};
 use futures::StreamExt as _;
+use http_body_util::StreamBody;
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt as _, Full, StreamBody};
-use https::body::{pieces, read_alone};
+use https::body::{Budget, pieces};
 use hyper::body::{Frame, Incoming};
 use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, HOST, LOCATION, ORIGIN, RANGE};
 use hyper::http::response::Builder;
@@ -33,12 +33,18 @@ use tokio::net::TcpStream;
 const DIGEST: &str = "docker-content-digest";
 /// The bytes of a blob that are read and sent at once.
 const PIECE_BYTES: u64 = 256 * 1024;
+/// How many manifests of the largest size may arrive together.
+const MANIFESTS_AT_ONCE: usize = 16;
 
 type Answer = Response<UnsyncBoxBody<Bytes, io::Error>>;
 
 /// A registry whose images are in one directory.
 #[derive(Clone)]
-pub struct LocalRegistry(Arc<RegistryContent>);
+pub struct LocalRegistry {
+    content: Arc<RegistryContent>,
+    /// For the manifests that are arriving.
+    budget: Arc<Budget<()>>,
+}
 
 /// An error of the specification.
 struct RegistryRefusal {
@@ -53,7 +59,8 @@ impl LocalRegistry {
     /// # Errors
     /// If the directory cannot be used.
     pub fn open(dir: &Path, bytes_max: u64) -> Result<Self, SystemError> {
-        Ok(Self(Arc::new(RegistryContent::open(dir, bytes_max)?)))
+        let content = Arc::new(RegistryContent::open(dir, bytes_max)?);
+        Ok(Self { content, budget: Arc::new(Budget::new(MANIFESTS_AT_ONCE * MANIFEST_BYTES_MAX)) })
     }
 
     /// Answers the requests of one connection, in a task that may wait for the disk.
@@ -90,39 +97,40 @@ impl LocalRegistry {
                 Ok(with_json(200, &json!({})))
             }
             (&Method::GET, RegistryRoute::Catalog) => {
-                Ok(with_json(200, &json!({"repositories": self.0.repositories()})))
+                Ok(with_json(200, &json!({"repositories": self.content.repositories()})))
             }
             (&Method::GET, RegistryRoute::Tags(name)) => {
-                Ok(with_json(200, &json!({"name": name, "tags": self.0.tags(name)})))
+                Ok(with_json(200, &json!({"name": name, "tags": self.content.tags(name)})))
             }
             (&Method::GET | &Method::HEAD, RegistryRoute::Blob(digest)) => {
                 self.send_blob(digest, "application/octet-stream")
             }
             (&Method::GET | &Method::HEAD, RegistryRoute::Manifest(name, reference)) => {
-                let message = "no such image was pushed, or it was removed to make room";
-                let found = self.0.use_manifest(name, reference);
+                let message = "no such image was pushed, or it was removed to free space";
+                let found = self.content.use_manifest(name, reference);
                 let (digest, media_type) =
                     found.ok_or_else(|| refuse(404, "MANIFEST_UNKNOWN", message))?;
                 self.send_blob(&digest, &media_type)
             }
             (&Method::PUT, RegistryRoute::Manifest(name, reference)) => {
-                let text = read_alone(pieces(body), MANIFEST_BYTES_MAX).await;
+                let text = self.budget.share(()).read(pieces(body), MANIFEST_BYTES_MAX).await;
                 let text = text.map_err(|error| refuse(413, "MANIFEST_INVALID", error))?;
-                let digest = self.0.add_manifest(name, reference, header(CONTENT_TYPE), &text)?;
+                let digest =
+                    self.content.add_manifest(name, reference, header(CONTENT_TYPE), &text)?;
                 Ok(created(&format!("/v2/{name}/manifests/{digest}"), &digest))
             }
             (&Method::POST, RegistryRoute::Uploads(name)) => {
                 // All repositories share their blobs, so a mount has nothing to do.
                 if let Some(digest) = parameter(query, "mount")
-                    && self.0.open_blob(&digest)?.is_some()
+                    && self.content.open_blob(&digest)?.is_some()
                 {
                     return Ok(created(&format!("/v2/{name}/blobs/{digest}"), &digest));
                 }
-                self.receive(name, self.0.begin_upload()?, query, body).await
+                self.receive(name, self.content.begin_upload()?, query, body).await
             }
             (method, RegistryRoute::Upload(name, id)) => {
                 let message = "the upload has ended or expired; push again";
-                let upload = self.0.take_upload(id);
+                let upload = self.content.take_upload(id);
                 let upload = upload.ok_or_else(|| refuse(404, "BLOB_UPLOAD_UNKNOWN", message))?;
                 let start = header(CONTENT_RANGE).and_then(|range| range.split('-').next());
                 let is_in_order = start.is_none_or(|start| start == upload.bytes().to_string());
@@ -150,12 +158,12 @@ impl LocalRegistry {
         let mut pieces = pieces(body);
         while let Some(piece) = pieces.next().await {
             let piece = piece.map_err(|error| refuse(400, "BLOB_UPLOAD_INVALID", error))?;
-            self.0.append(&mut upload, &piece)?;
+            self.content.append(&mut upload, &piece)?;
         }
         let Some(digest) = parameter(query, "digest") else {
             return Ok(self.pause(202, name, upload));
         };
-        self.0.finish_upload(upload, &digest)?;
+        self.content.finish_upload(upload, &digest)?;
         Ok(created(&format!("/v2/{name}/blobs/{digest}"), &digest))
     }
 
@@ -166,20 +174,20 @@ impl LocalRegistry {
             .header(LOCATION, format!("/v2/{name}/blobs/uploads/{}", upload.id()))
             .header("docker-upload-uuid", upload.id())
             .header(RANGE, format!("0-{}", upload.bytes().saturating_sub(1)));
-        self.0.keep_upload(upload);
+        self.content.keep_upload(upload);
         with_bytes(head, Bytes::new())
     }
 
     /// hyper leaves out the body of an answer to HEAD.
     fn send_blob(&self, digest: &str, media_type: &str) -> Result<Answer, RegistryRefusal> {
-        let found = self.0.open_blob(digest)?;
+        let found = self.content.open_blob(digest)?;
         let (file, bytes) = found.ok_or_else(|| refuse(404, "BLOB_UNKNOWN", "no such blob"))?;
         let frames = futures::stream::iter(std::iter::from_fn(move || next_frame(&file)));
         let head = Response::builder()
             .header(CONTENT_TYPE, media_type)
             .header(CONTENT_LENGTH, bytes)
             .header(DIGEST, digest);
-        let answer = head.body(StreamBody::new(frames).boxed_unsync());
+        let answer = head.body(UnsyncBoxBody::new(StreamBody::new(frames)));
         answer.map_err(|_| refuse(500, "MANIFEST_INVALID", "its media type is no header"))
     }
 }
@@ -232,7 +240,9 @@ fn with_json(status: u16, value: &Value) -> Answer {
 }
 
 fn with_bytes(head: Builder, bytes: Bytes) -> Answer {
-    let body = Full::new(bytes).map_err(|never| match never {}).boxed_unsync();
+    let head = head.header(CONTENT_LENGTH, bytes.len());
+    let frame = [Ok(Frame::data(bytes))];
+    let body = UnsyncBoxBody::new(StreamBody::new(futures::stream::iter(frame)));
     let head = head.header("docker-distribution-api-version", "registry/2.0");
     head.body(body).expect("the headers have only checked names and digests")
 }

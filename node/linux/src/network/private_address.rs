@@ -3,10 +3,8 @@
 //! A node's ports usually answer at each address of its machine. Two clusters would then take each
 //! other's Ingresses, node ports and host ports. So a node with a private address serves only that
 //! one, and any other node leaves all private addresses alone.
-use super::routing_table::RoutingTable;
 use api::pod_range::Cidr;
 use model::ip_family::IpFamily;
-use node::network::routes::RoutesError;
 use std::net::{IpAddr, Ipv4Addr};
 
 /// RFC 6890 keeps this block from networks, so no machine has such an address for another reason.
@@ -38,22 +36,6 @@ impl PrivateAddress {
     #[must_use]
     pub fn ip(self) -> IpAddr {
         self.0
-    }
-
-    /// Gives the machine this address, unless it has it.
-    ///
-    /// # Errors
-    /// If the kernel refuses.
-    pub async fn add(self) -> Result<(), RoutesError> {
-        RoutingTable::read(IpFamily::Ipv4).await?.add_to_loopback(self.0).await
-    }
-
-    /// Takes this address from the machine, if it has it.
-    ///
-    /// # Errors
-    /// If the kernel refuses.
-    pub async fn remove(self) -> Result<(), RoutesError> {
-        RoutingTable::read(IpFamily::Ipv4).await?.remove_address(self.0).await
     }
 }
 

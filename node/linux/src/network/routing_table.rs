@@ -106,6 +106,30 @@ pub async fn default_gateway() -> Result<Option<IpAddr>, RoutesError> {
     Ok(table.default_routes().find_map(|entry| entry.via))
 }
 
+/// Gives the machine this address, unless it has it.
+///
+/// # Errors
+/// If the kernel refuses.
+pub async fn add_private_address(address: PrivateAddress) -> Result<(), RoutesError> {
+    let (ip, table) = (address.ip(), RoutingTable::read(IpFamily::Ipv4).await?);
+    let lo = table.device("lo").ok_or(RoutesError::NoLoopback)?;
+    let added = table.handle.address().replace_ip(lo, ip, table.family.bits()).execute().await;
+    Ok(added.cannot(format_args!("add the address {ip}"))?)
+}
+
+/// Takes this address from the machine, if it has it.
+///
+/// # Errors
+/// If the kernel refuses.
+pub async fn remove_private_address(address: PrivateAddress) -> Result<(), RoutesError> {
+    let (ip, table) = (address.ip(), RoutingTable::read(IpFamily::Ipv4).await?);
+    for one in table.addresses.iter().filter(|one| local(one) == Some(ip)) {
+        let deleted = table.handle.address().del(one.clone()).execute().await;
+        deleted.cannot(format_args!("remove the address {ip}"))?;
+    }
+    Ok(())
+}
+
 impl RoutingTable {
     pub(super) async fn read(family: IpFamily) -> Result<Self, RoutesError> {
         let handle = open()?;
@@ -228,20 +252,6 @@ impl RoutingTable {
             IpFamily::Ipv4 => AddressAttribute::Label(format!("lo:{agent:08x}")),
             IpFamily::Ipv6 => AddressAttribute::RoutePriority(agent),
         }
-    }
-
-    pub(super) async fn add_to_loopback(&self, ip: IpAddr) -> Result<(), RoutesError> {
-        let lo = self.device("lo").ok_or(RoutesError::NoLoopback)?;
-        let added = self.handle.address().replace_ip(lo, ip, self.family.bits()).execute().await;
-        Ok(added.cannot(format_args!("add the address {ip}"))?)
-    }
-
-    pub(super) async fn remove_address(&self, ip: IpAddr) -> Result<(), RoutesError> {
-        for one in self.addresses.iter().filter(|one| local(one) == Some(ip)) {
-            let deleted = self.handle.address().del(one.clone()).execute().await;
-            deleted.cannot(format_args!("remove the address {ip}"))?;
-        }
-        Ok(())
     }
 
     /// Assigns the pod gateway address to `lo` for `agent`, replacing the previous one. Also

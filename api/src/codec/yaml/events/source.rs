@@ -95,7 +95,7 @@ fn without_markers(value: String, style: ScalarStyle) -> String {
     String::from_utf8(bytes).expect("a marker consists of whole characters")
 }
 
-/// `Cow::to_mut` would copy a borrowed text twice: once to own it, and once to make room.
+/// `Cow::to_mut` would copy a borrowed text twice: once to own it, and once to grow it.
 fn append(text: &mut Cow<'_, str>, last: char) {
     match text {
         Cow::Borrowed(start) => *text = [*start, last.encode_utf8(&mut [0; 4])].concat().into(),
@@ -149,12 +149,13 @@ fn rewrite(text: &str, line_ends: LineEnds) -> Result<Cow<'_, str>, YamlError> {
         markers += usize::from(!marker.is_empty());
         if markers > YAML_MARKERS_MAX {
             let message = format!(
-                "a document may have {YAML_MARKERS_MAX} rare forms such as `\\'` and `a:,`; split it"
+                "a document may have {YAML_MARKERS_MAX} rare forms such as \
+                 `\\'` and `a:,`; split it"
             );
             return Err(YamlError::new(YamlCause::Limit, before.lines().count(), message));
         }
         if out.capacity() == 0 {
-            // Room that stays unused takes no memory, whereas growing would copy the text again.
+            // Unused capacity takes no memory, whereas growing would copy the text again.
             out.reserve(2 * text.len());
         }
         out.push_str(&text[copied..replaced.start]);

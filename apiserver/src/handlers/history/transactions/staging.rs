@@ -4,7 +4,7 @@
 //! A dry run also accepts a part that the caller may only read. It must then teach the caller
 //! nothing more: no webhook or policy is asked, the draft lacks the quotas and the LimitRanges
 //! that the caller may not read, and admission looks up no other such object.
-use crate::admission::LOOKUPS;
+use crate::admission::lookups::LOOKUPS;
 use crate::audit;
 use crate::authorization::authorize;
 use crate::encoding::negotiation::ResponseFormat;

@@ -13,7 +13,6 @@ use node::system_error::SystemError;
 use parking_lot::Mutex;
 use rt::durable::{self, Readers};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Write as _;
@@ -152,7 +151,7 @@ impl RegistryContent {
         Some((digest, media_type))
     }
 
-    /// Stores a manifest under a tag or its digest, makes room for it, and returns the digest.
+    /// Stores a manifest under a tag or its digest, frees space for it, and returns the digest.
     pub(super) fn add_manifest(
         &self,
         repository: &str,
@@ -345,19 +344,33 @@ impl Catalog {
 
 impl PushedManifest {
     fn parse(text: &[u8], media_type: Option<&str>) -> Option<Self> {
-        let value: Value = model::json::value(text)?;
-        let media_type = media_type.or(value["mediaType"].as_str())?.to_owned();
-        let descriptors: Vec<&Value> = match value["manifests"].as_array() {
-            Some(manifests) => manifests.iter().collect(),
-            None => value["layers"].as_array()?.iter().chain([&value["config"]]).collect(),
+        let document: ManifestDocument = serde_json::from_value(model::json::value(text)?).ok()?;
+        let media_type = media_type.map(str::to_owned).or(document.media_type)?;
+        let descriptors = match document.manifests {
+            Some(manifests) => manifests,
+            None => document.layers?.into_iter().chain([document.config?]).collect(),
         };
         // A layer with URLs is kept elsewhere.
-        let stored = descriptors.into_iter().filter(|descriptor| descriptor["urls"].is_null());
-        let digest = |descriptor: &Value| {
-            descriptor["digest"].as_str().filter(|digest| hex(digest).is_ok()).map(str::to_owned)
-        };
-        Some(Self { media_type, parts: stored.map(digest).collect::<Option<_>>()?, last_use: 0 })
+        let stored = descriptors.into_iter().filter(|descriptor| descriptor.urls.is_none());
+        let parts = stored.map(|part| hex(&part.digest).is_ok().then_some(part.digest));
+        Some(Self { media_type, parts: parts.collect::<Option<_>>()?, last_use: 0 })
     }
+}
+
+/// The references of an image's manifest, or of an index.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ManifestDocument {
+    media_type: Option<String>,
+    manifests: Option<Vec<PartReference>>,
+    layers: Option<Vec<PartReference>>,
+    config: Option<PartReference>,
+}
+
+#[derive(Deserialize)]
+struct PartReference {
+    digest: String,
+    urls: Option<Vec<String>>,
 }
 
 impl Upload {

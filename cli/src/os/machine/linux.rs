@@ -1,5 +1,6 @@
-//! What the commands for named clusters ask of a machine that can run nodes itself.
-use crate::commands::{purge, up};
+//! A machine that can run nodes itself.
+use crate::commands::purge;
+use crate::commands::up::ranges;
 use crate::failure::Failure;
 use crate::os::lock::is_locked;
 use api::pod_range::Cidr;
@@ -23,7 +24,7 @@ pub(crate) fn obstacle_to_containers() -> Option<&'static str> {
 
 /// The ranges of the running clusters, and the networks of this machine.
 pub(crate) async fn used_ranges() -> Result<Vec<Cidr>, Failure> {
-    up::ranges::in_use().await
+    ranges::in_use().await
 }
 
 /// Removes the pods of a stopped `rutter up`, with their networks and mounts.

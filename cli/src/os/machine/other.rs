@@ -1,4 +1,4 @@
-//! The items of `linux::machine`, for a system on which clusters run only in containers.
+//! The items of the module `linux`, for a system on which clusters run only in containers.
 use crate::failure::Failure;
 use api::pod_range::Cidr;
 use std::io;
