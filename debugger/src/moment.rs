@@ -153,7 +153,9 @@ fn mark(past: Past<'_>, namespace: &str, name: &str) -> Result<Revision, Status>
     marks.get(name).copied().ok_or_else(|| {
         let next = match nearest(name, marks.keys().map(String::as_str)) {
             Some(nearest) => format!("the nearest mark is {nearest}"),
-            None => "write a revision, an age like 15m, or a time like 14:02".into(),
+            None => "write a revision, an age like 15m, or a time like 14:02, or name the mark's \
+                     namespace with -n"
+                .into(),
         };
         Status::bad_request(format!("invalid moment {name:?}: no mark has this name; {next}"))
     })

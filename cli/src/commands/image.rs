@@ -102,6 +102,10 @@ fn run_inside(
             line.extend(load.name.as_ref().map(|name| format!("--name={name}")));
             line.extend(load.repair.then(|| "--repair".into()));
             return sources.iter().try_for_each(|source| {
+                // The command inside calls each archive standard input.
+                if sources.len() > 1 {
+                    crate::output::remark(&format!("loading {}", source.label().display()));
+                }
                 source.read(|archive| container.run_to_end(container.rutter(&line)?.stdin(archive)))
             });
         }

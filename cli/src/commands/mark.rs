@@ -10,6 +10,7 @@ use crate::output::{self, field};
 use debugger::moment::{MARKS, is_mark_name};
 use hyper::Method;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 /// A disk copies this much within a few seconds, which is shorter than the usual probes allow.
@@ -131,6 +132,29 @@ pub(super) async fn write(
         (404, _) => server.connection.json(Method::POST, &maps, Some(&object)).await.map(drop),
         (status, body) => Err(refusal(status, &body)),
     }
+}
+
+/// Writes the marks of each namespace that a reset has brought back without them. `owners` has the
+/// revision of each mark by its [`owner`].
+pub(super) async fn bring_back(
+    server: &mut ScopedConnection,
+    owners: &BTreeMap<String, u64>,
+) -> Result<(), Failure> {
+    let mut namespaces: BTreeMap<&str, Value> = BTreeMap::new();
+    for (owner, revision) in owners {
+        if let Some((namespace, name)) = owner.split_once('/') {
+            namespaces.entry(namespace).or_default()[name] = revision.to_string().into();
+        }
+    }
+    for (namespace, data) in namespaces {
+        let object = json!({"metadata": {"name": MARKS}, "data": data}).to_string().into();
+        match server.connection.call(Method::POST, &config_maps(namespace), Some(object)).await? {
+            // The namespace is going or gone, or has its marks.
+            (..300 | 403 | 404 | 409, _) => {}
+            (status, body) => return Err(refusal(status, &body)),
+        }
+    }
+    Ok(())
 }
 
 /// The name under which a mark keeps the files of volumes.

@@ -58,7 +58,7 @@ impl Engine {
         let program = self.program();
         match error.kind() {
             ErrorKind::NotFound => {
-                Failure::new(format!("{program} is not on PATH"), "install it, or choose another")
+                Failure::new(format!("{program} is not on PATH"), "install it, or add it to PATH")
             }
             _ => Failure::new(format!("cannot run {program}: {error}"), "check its installation"),
         }

@@ -78,7 +78,7 @@ def registry(step):
         with step("its images outlast a stop, and its ConfigMap ends with its flag"):
             run("rutter down && rutter up --name dev --detach")
             run(f"docker pull {host}/team/shop:docker")
-            run("rutter down && rutter up --name dev --detach --nodes 1")
+            run("rutter down && rutter up --name dev --detach --forget-flags")
             run("kubectl -n kube-public get configmap local-registry-hosting", code=1)
         run("rutter down --delete")
 

@@ -99,6 +99,22 @@ def database(step):
             run("rutter reset before-reset --yes")
             equal(state(), changed)
             run("rutter reset seeded --yes")
+    with step("the work after an interruption keeps a mark"):
+        experiment()
+        killed_after(0.7 * seconds, "rutter reset seeded --yes")
+        query("create table if not exists later as select 5 as id")
+        output = run("kubectl create configmap later && rutter reset seeded --yes")
+        run(f"rutter reset before-{'retry' if 'interrupted' in output else 'reset'} --yes")
+        equal(query("select id from later"), "5")
+        run("kubectl get configmap later && rutter reset seeded --yes")
+    with step("the return of a claim can be taken back, and a namespace keeps its marks"):
+        run("kubectl delete statefulset/db pvc/data-db-0 --timeout=60s")
+        run("rutter reset seeded --yes && rutter reset before-reset --yes")
+        run("""
+            kubectl create namespace shop && rutter mark -n shop own && kubectl delete ns shop
+            rutter reset -n shop own --yes && rutter mark -n shop | grep own
+            rutter mark -n shop own --delete && rutter reset seeded --yes""")
+        equal(state(), seeded)
     with step("a killed mark leaves no pod paused"):
         seconds = duration("rutter mark other")
         for fraction in (0.3, 0.5, 0.7):
@@ -119,6 +135,7 @@ def database(step):
         refused("rutter reset seded --yes", "the nearest mark is seeded", code=2)
     with step("the copies go with their marks"):
         run("for name in seeded other bare before-reset; do rutter mark $name --delete; done")
+        run("rutter mark before-retry --delete || true")
         equal(run('find "$XDG_STATE_HOME" -path "*/.marks/*"'), "")
     run("rutter down --delete")
 

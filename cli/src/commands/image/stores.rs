@@ -36,8 +36,8 @@ pub(super) fn load(
             for (node, images) in &stores {
                 let file = next_copy().map_err(|error| crate::named::unwritable(dir, &error))?;
                 let loaded = archive::load_file(images, file, source.label(), name);
-                let next = "use an archive written by `skopeo copy … oci-archive:FILE` or \
-                            `docker save`";
+                let next = "check the free space, and use an archive written by `skopeo copy … \
+                            oci-archive:FILE` or `docker save`";
                 let loaded = loaded.map_err(|error| Failure::new(error, next))?;
                 rows.extend(loaded.iter().map(|image| row(node, &image.info())));
             }

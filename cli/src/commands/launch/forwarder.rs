@@ -10,6 +10,7 @@ use crate::kubeconfig;
 use crate::named::container::ClusterContainer;
 use crate::named::slot::{RELAY_OFFSET, SPARE_OFFSETS};
 use crate::named::{NamedCluster, background, context, unwritable};
+use api::kinds::networking::ingress::route_table::{PROXY_NAME, PROXY_NAMESPACE};
 use api::typed::core_v1::Service;
 use futures::StreamExt as _;
 use futures::future::{AbortHandle, abortable};
@@ -105,6 +106,11 @@ fn load_balancer_ports(list: &Value) -> BTreeMap<u16, String> {
     let mut ports = BTreeMap::new();
     for service in api::unstructured::items(list, "items").iter().map(Service::new) {
         if service.status().load_balancer().ingress().iter().next().is_none() {
+            continue;
+        }
+        // The engine publishes the ports of the ingress proxy.
+        let metadata = service.metadata();
+        if (metadata.namespace(), metadata.name()) == (PROXY_NAMESPACE, PROXY_NAME) {
             continue;
         }
         let name = format!("{}/{}", service.metadata().namespace(), service.metadata().name());

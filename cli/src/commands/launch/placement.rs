@@ -1,6 +1,6 @@
 //! Decides where a named cluster runs and with which flags, and saves that before anything starts.
 use crate::failure::Failure;
-use crate::flags::launch::{ClusterPlace, LaunchFlags};
+use crate::flags::launch::{ClusterPlace, LaunchFlags, merge_arguments};
 use crate::named::container::ClusterContainer;
 use crate::named::engine::Engine;
 use crate::named::slot::{SLOTS, Slot};
@@ -9,6 +9,7 @@ use crate::os::machine;
 use crate::{output, own_kubeconfig};
 use api::format::shell;
 use rt::IgnoreError as _;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Writes the record of a new cluster into the empty `dir`, which is removed after an error.
@@ -61,12 +62,16 @@ pub(super) fn resume(
         let next = format!("choose another --name, or remove it with `{down} --delete`");
         return Err(Failure::new(format!("the name {name} is taken by a cluster {place}"), next));
     }
-    let changes_flags = !arguments.is_empty() && arguments != record.arguments
+    let kept: &[String] = if flags.forget_flags { &[] } else { &record.arguments };
+    let merged = merge_arguments(kept, &arguments);
+    let changes_flags = BTreeSet::from_iter(&merged) != BTreeSet::from_iter(&record.arguments)
         || flags.image.is_some() && flags.image != record.image;
-    if !arguments.is_empty() {
-        record.arguments = arguments;
+    // The kept flags may have relative paths too, so only a new such path moves their start.
+    let mut values = arguments.iter().filter_map(|word| word.rsplit('=').next()).map(Path::new);
+    if flags.forget_flags || values.any(|value| value.is_relative() && value.exists()) {
         record.working_dir = working_dir();
     }
+    record.arguments = merged;
     record.image = flags.image.clone().or(record.image.take());
     record.kubeconfig = own_kubeconfig::path()?;
 
@@ -119,10 +124,16 @@ fn choose_engine(flags: &LaunchFlags, arguments: &[String]) -> Result<Option<Eng
         output::remark(&format!("The cluster runs in {}, because {reason}.", engine.program()));
         return Ok(Some(engine));
     }
+    // The engine's own error has the cause, such as a socket that this user may not open.
+    let installed = Engine::ALL.into_iter().find(|engine| engine.run(&["--version"]).is_ok());
+    let problem = match installed.map(Engine::check) {
+        Some(Err(failure)) => failure.what,
+        _ => "neither docker nor podman is on PATH".into(),
+    };
     let others = if is_linux { ", use sudo, or add `--in host` for plain processes" } else { "" };
     Err(Failure::new(
-        format!("{reason}, and neither `docker ps` nor `podman ps` works"),
-        format!("install or start one of the two{others}"),
+        format!("{reason}, and {problem}"),
+        format!("make `docker ps` or `podman ps` work{others}"),
     ))
 }
 

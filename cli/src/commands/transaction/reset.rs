@@ -5,7 +5,8 @@
 //!
 //! Before the first write, the mark `before-reset` gets the present moment, and an annotation
 //! beside it notes the reset. While that is there, the mark stays. So the same command completes a
-//! reset that was killed, and that can still be taken back as a whole.
+//! reset that was killed, and that can still be taken back as a whole. People may have worked in
+//! between, so that second run sets a mark of its own too.
 use super::{DRY_RUN, Session, WritingFlags, preview};
 use crate::commands::mark;
 use crate::failure::{Failure, Output};
@@ -25,6 +26,8 @@ use std::time::Duration;
 
 /// The mark that takes the last reset back. Its namespace cannot be deleted.
 const BEFORE: &str = "before-reset";
+/// The mark that takes back only the run that has completed an interrupted reset.
+const BEFORE_RETRY: &str = "before-retry";
 const NAMESPACE: &str = "default";
 const UNFINISHED: &str = "rutter.dev/unfinished-reset";
 /// Owns the files that a reset puts back, because it may move the mark that has named them.
@@ -63,6 +66,8 @@ struct ResetRun<'a> {
     note: ResetNote,
     round: ResetSpec,
     force: bool,
+    /// The present revision, if this run continues an interrupted one.
+    retried_at: Option<u64>,
 }
 
 pub(crate) async fn run(flags: &Reset, output: Output) -> Result<(), Failure> {
@@ -81,11 +86,13 @@ pub(crate) async fn run(flags: &Reset, output: Output) -> Result<(), Failure> {
     let (marks, began) = mark::read(server, NAMESPACE).await?;
     let unfinished = marks["metadata"]["annotations"][UNFINISHED].as_str();
     let unfinished: Option<ResetNote> = unfinished.and_then(|text| serde_json::from_str(text).ok());
-    let revision = match unfinished.as_ref().filter(|note| note.moment == flags.moment.0) {
-        Some(note) => note.revision,
-        None => flags.moment.resolve(server).await?.0,
+    let unfinished = unfinished.filter(|note| note.moment == flags.moment.0);
+    let revision = match &unfinished {
+        // The interrupted run has moved these marks itself.
+        Some(note) if [BEFORE, BEFORE_RETRY].contains(&&*note.moment) => note.revision,
+        _ => flags.moment.resolve(server).await?.0,
     };
-    let earlier = unfinished.map(|note| note.before).filter(|before| *before != revision);
+    let earlier = unfinished.filter(|note| note.revision == revision).map(|note| note.before);
     let note =
         ResetNote { moment: flags.moment.0.clone(), revision, before: earlier.unwrap_or(began) };
     let mut round = ResetSpec { began: Some(began), ..ResetSpec::default() };
@@ -94,11 +101,19 @@ pub(crate) async fn run(flags: &Reset, output: Output) -> Result<(), Failure> {
         files.check_users(server, &round.saved_claims).await?;
     }
 
-    let mut reset = ResetRun { session, files, note, round, force: flags.force };
+    let mut reset = ResetRun {
+        session,
+        files,
+        note,
+        round,
+        force: flags.force,
+        retried_at: earlier.map(|_| began),
+    };
     let mut shown = reset.send(None, DRY_RUN).await?;
     if earlier.is_some() {
-        let message =
-            format!("an earlier reset was interrupted, so {BEFORE} stays before that one");
+        let message = format!(
+            "this reset was interrupted, so {BEFORE} stays, and {BEFORE_RETRY} marks the present"
+        );
         shown.remark(Topic::Note, message);
     }
     let has_work = !shown.objects.is_empty()
@@ -146,7 +161,11 @@ impl ResetRun<'_> {
         let ResetNote { revision, before, .. } = self.note;
         let mut restored = Vec::new();
         if let Some(files) = &self.files {
-            restored = files.put_back(&mut self.session.connection, revision, before).await?;
+            let server = &mut self.session.connection;
+            // An earlier reset has also put aside the files of the claims that it brought back.
+            files.retain_existing(server, &mut self.round.saved_claims).await?;
+            restored = files.put_back(server, &self.round.saved_claims, revision, before).await?;
+            mark::bring_back(server, &files.owners()?).await?;
         }
         if !restored.is_empty() {
             delete_pods(&mut self.session.connection, |pod| uses_any(pod, &restored)).await?;
@@ -156,6 +175,10 @@ impl ResetRun<'_> {
 
         let back = api::format::shell::Command::new("rutter reset").word(BEFORE);
         written.result = format!("The cluster is reset; `{back}` takes that back.");
+        if self.retried_at.is_some() {
+            let back = api::format::shell::Command::new("rutter reset").word(BEFORE_RETRY);
+            written.result += &format!(" `{back}` has the work since its interruption.");
+        }
         let mut result = json!(written);
         result["restoredClaims"] = json!(restored);
         result["before"] = before.into();
@@ -181,11 +204,22 @@ impl ResetRun<'_> {
                 .data
                 .iter()
                 .filter_map(|data| Some(format!("{}/{}", data.namespace, data.claim.as_ref()?)));
-            let going = Vec::from_iter(going.filter(|claim| !saved.contains(claim)));
+            let mut going = Vec::from_iter(going);
+            if let Some(present) = self.retried_at {
+                files.assign(&[(&mark::owner(NAMESPACE, BEFORE_RETRY), Some(present))])?;
+                files
+                    .save(server, present, &[&going[..], &self.round.saved_claims].concat())
+                    .await?;
+            }
+            going.retain(|claim| !saved.contains(claim));
             files.save(server, before, &going).await?;
         }
+        let mut marks = json!({BEFORE: before.to_string()});
+        if let Some(present) = self.retried_at {
+            marks[BEFORE_RETRY] = present.to_string().into();
+        }
         let annotations = json!({UNFINISHED: json!(self.note).to_string()});
-        mark::write(server, NAMESPACE, json!({BEFORE: before.to_string()}), annotations).await
+        mark::write(server, NAMESPACE, marks, annotations).await
     }
 
     async fn end(&mut self) -> Result<(), Failure> {

@@ -17,10 +17,11 @@ use rt::durable::{self, Readers};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+const CLAIMS: &str = "/api/v1/persistentvolumeclaims";
 const OWNERS: &str = "marks.json";
 /// How a Node names the runtime of plain processes.
 const PLAIN_RUNTIME: &str = "process:";
@@ -102,15 +103,32 @@ impl VolumeFiles {
         Ok(())
     }
 
+    /// Removes those from `claims` that the cluster does not have.
+    pub(crate) async fn retain_existing(
+        &self,
+        server: &mut ScopedConnection,
+        claims: &mut Vec<String>,
+    ) -> Result<(), Failure> {
+        let list: Value = server.call(Method::GET, CLAIMS, None).await?;
+        let name = |claim| {
+            ["/metadata/namespace", "/metadata/name"].map(|path| text(claim, path)).join("/")
+        };
+        let existing = Vec::from_iter(items(&list, "items").iter().map(name));
+        claims.retain(|claim| existing.contains(claim));
+        Ok(())
+    }
+
     /// Gives each claim its copy of `revision`, and keeps its present files as that of `before`.
     /// Returns the claims that have got theirs. The others have no volume on this machine.
     pub(crate) async fn put_back(
         &self,
         server: &mut ScopedConnection,
+        claims: &[String],
         revision: u64,
         before: u64,
     ) -> Result<Vec<String>, Failure> {
-        let copies = self.saved.of_revision(revision).map_err(disk_failure)?;
+        let mut copies = self.saved.of_revision(revision).map_err(disk_failure)?;
+        copies.retain(|claim, _| claims.contains(claim));
         let started = rt::now();
         let volumes = loop {
             let mut volumes = self.volumes(server).await?;
@@ -127,32 +145,35 @@ impl VolumeFiles {
         Ok(volumes.into_iter().map(|volume| volume.claim).collect())
     }
 
+    /// The revision whose files each owner keeps.
+    pub(crate) fn owners(&self) -> Result<BTreeMap<String, u64>, Failure> {
+        let path = self.dir.join(OWNERS);
+        let owners = match std::fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeMap::new()),
+            text => text.and_then(|text| Ok(serde_json::from_slice(&text)?)),
+        };
+        owners.map_err(|error| unwritable(&path, &error))
+    }
+
     /// Gives each owner its revision or none, and removes the copies that then have no owner.
     pub(crate) fn assign(&self, changes: &[(&str, Option<u64>)]) -> Result<(), Failure> {
-        let path = self.dir.join(OWNERS);
-        let rewrite = || -> io::Result<BTreeMap<String, u64>> {
-            let before: BTreeMap<String, u64> = match std::fs::read(&path) {
-                Err(error) if error.kind() == ErrorKind::NotFound => BTreeMap::new(),
-                text => serde_json::from_slice(&text?)?,
-            };
-            let mut owners = before.clone();
-            for (owner, revision) in changes {
-                owners.remove(*owner);
-                owners.extend(revision.map(|revision| ((*owner).to_owned(), revision)));
-            }
-            if owners != before {
-                durable::write(&path, json!(owners).to_string().as_bytes(), Readers::Owner)?;
-            }
-            Ok(owners)
-        };
-        let owners = rewrite().map_err(|error| unwritable(&path, &error))?;
+        let before = self.owners()?;
+        let mut owners = before.clone();
+        for (owner, revision) in changes {
+            owners.remove(*owner);
+            owners.extend(revision.map(|revision| ((*owner).to_owned(), revision)));
+        }
+        if owners != before {
+            let path = self.dir.join(OWNERS);
+            durable::write(&path, json!(owners).to_string().as_bytes(), Readers::Owner)
+                .map_err(|error| unwritable(&path, &error))?;
+        }
         self.saved.keep_only(&owners.into_values().collect()).map_err(disk_failure)
     }
 
     /// The provisioned volumes on this machine's nodes whose claims are bound.
     async fn volumes(&self, server: &mut ScopedConnection) -> Result<Vec<LocalVolume>, Failure> {
-        let claims: Value =
-            server.call(Method::GET, "/api/v1/persistentvolumeclaims", None).await?;
+        let claims: Value = server.call(Method::GET, CLAIMS, None).await?;
         let volumes: Value = server.call(Method::GET, "/api/v1/persistentvolumes", None).await?;
         let volumes = items(&volumes, "items").iter();
         let volumes = BTreeMap::from_iter(volumes.map(|one| (text(one, "/metadata/name"), one)));

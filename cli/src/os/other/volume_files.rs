@@ -43,9 +43,22 @@ impl NoFiles {
         match *self {}
     }
 
+    pub(crate) async fn retain_existing(
+        &self,
+        _: &mut ScopedConnection,
+        _: &mut Vec<String>,
+    ) -> Result<(), Failure> {
+        match *self {}
+    }
+
+    pub(crate) fn owners(&self) -> Result<BTreeMap<String, u64>, Failure> {
+        match *self {}
+    }
+
     pub(crate) async fn put_back(
         &self,
         _: &mut ScopedConnection,
+        _: &[String],
         _: u64,
         _: u64,
     ) -> Result<Vec<String>, Failure> {
