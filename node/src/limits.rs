@@ -184,8 +184,10 @@ pub(crate) const REJOIN_ATTEMPTS_MAX: u32 = 6;
 pub const PODS_MAX: u64 = 110;
 /// Bytes of one frame of an exec stream.
 pub const STREAM_FRAME_MAX: usize = 64 * 1024;
-/// Changes of Services are collected for this long and then applied together.
+/// The least time from one update of a part of the network to the next, in which changes collect.
 pub const SERVICE_SETTLE: Duration = Duration::from_millis(50);
+/// After a quiet time, a change waits only this long for those that were written with it.
+pub(crate) const FIRST_CHANGE_SETTLE: Duration = Duration::from_millis(3);
 /// The longest time for which changes of routes are collected.
 pub const ROUTES_SETTLE_MAX: Duration = Duration::from_secs(1);
 /// Routes are changed one by one if there are at least this many for each changed one.

@@ -75,7 +75,7 @@ async fn run_named(name: &str, flags: &LaunchFlags, output: Output) -> Result<()
         None => placement::create(name, &dir, flags, arguments).await?,
     };
     let mut progress = None;
-    let started = match start(&cluster, output, &mut progress).await {
+    let started = match start(&cluster, earlier.is_none(), output, &mut progress).await {
         Ok(started) => started,
         Err(failure) => {
             let has_data = progress.is_some_and(|progress| progress.has_ready_member());
@@ -101,6 +101,7 @@ async fn run_named(name: &str, flags: &LaunchFlags, output: Output) -> Result<()
 /// Starts what does not run yet, and returns when pods can run and the user has the context.
 async fn start(
     cluster: &NamedCluster,
+    is_new: bool,
     output: Output,
     progress: &mut Option<StartProgress>,
 ) -> Result<Started, Failure> {
@@ -123,7 +124,11 @@ async fn start(
         return context::add(cluster).map(|()| started);
     };
 
-    if !container.is_running()? {
+    // Each call of the engine's program takes tens of milliseconds.
+    if is_new {
+        container.start(&arguments)?;
+    } else if !container.is_running()? {
+        container.remove()?;
         container.start(&arguments)?;
     }
     let progress = progress.insert(StartProgress::of_container(container, output)?);

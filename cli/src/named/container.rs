@@ -4,6 +4,7 @@ use super::engine::Engine;
 use super::slot::{HTTP_OFFSET, HTTPS_OFFSET, REGISTRY_OFFSET, RELAY_OFFSET};
 use super::{NamedCluster, unwritable};
 use crate::failure::Failure;
+use crate::os::machine;
 use api::format::shell;
 use rt::durable::{self, Readers};
 use std::process::{Command, ExitStatus};
@@ -55,37 +56,44 @@ impl<'c> ClusterContainer<'c> {
         Ok(self.find("--filter=status=running")?.is_some())
     }
 
-    /// Replaces a stopped container by one that runs `rutter up` with these arguments.
+    /// Starts a container that runs `rutter up` with these arguments. The cluster must have none.
     pub(crate) fn start(self, arguments: &[String]) -> Result<(), Failure> {
-        let name = self.cluster.context();
-        let program = self.engine.program();
         let image = self.cluster.record.image.as_deref().unwrap_or(IMAGE);
-        if image.starts_with("localhost/") && !self.engine.has_image(image) {
-            return Err(Failure::new(
-                format!("{program} has no image {image}"),
-                format!("run `{program} load -i` with the file .cluster.tar of `make dist`"),
-            ));
-        }
-        self.remove()?;
-        if self.engine.run(&["container", "inspect", "--format={{.Id}}", &name]).is_ok() {
-            let what = format!("{program} has a container {name} that is not this cluster's");
-            return Err(Failure::new(what, "choose another --name, or remove that container"));
-        }
-
-        let options = self.options();
+        let is_local = image.starts_with("localhost/");
+        let mut options = self.options();
+        options.extend(is_local.then(|| "--pull=never".into()));
         let run = |rights: &[&str]| {
             let options = options.iter().map(String::as_str).chain(rights.iter().copied());
             let line = options.chain(["--", image]).chain(arguments.iter().map(String::as_str));
             self.engine.run(&Vec::from_iter(line)).map(drop)
         };
-        match run(&["--privileged"]) {
+        let is_limited = self.engine == Engine::Docker && machine::lacks_capabilities();
+        let result = match run(if is_limited { &SINGLE_RIGHTS } else { &["--privileged"] }) {
             // The engine has only this text for the refusal.
             Err(failure) if failure.what.contains("unable to apply caps") => {
                 self.remove()?;
                 run(&SINGLE_RIGHTS)
             }
             result => result,
+        };
+        result.map_err(|failure| self.obstacle(is_local.then_some(image)).unwrap_or(failure))
+    }
+
+    /// The usual reasons for which a container is not even created.
+    fn obstacle(self, local_image: Option<&str>) -> Option<Failure> {
+        let name = self.cluster.context();
+        let program = self.engine.program();
+        if let Some(image) = local_image.filter(|image| !self.engine.has_image(image)) {
+            return Some(Failure::new(
+                format!("{program} has no image {image}"),
+                format!("run `{program} load -i` with the file .cluster.tar of `make dist`"),
+            ));
         }
+        let exists = self.engine.run(&["container", "inspect", "--format={{.Id}}", &name]).is_ok();
+        (exists && self.find("--all").ok()?.is_none()).then(|| {
+            let what = format!("{program} has a container {name} that is not this cluster's");
+            Failure::new(what, "choose another --name, or remove that container")
+        })
     }
 
     /// Stops the container, and with it all pods, and removes it. The volume stays.

@@ -206,7 +206,7 @@ pub(crate) const ADDRESS_SETTLE: Duration = Duration::from_millis(200);
 pub(crate) const ADDRESS_RETRY_MAX: Duration = Duration::from_secs(60);
 /// The time in which the container of a trial pod must exit, and the interval of the checks.
 pub const TRIAL_EXIT_WAIT: Duration = Duration::from_secs(30);
-pub const TRIAL_EXIT_POLL: Duration = Duration::from_millis(10);
+pub const TRIAL_EXIT_POLL: Duration = Duration::from_millis(3);
 /// The first and the longest pause between failed trial pods. The longest also follows a trial that
 /// has passed, because any tenant's pod can fail to start.
 pub const TRIAL_PAUSE_MIN: Duration = Duration::from_secs(1);

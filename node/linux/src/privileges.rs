@@ -52,8 +52,19 @@ pub(crate) fn may_mount() -> bool {
 
 fn lacks_capability(number: u32) -> bool {
     // Without /proc nothing is known, and the trial pod fails instead.
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & (1 << number) == 0)
+    capabilities("CapEff:").is_ok_and(|mask| mask & (1 << number) == 0)
+}
+
+/// The capabilities that this process and its children can ever have, with one bit for each.
+///
+/// # Errors
+/// If /proc is not mounted.
+pub fn bounding_set() -> std::io::Result<u64> {
+    capabilities("CapBnd:")
+}
+
+fn capabilities(field: &str) -> std::io::Result<u64> {
+    let status = std::fs::read_to_string("/proc/self/status")?;
+    let mask = status.lines().find_map(|line| line.strip_prefix(field)).unwrap_or_default();
+    u64::from_str_radix(mask.trim(), 16).map_err(std::io::Error::other)
 }

@@ -21,8 +21,8 @@ use super::policy_sync::{AppliedPolicies, PolicySync};
 use super::service_sync::{NameSync, ProxySettings, ProxySync};
 use crate::dns::{ClusterDns, DnsInputs};
 use crate::limits::{
-    MAKE_WAIT_FIRST, MAKE_WAIT_MAX, POLICIES_EVERY, ROUTES_EVERY, ROUTES_PER_CHANGE_MIN,
-    ROUTES_SETTLE_MAX, SERVICE_PORTS_EVERY, SERVICE_SETTLE,
+    FIRST_CHANGE_SETTLE, MAKE_WAIT_FIRST, MAKE_WAIT_MAX, POLICIES_EVERY, ROUTES_EVERY,
+    ROUTES_PER_CHANGE_MIN, ROUTES_SETTLE_MAX, SERVICE_PORTS_EVERY, SERVICE_SETTLE,
 };
 use crate::network::PodNetwork;
 use crate::network::conditions::NETWORK_UNAVAILABLE;
@@ -141,7 +141,7 @@ impl NetworkSync {
             self.changed_routes = None;
         }
         for part in parts {
-            self.schedules[*part as usize].plan(now + SERVICE_SETTLE);
+            self.schedules[*part as usize].plan_change(now);
         }
     }
 
@@ -159,9 +159,8 @@ impl NetworkSync {
             }
         }
 
-        let delay = Duration::from_millis(cache.routed_nodes() as u64)
-            .clamp(SERVICE_SETTLE, ROUTES_SETTLE_MAX);
-        self.schedules[NetworkPart::Routes as usize].plan(now + delay);
+        let delay = Duration::from_millis(cache.routed_nodes() as u64).min(ROUTES_SETTLE_MAX);
+        self.schedules[NetworkPart::Routes as usize].plan_change(now + delay);
     }
 
     /// Schedules an update of the policies after a pod of this node has changed.
@@ -587,6 +586,8 @@ struct UpdateSchedule {
     /// The time of the next update.
     at: Option<Millis>,
     running: bool,
+    /// When the last update began.
+    began: Option<Millis>,
     /// Consecutive failures.
     failures: u32,
     problem: Option<NetworkProblem>,
@@ -596,6 +597,13 @@ impl UpdateSchedule {
     /// Schedules an update for `at`, unless an earlier one is scheduled.
     fn plan(&mut self, at: Millis) {
         self.at = Some(self.at.map_or(at, |planned| planned.min(at)));
+    }
+
+    /// Schedules the update for a change. A single one is applied almost at once, and a stream of
+    /// them together.
+    fn plan_change(&mut self, now: Millis) {
+        let rested = self.began.map_or(now, |began| began + SERVICE_SETTLE);
+        self.plan(rested.max(now + FIRST_CHANGE_SETTLE));
     }
 
     /// Returns the time of the next update, or `None` while an update is running.
@@ -609,6 +617,7 @@ impl UpdateSchedule {
         if due {
             self.at = None;
             self.running = true;
+            self.began = Some(now);
         }
         due
     }
@@ -637,6 +646,16 @@ impl UpdateSchedule {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_change_soon_after_an_update_waits_for_others() {
+        let mut schedule = UpdateSchedule::default();
+        for (change, update) in [(100, 103), (110, 153), (900, 903)] {
+            schedule.plan_change(Millis(change));
+            assert_eq!(schedule.next_due(), Some(Millis(update)));
+            assert!(schedule.begin(Millis(update)) && !schedule.end(Ok(None), Millis(update)));
+        }
+    }
 
     #[test]
     fn updates_do_not_overlap_and_failures_back_off() {

@@ -1,6 +1,6 @@
 //! Starts the members of `rutter up` and waits until they are ready. The directory's contents
 //! decide whether a member founds, resumes or joins the cluster.
-use super::layout::{DirectoryState, Layout, POLL, StartMode};
+use super::layout::{DirectoryState, Layout, StartMode, pause_of_start};
 use super::process::ChildProcess;
 use super::replace;
 use crate::child::last_line;
@@ -162,7 +162,7 @@ pub async fn await_ready(
             );
             return Err(Failure::new(what, next));
         }
-        rt::sleep(POLL).await;
+        pause_of_start(started).await;
     }
 }
 

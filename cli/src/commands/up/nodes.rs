@@ -1,5 +1,5 @@
 //! Waits for the nodes of `rutter up`, and reads what they have found out about the machine.
-use super::layout::POLL;
+use super::layout::pause_of_start;
 use super::members::READY_WAIT;
 use super::process::ChildProcess;
 use crate::client::ApiClient;
@@ -41,7 +41,7 @@ pub(super) async fn await_ready(
     let mut ready = Vec::new();
     let mut explained = BTreeSet::new();
     while ready.len() < count {
-        rt::sleep(POLL).await;
+        pause_of_start(started).await;
         for child in children.iter_mut() {
             child.check()?;
         }

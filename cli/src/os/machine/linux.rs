@@ -22,6 +22,16 @@ pub(crate) fn obstacle_to_containers() -> Option<&'static str> {
     })
 }
 
+/// Whether even the administrator of this machine lacks a capability, as in some virtual machines.
+/// A process without `CAP_SYS_ADMIN` may only be confined itself, and says nothing about that.
+pub(crate) fn lacks_capabilities() -> bool {
+    const SYS_ADMIN: u64 = 1 << 21;
+    /// Those of every supported kernel.
+    const ALL: u64 = (1 << 38) - 1;
+    let own = node_linux::privileges::bounding_set().unwrap_or(ALL);
+    own & SYS_ADMIN != 0 && own & ALL != ALL
+}
+
 /// The ranges of the running clusters, and the networks of this machine.
 pub(crate) async fn used_ranges() -> Result<Vec<Cidr>, Failure> {
     ranges::in_use().await

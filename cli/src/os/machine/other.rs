@@ -8,6 +8,10 @@ pub(crate) fn obstacle_to_containers() -> Option<&'static str> {
     Some("this is no Linux")
 }
 
+pub(crate) fn lacks_capabilities() -> bool {
+    false
+}
+
 /// Each container has its own ranges.
 pub(crate) async fn used_ranges() -> Result<Vec<Cidr>, Failure> {
     Ok(Vec::new())

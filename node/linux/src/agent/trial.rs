@@ -4,6 +4,7 @@
 //! A starting agent runs it only if no pod runs. It does not cover CRI runtimes, CNI plug-ins or
 //! further runtime handlers.
 use crate::context::Context as _;
+use crate::image::builtin::WITHOUT_BINARY;
 use crate::image::store::ImageStore;
 use crate::limits::{
     TRIAL_EXIT_POLL, TRIAL_EXIT_WAIT, TRIAL_FAILURES_MAX, TRIAL_PAUSE_MAX, TRIAL_PAUSE_MIN,
@@ -16,7 +17,7 @@ use crate::runtime::handler::Handler;
 use crate::shim::protocol::Engine;
 use model::backoff::doubling;
 use node::network::PodNetwork as _;
-use node::runtime::{ContainerSpec, Runtime as _, RuntimeError, SandboxSpec};
+use node::runtime::{ContainerSpec, Mount, Runtime as _, RuntimeError, SandboxSpec};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -133,9 +134,20 @@ impl Trial {
         // Real pods have limits. A missing controller is only a warning, so its limit is not tried.
         let missing = missing_controllers();
         let can_limit = |controller| self.engine == Engine::Oci && !missing.contains(&controller);
+        let binary = Mount {
+            source: self.binary.clone(),
+            target: "/rutter".into(),
+            read_only: true,
+            ..Mount::default()
+        };
+        let (image, mounts) = match self.engine {
+            Engine::Oci => (WITHOUT_BINARY, vec![binary]),
+            Engine::Process => (IMAGE, Vec::new()),
+        };
         let container = ContainerSpec {
             name: NAME.into(),
-            image: IMAGE.into(),
+            image: image.into(),
+            mounts,
             command: vec!["/rutter".into(), "--version".into()],
             cpu_shares: 1_024,
             cpu_quota: can_limit("cpu").then_some(CPU_QUOTA),

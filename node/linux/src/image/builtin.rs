@@ -10,7 +10,11 @@ use node::image::reference::Reference;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-/// Returns the same image for every tag.
+/// The image for a container that mounts the binary itself. If the binary is on another file
+/// system than the images, this saves a copy of it.
+pub(crate) const WITHOUT_BINARY: &str = "rutter.dev/hello:without-binary";
+
+/// Returns the same image for every tag but that of `WITHOUT_BINARY`.
 ///
 /// # Errors
 /// If the binary or its libraries cannot be linked or copied.
@@ -26,12 +30,15 @@ pub(super) fn image(
         .ok()
         .and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok())
         .unwrap_or_default();
+    let lacks_binary = reference.to_string() == WITHOUT_BINARY;
+    let variant = if lacks_binary { WITHOUT_BINARY } else { "" };
     let mark = node::image::digest_of(
-        format!("{} {} {}", binary.display(), meta.len(), stamp.as_nanos()).as_bytes(),
+        format!("{} {} {}{variant}", binary.display(), meta.len(), stamp.as_nanos()).as_bytes(),
     );
     let layer_dir = dir.join("layers").join(format!("builtin-{}", &mark["sha256:".len()..][..16]));
     if sizes.layer_state(&layer_dir) != LayerState::Intact {
         let temporary = dir.join("coming").join(format!("{:016x}.builtin", rt::random()));
+        let fill = if lacks_binary { add_libraries } else { fill };
         fill(&temporary, binary).cannot("create the built-in image")?;
         let committed = sizes.commit_layers(&[(&temporary, &layer_dir)]);
         // It is left if another pull was faster.
@@ -70,12 +77,15 @@ pub fn install(root: &Path, binary: &Path) -> std::io::Result<()> {
 }
 
 fn fill(root: &Path, binary: &Path) -> std::io::Result<()> {
+    add_libraries(root, binary)?;
+    let program = root.join("rutter");
+    std::fs::hard_link(std::fs::canonicalize(binary)?, &program).or_else(|_| copy(binary, &program))
+}
+
+fn add_libraries(root: &Path, binary: &Path) -> std::io::Result<()> {
     for part in ["lib", "tmp", "etc", "proc", "sys", "dev"] {
         std::fs::create_dir_all(root.join(part))?;
     }
-    let program = root.join("rutter");
-    std::fs::hard_link(std::fs::canonicalize(binary)?, &program)
-        .or_else(|_| copy(binary, &program))?;
     let Some(loader) = interpreter(&File::open(binary)?)? else { return Ok(()) };
     // Ask the dynamic loader for the libraries, as `ldd` does.
     let listing =

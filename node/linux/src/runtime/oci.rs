@@ -523,13 +523,7 @@ pub fn write_bundle(
 
 /// The agent's capability bounding set. Containers can get only these capabilities.
 fn bounding_set() -> Result<Vec<String>, SystemError> {
-    let status =
-        std::fs::read_to_string("/proc/self/status").cannot("read the agent's capabilities")?;
-    let mask = status
-        .lines()
-        .find_map(|line| line.strip_prefix("CapBnd:"))
-        .and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok())
-        .unwrap_or(0);
+    let mask = crate::privileges::bounding_set().cannot("read the agent's capabilities")?;
     Ok(ALL_CAPABILITIES
         .iter()
         .enumerate()

@@ -119,7 +119,7 @@ pub(super) async fn call(
 
 /// Waits until the shim in `dir` has exited, but at most for `SHIM_WAIT`.
 pub(super) async fn wait_for_exit(dir: &Path) {
-    const INTERVAL: Duration = Duration::from_millis(20);
+    const INTERVAL: Duration = Duration::from_millis(4);
     for _ in 0..SHIM_WAIT.as_millis() / INTERVAL.as_millis() {
         // The caller tests the lock again, and handles a lasting error.
         if matches!(protocol::alive(dir), Ok(false)) {
