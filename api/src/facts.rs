@@ -29,8 +29,8 @@
 //!   is known, and any client can reach them.
 //! - A connection that breaks during a request with a body, or after the response's head, because
 //!   the client may have caused that.
-//! - Requests through HAProxy or NGINX, or directly to a Service, whose results Rutter does not
-//!   see. Certificates are checked with every proxy.
+//! - Requests through HAProxy or NGINX, or directly to a Service, unless a container prints their
+//!   statuses. Certificates are checked with every proxy.
 mod event;
 mod kind;
 mod record;

@@ -281,6 +281,8 @@ pub const KEY_POLL: Duration = Duration::from_millis(20);
 /// Decrypted Secrets that stay in memory although no request uses them.
 pub const OPENED_SECRETS_KEPT: usize = 16;
 
+/// The time for which an explanation tries its repair. A webhook may not answer.
+pub const REPAIR_TRIAL_MAX: Duration = Duration::from_secs(2);
 /// How often a transaction is planned and staged again after one of its objects has changed.
 pub const TRANSACTION_ATTEMPTS: usize = 16;
 /// The bytes of the objects that a transaction reads and writes.

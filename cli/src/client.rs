@@ -35,8 +35,8 @@ pub struct Connection {
 }
 
 const NEXT_MEMBER_AFTER: std::time::Duration = std::time::Duration::from_secs(1);
-const NEXT: &str = "start the cluster with `rutter up`, also with its --name if it has one, or select another with \
-     --dir, --kubeconfig or $KUBECONFIG";
+const NEXT: &str = "start the cluster with `rutter up`, also with its --name if it has one, or \
+     select another with --dir, --kubeconfig or $KUBECONFIG";
 
 impl From<ApiError> for Failure {
     fn from(error: ApiError) -> Self {

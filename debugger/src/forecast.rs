@@ -12,6 +12,7 @@ pub mod external;
 pub(crate) mod hidden;
 mod names;
 mod observer;
+mod outlook;
 mod sentences;
 #[cfg(test)]
 mod tests;
@@ -20,7 +21,6 @@ pub use answer::{Forecast, ReadyPods, WaitingPods, Workload};
 
 use crate::limits::{FORECAST_WARNINGS_MAX, FORECAST_WORKLOADS_MAX};
 use crate::past::Past;
-use crate::why::outlook::{Outlook, Problems};
 use crate::{deletion, describe, reference};
 use ::model::command::Write;
 use ::model::object::Object;
@@ -40,6 +40,7 @@ use drain::Drain;
 use external::{External, Role};
 use hidden::Placement;
 use observer::Observer;
+use outlook::{Outlook, Problems};
 use reconciler::cluster_model::Model;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -96,7 +97,11 @@ pub fn forecast(past: Past<'_>, request: Request<'_>) -> Result<Forecast, Status
         model.write(ACTOR, ACTOR, removals);
         let is_compared = |write: &mut Write| {
             matches!(spec, ForecastSpec::Apply(_))
-                && hidden::is_compared_with_hidden(past, &outlook, write)
+                && hidden::is_compared_with_hidden(
+                    past,
+                    &|resource| !outlook.could_read_all(resource, ""),
+                    write,
+                )
         };
         left_out.extend(writes.extract_if(.., is_compared).map(|write| {
             let name = describe::short_name(past.kinds, &write.key);

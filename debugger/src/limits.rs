@@ -127,6 +127,12 @@ pub const WHY_OPERATOR_DELAY: Duration = Duration::from_mins(10);
 pub const WHY_RECENT_CHANGE: Duration = Duration::from_hours(24);
 /// Writers fight over a field if they have set it back this many times.
 pub const WHY_FIGHT_WRITES: usize = 3;
+/// A fight has ended if nobody has set the field back for this long.
+pub const WHY_FIGHT_PAUSE: Duration = Duration::from_mins(5);
+/// A node has judged the output of a pod that has run for this long.
+pub const WHY_COMPARED_RUN: Duration = Duration::from_secs(25);
+/// A fact has whole seconds, and the clock of its node may be a little behind the log's.
+pub const WHY_CLOCK_ERROR: Duration = Duration::from_secs(1);
 /// A user who keeps setting a field back within this time is taken for a program.
 pub const WHY_SCRIPT_DELAY: Duration = Duration::from_secs(10);
 /// The length of a line of workloads that need each other.

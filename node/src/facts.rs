@@ -5,6 +5,7 @@
 //! omits, so an agent reports only the facts that it has changed itself. A restart therefore writes
 //! nothing, and an outdated state file cannot bring back an old fact.
 mod containers;
+pub(crate) mod outputs;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,7 @@ use crate::pod::storage::{self, DiskUsage, round_bytes};
 use api::facts::{FactKind, FactReading, FactRecord, FactTracker};
 use api::typed::core_v1::{PodCondition, PodStatus};
 use model::revision::Millis;
+use outputs::FollowedOutput;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,6 +61,17 @@ impl FactConditions {
         let mut has_changed = false;
         for (kind, rule) in containers::RULES {
             let reading = histories.read(rule, self.tracker(kind).record());
+            has_changed |= self.observe(kind, reading, now);
+        }
+        has_changed
+    }
+
+    /// Takes the outputs of a pod's running containers, and returns whether the status must be
+    /// reported.
+    pub(crate) fn observe_outputs(&mut self, outputs: &mut [FollowedOutput], now: Millis) -> bool {
+        let mut has_changed = false;
+        for kind in outputs::KINDS {
+            let reading = outputs::read(kind, outputs, self.tracker(kind).record());
             has_changed |= self.observe(kind, reading, now);
         }
         has_changed

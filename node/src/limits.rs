@@ -274,6 +274,11 @@ pub(crate) const RARE_DELAY: Duration = Duration::from_millis(200);
 /// How often containers are compared with their limits. A steady leak that takes more than 35
 /// seconds to reach the limit is then seen above `MEMORY_THRESHOLDS`.
 pub(crate) const FACT_SAMPLE_EVERY: Duration = Duration::from_secs(5);
+/// The newest output of a container that is read for one sample. That is about 200 lines a second,
+/// and of a busier container only this much counts.
+pub(crate) const FACT_OUTPUT_BYTES_MAX: u64 = 128 << 10;
+/// The containers of workloads whose usual output a node remembers for their successors.
+pub(crate) const FACT_PREDECESSORS_MAX: usize = 1_000;
 /// The earlier samples of a container that are kept. Throttling is averaged over them.
 pub(crate) const FACT_SAMPLES_KEPT: usize = 3;
 /// The shares of a limit at which a fact begins and ends. They leave time for a sample before the

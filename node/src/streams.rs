@@ -3,7 +3,7 @@
 mod copy;
 mod log_files;
 mod log_follow;
-mod log_text;
+pub(crate) mod log_text;
 mod log_watch;
 mod member_dialer;
 mod pod_socket;

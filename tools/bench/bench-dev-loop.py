@@ -37,8 +37,7 @@ ROWS = "create table orders as select id, repeat(md5(id::text), 30) from generat
 METHOD = f"""\
 Kubernetes is that of the section on one machine, with `docker-registry`. That registry, and Docker
 with Rutter's image, run before the clock starts. kind does not run on the measured machine. Rutter
-is `rutter up --name dev --detach --local-registry`, and all figures are medians of {ROUNDS}
-rounds.
+is `rutter up --name dev --detach --local-registry`. All figures are medians of {ROUNDS} rounds.
 
 A start lasts from empty directories, through the push of BusyBox's image, until a Deployment
 answers through its Service, which inside Docker is a load balancer on localhost. A change lasts

@@ -4,7 +4,7 @@ use core::time::Duration;
 /// The type of a fact's condition is this prefix and the name of its kind.
 pub const CONDITION_PREFIX: &str = "rutter.dev/";
 
-/// The threshold that a fact is about.
+/// The threshold that a fact is about. The symptoms come last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FactKind {
     MemoryNearLimit,
@@ -20,10 +20,20 @@ pub enum FactKind {
     CertificateExpired,
     /// Many of the requests that the ingress proxy sends to one Service fail.
     RequestsFail,
+    /// Most requests get a status from 400 to 499, and did not before.
+    RequestsRefused,
+    /// Many requests through the ingress proxy take far longer than before.
+    RequestsSlow,
+    /// Clearly more of a container's output reports failures than before, or than its
+    /// predecessor's did.
+    OutputFails,
+    /// Most of it has since the container's start. The node cannot tell whether that is new,
+    /// because the predecessor may have run elsewhere.
+    OutputFailsFromStart,
 }
 
 impl FactKind {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 13] = [
         Self::MemoryNearLimit,
         Self::ProcessKilled,
         Self::CpuThrottled,
@@ -33,6 +43,10 @@ impl FactKind {
         Self::CertificateExpiring,
         Self::CertificateExpired,
         Self::RequestsFail,
+        Self::RequestsRefused,
+        Self::RequestsSlow,
+        Self::OutputFails,
+        Self::OutputFailsFromStart,
     ];
 
     /// The name in conditions and Events. It must stay the same in all versions.
@@ -48,6 +62,10 @@ impl FactKind {
             Self::CertificateExpiring => "CertificateExpiring",
             Self::CertificateExpired => "CertificateExpired",
             Self::RequestsFail => "RequestsFail",
+            Self::RequestsRefused => "RequestsRefused",
+            Self::RequestsSlow => "RequestsSlow",
+            Self::OutputFails => "OutputFails",
+            Self::OutputFailsFromStart => "OutputFailsFromStart",
         }
     }
 
@@ -61,7 +79,20 @@ impl FactKind {
     /// ordinary busy day may have.
     #[must_use]
     pub fn is_failure(self) -> bool {
-        matches!(self, Self::ProcessKilled | Self::CertificateExpired | Self::RequestsFail)
+        matches!(
+            self,
+            Self::ProcessKilled
+                | Self::CertificateExpired
+                | Self::RequestsFail
+                | Self::RequestsSlow
+                | Self::OutputFails
+        )
+    }
+
+    /// Whether it is about a program's output or answers, and not about a resource that runs out.
+    #[must_use]
+    pub fn is_symptom(self) -> bool {
+        self >= Self::RequestsFail
     }
 
     #[must_use]
@@ -87,6 +118,11 @@ impl FactKind {
                 "Put a renewed certificate and its key into the Secret"
             }
             Self::RequestsFail => "Look for errors in the output of the Service's pods",
+            Self::RequestsRefused => "Look for the refused paths in the access log",
+            Self::RequestsSlow => {
+                "Look at the CPU use of the Service's pods, and of those they call"
+            }
+            Self::OutputFails | Self::OutputFailsFromStart => "Read the container's output",
         }
     }
 
@@ -99,6 +135,8 @@ impl FactKind {
             Self::CertificateExpiring | Self::CertificateExpired => Duration::ZERO,
             // A person who has repaired the Service waits for this end.
             Self::RequestsFail => Duration::from_secs(30),
+            // Their trends wait for the recovery themselves.
+            _ if self.is_symptom() => Duration::ZERO,
             // A load that returns every minute is one fact.
             _ => Duration::from_secs(120),
         }

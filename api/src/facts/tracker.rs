@@ -16,6 +16,12 @@ pub enum FactReading {
         container: Option<String>,
         predicate: String,
     },
+    /// As `High`, for a measurement that knows since when it is so.
+    HighSince {
+        container: Option<String>,
+        predicate: String,
+        onset: Millis,
+    },
     /// Between the thresholds: a fact that holds goes on, but none begins.
     Elevated,
     Low,
@@ -83,6 +89,12 @@ impl FactTracker {
             FactReading::High { container, predicate } => {
                 self.elevated_at = now;
                 self.begin(container, predicate, now)
+            }
+            FactReading::HighSince { container, predicate, onset } => {
+                self.elevated_at = now;
+                // The end of the last one is written, so this one cannot begin earlier.
+                let ended = self.record.as_ref().map_or(Millis::EPOCH, |record| record.since);
+                self.begin(container, predicate, onset.max(ended).min(now))
             }
             FactReading::Elevated => {
                 self.elevated_at = now;

@@ -55,6 +55,7 @@ fn status() -> Value {
         "headline": field("string", "What is wrong and why, in one line."),
         "healthy": field("boolean", "False if a finding is a problem."),
         "verdict": choice(&verdicts, verdict),
+        "measured": field("boolean", "Whether only an output or a measurement shows the problem."),
         "episode": episode(),
         "findings": findings("The state of the object, and of the objects that it waits for."),
         "others": findings("Further problems. Those with one cause are one item."),

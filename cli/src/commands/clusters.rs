@@ -62,7 +62,8 @@ fn describe(cluster: &NamedCluster) -> Value {
         "in": record.engine.map_or("host", |engine| engine.program()),
         "server": server(&cluster.dir),
         "registry": has_registry.then(|| localhost(REGISTRY_OFFSET)),
-        "ingress": record.engine.filter(|_| state == "running").map(|_| ingress), "loadBalancers": forwards,
+        "ingress": record.engine.filter(|_| state == "running").map(|_| ingress),
+        "loadBalancers": forwards,
     })
 }
 

@@ -93,7 +93,10 @@ async fn unhealthy_namespaces(server: &mut ScopedConnection, own: &Question) -> 
     all.findings.into_iter().take(1).chain(all.others).filter_map(|it| it.namespace).collect()
 }
 
-async fn ask(server: &mut ScopedConnection, question: &Question) -> Result<Explanation, Failure> {
+pub(crate) async fn ask(
+    server: &mut ScopedConnection,
+    question: &Question,
+) -> Result<Explanation, Failure> {
     #[derive(Deserialize)]
     struct Answered {
         status: Explanation,
@@ -103,7 +106,7 @@ async fn ask(server: &mut ScopedConnection, question: &Question) -> Result<Expla
 }
 
 /// Asks again with the output of the containers that an answer names, until it names no new one.
-async fn ask_with_outputs(
+pub(crate) async fn ask_with_outputs(
     server: &mut ScopedConnection,
     question: &mut Question,
 ) -> Result<Explanation, Failure> {

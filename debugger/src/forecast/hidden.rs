@@ -6,7 +6,6 @@
 //! are hidden.
 use super::copy::ACTOR;
 use crate::past::Past;
-use crate::why::outlook::Outlook;
 use api::kinds::core::limit_range;
 use api::typed::core_v1::{
     PersistentVolume, PersistentVolumeClaim, Pod, PodTemplateSpec, ResourceQuota,
@@ -75,14 +74,14 @@ pub(super) fn without_limits(past: Past<'_>, writes: &[Write]) -> Vec<Write> {
 
 /// Whether admission or a controller would compare a value of the written object with an object
 /// that the caller may not read. Its complaint would tell the other value, or confirm a guess.
+/// `is_hidden` takes a resource.
 pub(super) fn is_compared_with_hidden(
     past: Past<'_>,
-    outlook: &Outlook<'_>,
+    is_hidden: &dyn Fn(&str) -> bool,
     write: &Write,
 ) -> bool {
     let Change::Put(body) = &write.change else { return false };
     let value = model::json::value(&body.text).unwrap_or_default();
-    let is_hidden = |resource| !outlook.could_read_all(resource, "");
     if &*write.key.resource == PersistentVolumeClaim::RESOURCE {
         let volume = |claim| PersistentVolumeClaim::new(claim).spec().volume_name();
         let stored =

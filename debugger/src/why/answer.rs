@@ -1,4 +1,5 @@
 //! The `spec` and the `status` of an Explanation. docs/guides/debugger/why.md has their JSON.
+use model::object::key::Key;
 use model::revision::{Millis, Revision};
 pub use scheduler::explanation::{Explanation as Placement, NodeExplanation};
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,9 @@ pub struct Question {
     pub dir: Option<String>,
     /// The moment to explain. Default: now.
     pub at: Option<String>,
+    /// The message with which admission has refused a dry run of the repair. The server sets it.
+    #[serde(skip)]
+    pub refusal: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -38,6 +42,8 @@ pub struct Explanation {
     /// False if a finding is a problem. It is true for the verdicts `Healthy` and `Progressing`.
     pub healthy: bool,
     pub verdict: Verdict,
+    /// Whether only an output or a measurement shows the problem, while the pods are ready.
+    pub measured: bool,
     /// The present problem, or the last one of a healthy object.
     pub episode: Option<Episode>,
     /// The state of the object, and then of the objects that it waits for.
@@ -95,6 +101,13 @@ pub enum Verdict {
     External,
     #[default]
     Unknown,
+}
+
+impl Verdict {
+    #[must_use]
+    pub fn is_healthy(self) -> bool {
+        matches!(self, Self::Healthy | Self::Progressing)
+    }
 }
 
 /// A period with a problem.
@@ -168,6 +181,15 @@ pub struct Container {
 }
 
 impl Container {
+    pub(super) fn of(pod: &Key, name: &str, previous: bool) -> Self {
+        Self {
+            namespace: pod.namespace.to_string(),
+            pod: pod.name.to_string(),
+            name: name.into(),
+            previous,
+        }
+    }
+
     /// The key of its output in `Question::outputs`: `NAMESPACE/POD/NAME`.
     #[must_use]
     pub fn id(&self) -> String {

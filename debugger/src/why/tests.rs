@@ -6,6 +6,7 @@ mod recordings;
 mod requests;
 mod sources;
 mod tenants;
+mod traffic;
 mod units;
 mod verdicts;
 

@@ -30,6 +30,18 @@ pub async fn run(
     earlier: Vec<Manifest>,
     checked: Checked,
 ) -> Result<CheckReport, TestError> {
+    // An input past a limit has used much memory already, and a cluster would add its own.
+    if let Checked::Manifests(manifests) = &checked
+        && manifests.objects.is_empty()
+        && earlier.is_empty()
+    {
+        let mut report = CheckReport::default();
+        for malformed in &manifests.malformed {
+            report.add_malformed(malformed);
+        }
+        report.sort();
+        return Ok(report);
+    }
     // Expressions need the stack of the runtime's threads.
     let checking = rt::spawn("check", async move {
         Checker::start(options, &checked).await?.check(&earlier, &checked).await

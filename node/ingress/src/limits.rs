@@ -50,5 +50,9 @@ pub(super) const REQUEST_WINDOW: Duration = Duration::from_secs(30);
 /// The shares of failed requests at which the fact begins and ends.
 pub(super) const FAILED_REQUESTS_THRESHOLDS: Thresholds =
     Thresholds { begin_percent: 20, end_percent: 5 };
+/// The part of the usually fast requests that must turn slow for a fact.
+pub(super) const SLOW_REQUESTS_STEP_PERCENT: u64 = 40;
+/// The requests that are needed to know the usual durations, and after which old ones fade.
+pub(super) const USUAL_DURATIONS: std::ops::RangeInclusive<u64> = 10..=100_000;
 /// Fewer failures begin no fact, because one error is a large share of a rarely used Service.
 pub(super) const FAILED_REQUESTS_MIN: u64 = 5;

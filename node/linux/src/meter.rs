@@ -10,7 +10,7 @@ use node::facts::LimitCounters;
 use node::pod::resources::Limits;
 use node::runtime::Counters;
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 pub struct HostMeter {
@@ -115,6 +115,19 @@ impl ResourceMeter for HostMeter {
 
     fn limit_counters(&self, pod_uid: &str, id: &str, limits: Limits) -> LimitCounters {
         self.limits.container(pod_uid, id, limits)
+    }
+
+    fn read_log(&self, file: &Path, offset: u64, bytes_max: u64) -> Option<(u64, Vec<u8>)> {
+        // Most containers are quiet, and cost only this call.
+        let length = std::fs::metadata(file).ok()?.len();
+        let offset = if length < offset { 0 } else { offset };
+        let start = offset.max(length.saturating_sub(bytes_max));
+        let mut bytes = vec![0; usize::try_from(length - start).ok()?];
+        if !bytes.is_empty() {
+            // After a rotation meanwhile, the next sample reads the new file.
+            std::fs::File::open(file).ok()?.read_exact_at(&mut bytes, start).ok()?;
+        }
+        Some((length, bytes))
     }
 
     fn conntrack(&self) -> Option<Availability> {

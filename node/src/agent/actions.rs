@@ -8,7 +8,7 @@ mod credentials;
 mod error;
 mod images;
 mod prober;
-mod runtime_spec;
+pub(super) mod runtime_spec;
 
 pub use error::RemoveError;
 pub(crate) use images::PresentImage;

@@ -9,6 +9,7 @@ use super::offline::OfflineEvent;
 use super::pressure::Availability;
 use super::volume_upkeep::Upkeep;
 use crate::facts::ContainerSample;
+use crate::facts::outputs::FollowedOutput;
 use crate::network::checks::{NetworkCheck, PathState};
 use crate::pod::storage::DiskUsage;
 use crate::runtime::{RuntimeError, SandboxView};
@@ -50,6 +51,7 @@ pub(crate) enum LoopEvent {
     /// The counters of each pod's running containers, and the node's table of connections.
     LimitsSampled {
         containers: BTreeMap<String, Vec<ContainerSample>>,
+        outputs: BTreeMap<String, Vec<FollowedOutput>>,
         conntrack: Option<Availability>,
     },
     /// An action recorded a Kubernetes Event.

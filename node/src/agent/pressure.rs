@@ -7,6 +7,7 @@ use crate::facts::LimitCounters;
 use crate::pod::resources::Limits;
 use crate::runtime::Counters;
 use std::collections::BTreeMap;
+use std::path::Path;
 
 /// Measures the node's free and used resources. All calls may block. An amount of a pod that cannot
 /// be measured is 0.
@@ -42,6 +43,11 @@ pub trait ResourceMeter: Send + Sync {
     /// Returns the counters of the running container `id` that its `limits` call for.
     fn limit_counters(&self, _pod_uid: &str, _id: &str, _limits: Limits) -> LimitCounters {
         LimitCounters::default()
+    }
+    /// Returns the length of a container's log file, and its bytes from `offset` on, but only the
+    /// last `bytes_max`. A file that is shorter than `offset` is a new one. `None` without a file.
+    fn read_log(&self, _file: &Path, _offset: u64, _bytes_max: u64) -> Option<(u64, Vec<u8>)> {
+        None
     }
     /// Returns the entries of the table of tracked connections, or `None` if there is no table.
     fn conntrack(&self) -> Option<Availability> {

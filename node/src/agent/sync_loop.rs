@@ -272,9 +272,9 @@ impl SyncLoop {
             LoopEvent::DiskMeasured(uid, usage) => self.with_pod(&uid, |state, context| {
                 volume_manager::finish_measurement(state, &usage, context);
             }),
-            LoopEvent::LimitsSampled { containers, conntrack } => {
+            LoopEvent::LimitsSampled { containers, outputs, conntrack } => {
                 self.registration.handle_conntrack(conntrack, &self.context);
-                for uid in self.facts.finish(containers, &mut self.pods) {
+                for uid in self.facts.finish(containers, outputs, &mut self.pods) {
                     self.request_sync(&uid);
                 }
             }

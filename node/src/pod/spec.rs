@@ -35,6 +35,7 @@ pub struct Metadata {
 #[serde(default)]
 pub struct OwnerReference {
     pub kind: String,
+    pub name: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]

@@ -42,6 +42,13 @@ struct Record<'a> {
     text: &'a [u8],
 }
 
+/// Decodes a part of a log into lines with their times. Records that are cut off are left out.
+pub(crate) fn stamped_lines(part: &[u8]) -> String {
+    let mut text = Vec::new();
+    LogDecoder::new(LogOptions { timestamps: true, ..LogOptions::default() }).take(part, &mut text);
+    String::from_utf8_lossy_owned(text)
+}
+
 impl LogDecoder {
     pub(super) fn new(options: LogOptions) -> Self {
         Self { options, ..Self::default() }

@@ -3,6 +3,7 @@
 //!
 //! Containers survive a restart of the agent, as they do under real shims, but not a reboot.
 mod hog;
+mod output;
 pub(crate) mod resources;
 
 use super::host_faults::HostFaults;
@@ -21,6 +22,7 @@ use node::runtime::{
 };
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -137,6 +139,7 @@ struct Container {
     /// The index of the container's run in `lives`.
     life: usize,
     hog: Option<Hog>,
+    log: String,
 }
 
 impl Machine {
@@ -371,7 +374,14 @@ impl Machine {
     pub(crate) fn create(&self, sandbox: &str, spec: ContainerSpec) -> Option<String> {
         let id = format!("{sandbox}.{}", self.number());
         let mut state = self.lock();
-        let container = Container { spec, started: None, end: None, life: usize::MAX, hog: None };
+        let container = Container {
+            spec,
+            started: None,
+            end: None,
+            life: usize::MAX,
+            hog: None,
+            log: String::new(),
+        };
         state.sandboxes.get_mut(sandbox)?.containers.insert(id.clone(), container);
         Some(id)
     }
@@ -535,6 +545,14 @@ impl Machine {
 impl ResourceMeter for Machine {
     fn measure(&self) -> FreeResources {
         self.free_resources()
+    }
+
+    fn measures_limits(&self) -> bool {
+        true
+    }
+
+    fn read_log(&self, file: &Path, offset: u64, bytes_max: u64) -> Option<(u64, Vec<u8>)> {
+        self.log_from(file, offset, bytes_max)
     }
 
     fn counters(&self) -> Option<Counters> {

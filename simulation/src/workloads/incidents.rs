@@ -9,18 +9,20 @@ mod programs;
 mod repair;
 mod shop;
 mod tools;
+mod traffic;
 
 use super::worker::{Workload, WorkloadClient};
 use crate::evidence::incidents::{Grade, JudgedIncident, RECORD};
 use crate::faults::FaultTarget as _;
 use crate::harness::addresses;
-use changes::{Change, Harm};
+use changes::{Change, Harm, HarmSymptom};
 use debugger::why::answer::Explanation;
 use judge::{Flaw, Guilt};
 use programs::{Programs, Wording};
 use serde_json::{Value, json};
 use shop::Shop;
 use tools::Tool;
+use traffic::Traffic;
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "incidents",
@@ -49,7 +51,8 @@ async fn act(worker: &mut WorkloadClient) {
     let delay_millis = *random.pick(&HARM_DELAYS_MILLIS);
     let wording = *random.pick(&[Wording::Precise, Wording::Vague]);
     let family = random.below(20);
-    let mut shop = Shop::new(worker, Programs::new(app, delay_millis, wording));
+    let programs = Programs::new(app, delay_millis, wording, Traffic::draw(random));
+    let mut shop = Shop::new(worker, programs);
     let Staged { kind, answer, result } = match family {
         0..10 => harmful_change(&mut shop).await,
         10..14 => stopped_database(&mut shop).await,
@@ -123,15 +126,18 @@ async fn await_harm(shop: &mut Shop<'_>, harm: &Harm) -> String {
         shop.wait_one_of(&QUIET_SECONDS).await;
         shop.start_pod().await;
     }
-    if harm.ends_program {
-        shop.await_failures(2).await;
-    } else {
-        shop.wait_one_of(&[45, 45, 150]).await;
+    match harm.symptom {
+        HarmSymptom::Crashes => shop.await_failures(2).await,
+        // By then, the beginning may have left the last lines of the output.
+        HarmSymptom::FailedRequests => shop.wait_one_of(&[45, 150, 300]).await,
+        HarmSymptom::State => shop.wait_one_of(&[45, 45, 150]).await,
     }
 
     // The pods of `web` need `service/api`, but an old pod keeps serving during a failed rollout.
     let is_outage = !harm.is_latent && harm.change.patch["spec"]["template"].is_null();
-    let asks_about_client = is_outage && shop.worker.random.chance(500);
+    let reaches_client =
+        is_outage || (!harm.is_latent && harm.symptom == HarmSymptom::FailedRequests);
+    let asks_about_client = reaches_client && shop.worker.random.chance(500);
     format!("service/{}", if asks_about_client { "web" } else { shop.programs.app })
 }
 

@@ -177,6 +177,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("control/src/controller_manager/reviews.rs", "Namespace", "a namespace is its own tenant"),
     ("control/src/cloud_manager.rs", "Node", "admits the Nodes that are added for waiting pods"),
     ("node/linux/src/dns/supervisor.rs", "Pod", "`pods` is the name of an nftables chain"),
+    ("node/src/facts/outputs.rs", "Job ReplicaSet", "their names end with a generated part"),
     ("node/src/hollow/runtime.rs", "Job", "only its pods are known to end"),
     ("node/src/pod/env.rs", "Secret", "the values of a Secret are base64, unlike those of a \
         ConfigMap"),

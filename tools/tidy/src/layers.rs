@@ -12,6 +12,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("lib/rt", "model"),
     ("lib/pki", "model rt"),
     ("lib/messages", "model"),
+    ("lib/symptoms", "model"),
     ("lib/link", "model rt pki messages"),
     ("lib/https", "model rt"),
     ("lib/grpc", "rt https"),
@@ -28,9 +29,9 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("lib/feed", "model api store controllers messages"),
     ("lib/recorder", "model api rt client store consensus"),
     ("cloud", "model api rt https grpc store scheduler controllers"),
-    ("debugger", "model api store scheduler controllers reconciler"),
-    ("node", "model api rt https grpc link pki messages"),
-    ("node/ingress", "model api rt https client"),
+    ("debugger", "model api store scheduler controllers reconciler symptoms"),
+    ("node", "model api rt https grpc link pki messages symptoms"),
+    ("node/ingress", "model api rt https client symptoms"),
     ("node/linux", "model api rt https grpc link pki messages node"),
     ("apiserver", "model cel api rt messages https store consensus debugger"),
     (
@@ -47,7 +48,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     (
         "cli",
         "model api rt https client store link debugger console control node node-ingress \
-         node-linux simulation pki cloud recorder loopback testbed",
+         node-linux simulation pki cloud recorder loopback testbed symptoms",
     ),
     (
         "tools/bench",
@@ -64,7 +65,8 @@ const PURE_LIBRARIES: [&str; 6] =
 
 /// The libraries that each pure crate may use. None of them reads a clock, a random number, a file
 /// or a socket.
-const PURE_CRATES: [(&str, &[&str]); 10] = [
+const PURE_CRATES: [(&str, &[&str]); 11] = [
+    ("lib/symptoms", &[]),
     ("lib/messages", &["serde", "serde_json", "bytes", "blake3", "flate2"]),
     ("lib/feed", &["serde", "serde_json", "bytes"]),
     ("lib/reconciler", &["serde_json"]),

@@ -17,7 +17,9 @@ use debugger::past::Past;
 use debugger::undo::messages::{Conflict, RestoreSpec, Topic, TransactionSpec, TransactionStatus};
 use debugger::undo::plan::{self, Plan};
 use debugger::undo::{self, Caller, retry};
+use debugger::why::answer::{RequestKind, TakeBack};
 use hyper::header::CONTENT_TYPE;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use staging::{Options, Staging};
@@ -107,6 +109,39 @@ pub(super) async fn draft_for_forecast(
     // The forecast has its own words for what was not tried.
     let warnings = status.remarks.into_iter().filter(|remark| remark.topic == Topic::Note);
     Ok((draft, warnings.map(|remark| remark.message).collect()))
+}
+
+/// Stages the undo or the restore that an explanation offers, and writes nothing. Returns the
+/// message with which admission refuses it.
+pub(super) async fn refusal_of(request: &ResourceRequest, repair: TakeBack) -> Option<String> {
+    let user = request.user.name.clone();
+    let force = repair.force;
+    let planned = with_past(request, move |past| {
+        let namespace = repair.namespace.as_deref().unwrap_or_default();
+        let caller = Caller { user: &user, namespace };
+        // Only the writes matter here, and not what the controllers would do after them.
+        let is_late = &|| true;
+        let plan = match repair.kind {
+            RequestKind::Transaction => {
+                let undo =
+                    TransactionSpec::deserialize(&repair.spec).ok().and_then(|spec| spec.undo);
+                undo.map(|undo| undo::plan(past, caller, &undo, plan::Options { force, is_late }))
+            }
+            RequestKind::Restore => {
+                let spec = RestoreSpec::deserialize(&repair.spec).ok();
+                spec.map(|spec| undo::restore::plan(past, caller, &spec, is_late))
+            }
+        };
+        Ok(plan.transpose()?.map(|plan| (plan, Arc::new(past.present.clone()))))
+    });
+    let (plan, base) = planned.await.ok()??;
+    let options = Options { is_dry_run: true, force, ..options(request).ok()? };
+    let mut status = TransactionStatus::default();
+    let error = Staging::new(request, base, options).stage_all(&plan, &mut status).await.err()?;
+    // Another user may have the right that this one lacks, and a conflict passes.
+    let is_of_rights =
+        error.message.contains("forbidden: User ") || error.message.contains("attempting to grant");
+    (matches!(error.code, 400 | 403 | 422 | 500) && !is_of_rights).then(|| error.message.clone())
 }
 
 /// Returns the name and the spec of the request's object.

@@ -3,13 +3,15 @@
 //!
 //! It asks `why` each second. After a write to an object without a namespace, it asks about the
 //! whole cluster. A written object that somebody deletes or creates again counts as written again.
+mod measured;
+
+use crate::commands::why;
 use crate::escape::escape;
 use crate::failure::{Failure, Output};
 use crate::flags::scope::{ScopeFlags, ScopedConnection, SelectionFlags};
 use crate::listing::Listing;
 use crate::output;
 use api::format::shell::Command;
-use api::history::API_VERSION;
 use api::server_side_apply::difference::FieldPath;
 use api::typed::core_v1::Pod;
 use debugger::changes::log::Change;
@@ -17,7 +19,8 @@ use debugger::changes::selection::Selection;
 use debugger::changes::summary::{Action, ObjectDifference};
 use debugger::undo::messages::{ObjectAction, ObjectChange, TransactionStatus};
 use debugger::why::answer::{Explanation, Finding, Need, NeedRole, Question};
-use serde::{Deserialize, Serialize};
+use measured::Outcome;
+use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -56,6 +59,8 @@ pub(super) struct Wait<'a> {
     unrelated: Vec<Finding>,
     /// The namespaces that are examined besides those of `written`.
     affected: Namespaces,
+    /// The workloads that failed before the write although their pods were ready.
+    symptomatic: Vec<measured::Workload>,
 }
 
 /// `None` stands for the whole cluster.
@@ -64,9 +69,19 @@ type Namespaces = BTreeSet<Option<String>>;
 #[derive(Serialize)]
 #[serde(tag = "result", rename_all = "camelCase")]
 enum Verdict {
-    Healed { unrelated: Vec<Finding> },
-    NotHealed { problem: Finding },
-    WrittenAgain { change: Box<Change> },
+    Healed {
+        unrelated: Vec<Finding>,
+    },
+    NotHealed {
+        problem: Finding,
+    },
+    /// Nothing reports a problem, but nothing shows that this one has ended either.
+    Unseen {
+        problem: Finding,
+    },
+    WrittenAgain {
+        change: Box<Change>,
+    },
 }
 
 impl<'a> Wait<'a> {
@@ -78,6 +93,7 @@ impl<'a> Wait<'a> {
     ) -> Self {
         let mut unrelated = Vec::new();
         let mut affected = Namespaces::new();
+        let mut symptomatic = Vec::new();
         if flags.wait
             && let Some(plan) = plan
         {
@@ -92,6 +108,20 @@ impl<'a> Wait<'a> {
             let found =
                 rt::timeout(ROUND_MAX, unrelated_problems(scope, &plan.objects, &affected)).await;
             unrelated = found.and_then(Result::ok).unwrap_or_default();
+            let search = async {
+                let server = &mut scope.connect().await?;
+                let all = &namespaces(&plan.objects, &server.namespace) | &affected;
+                measured::find(server, all.iter().flatten()).await
+            };
+            match rt::timeout(ROUND_MAX, search).await {
+                Some(Ok(found)) => symptomatic = found,
+                Some(Err(_)) | None => {
+                    output::remark(
+                        "The output of ready pods cannot be read, so --wait leaves it out.",
+                    );
+                }
+            }
+            symptomatic.retain(|workload| !is_among(&workload.finding, &unrelated));
         }
         Self {
             flags,
@@ -101,6 +131,7 @@ impl<'a> Wait<'a> {
             revision: None,
             unrelated,
             affected,
+            symptomatic,
         }
     }
 
@@ -126,13 +157,17 @@ impl<'a> Wait<'a> {
             let late = || Failure::new("the cluster does not answer", "see `rutter status`");
             let observed = observed.unwrap_or_else(|| Err(late()));
             healthy_since = match observed {
-                Ok(Verdict::Healed { .. }) => healthy_since.or(Some(rt::now())),
+                Ok(Verdict::Healed { .. } | Verdict::Unseen { .. }) => {
+                    healthy_since.or(Some(rt::now()))
+                }
                 _ => None,
             };
 
             let waited = rt::now().since(began);
             let progress = match observed {
-                Ok(Verdict::Healed { .. }) if healthy_for.is_none_or(|time| time < settle) => {
+                Ok(Verdict::Healed { .. } | Verdict::Unseen { .. })
+                    if healthy_for.is_none_or(|time| time < settle) =>
+                {
                     format!("no problem now; that must last for {} s", settle.as_secs())
                 }
                 Ok(Verdict::NotHealed { problem }) if waited < timeout => escape(&problem.text),
@@ -166,6 +201,14 @@ impl<'a> Wait<'a> {
                 found.extend(restarts(&mut server, namespace.as_deref(), period).await?);
             }
         }
+        let mut unseen = None;
+        for workload in &self.symptomatic {
+            match workload.observe(&mut server, healthy_for.unwrap_or_default()).await? {
+                Outcome::Ended => {}
+                Outcome::GoesOn(problem) => found.push(problem),
+                Outcome::Unseen(problem) => unseen = Some(problem),
+            }
+        }
         let rewrite = self.find_rewrite(&mut server).await?;
         self.connection = Some(server);
 
@@ -173,10 +216,11 @@ impl<'a> Wait<'a> {
         let (unrelated, related): (Vec<_>, Vec<_>) = found
             .into_iter()
             .partition(|problem| problem.similar == 0 && is_among(problem, &self.unrelated));
-        Ok(match (rewrite, related.into_iter().next()) {
-            (Some(change), _) => Verdict::WrittenAgain { change: Box::new(change) },
-            (None, Some(problem)) => Verdict::NotHealed { problem },
-            (None, None) => Verdict::Healed { unrelated },
+        Ok(match (rewrite, related.into_iter().next(), unseen) {
+            (Some(change), ..) => Verdict::WrittenAgain { change: Box::new(change) },
+            (None, Some(problem), _) => Verdict::NotHealed { problem },
+            (None, None, Some(problem)) => Verdict::Unseen { problem },
+            (None, None, None) => Verdict::Healed { unrelated },
         })
     }
 
@@ -217,6 +261,15 @@ impl Verdict {
                     Command::new("rutter why").namespace(namespace.as_deref().unwrap_or_default());
                 let what = format!("not healed: {}", text.trim_end_matches('.'));
                 Err(Failure::new(what, format!("see `{}`", why.word(object))))
+            }
+            Self::Unseen { problem: Finding { object, namespace, text, .. } } => {
+                let why =
+                    Command::new("rutter why").namespace(namespace.as_deref().unwrap_or_default());
+                let what = format!("the effect is unknown: {}", text.trim_end_matches('.'));
+                Err(Failure::incomplete(
+                    what,
+                    format!("send it a request, and see `{}`", why.word(object)),
+                ))
             }
             Self::WrittenAgain { change } => {
                 let Change { origin, difference: ObjectDifference { object, summary, .. }, .. } =
@@ -375,15 +428,10 @@ async fn explain(
     namespace: Option<&str>,
     question: &Question,
 ) -> Result<Explanation, Failure> {
-    #[derive(Deserialize)]
-    struct Answer {
-        status: Explanation,
-    }
     if let Some(namespace) = namespace {
         server.namespace = namespace.into();
     }
-    let object = json!({"apiVersion": API_VERSION, "kind": "Explanation", "spec": question});
-    Ok(server.create::<Answer>("explanations", &object).await?.status)
+    why::ask(server, question).await
 }
 
 async fn list(

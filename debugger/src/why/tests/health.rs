@@ -36,7 +36,7 @@ fn a_cordon_and_an_unused_stopped_workload_are_only_remarks() {
 }
 
 #[test]
-fn a_ready_pod_fails_if_its_errors_go_on_and_are_new_or_most_of_its_output() {
+fn a_ready_pod_fails_if_its_errors_go_on_and_are_new() {
     const ERROR: &str = "ERROR nil pointer in basket";
     let shop = Shop::new();
     let ask = |is_error: &dyn Fn(u64) -> bool| {
@@ -46,7 +46,7 @@ fn a_ready_pod_fails_if_its_errors_go_on_and_are_new_or_most_of_its_output() {
         answer
     };
     assert!(!ask(&|age| age < 30 && age.is_multiple_of(3)).healthy, "new");
-    assert!(!ask(&|_| true).healthy, "nothing but errors");
+    assert!(ask(&|_| true).healthy, "nothing but errors, and as always");
     assert!(ask(&|age| age.is_multiple_of(20)).healthy, "rare, and as always");
     assert!(ask(&|age| age < 60 && age.is_multiple_of(10)).healthy, "new, but few");
     assert!(ask(&|age| (60..70).contains(&age)).healthy, "over");
@@ -70,7 +70,7 @@ fn errors_since_a_release_lead_to_it() {
     let mut shop = Shop::new();
     let release = shop.set("deploy/web", &format!("{}/image", super::CONTAINER), "web:2");
     shop.cluster.advance(Duration::from_secs(30));
-    let errors = output(&shop, [25, 15, 5].map(|age| (age, "ERROR no basket")));
+    let errors = output(&shop, (1..28).rev().step_by(2).map(|age| (age, "ERROR no basket")));
     let answer = shop.why_with_output("deploy/web", &errors);
     assert_eq!((answer.verdict, answer.suspects[0].change.revision), (Verdict::Likely, release));
 }

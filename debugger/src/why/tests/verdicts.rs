@@ -26,7 +26,7 @@ fn the_error_decides_about_the_only_change() {
         ("MODE", "fast", "cannot use MODE, going on\npanic: index out of range", Likely),
         ("MODE", "fast", r#""GET /fast HTTP/1.1" 404 Not Found"#, Likely),
         ("MODE", "fast", "bad MODE\nfatal: exiting", Confirmed),
-        ("LEVEL", "error", "LEVEL is error", Unknown),
+        ("LEVEL", "error", "LEVEL is error", Likely),
         ("MODE", "1.4.2", "shop 1.4.2 fatal: invalid licence", Likely),
         ("MODE", "5000", "fatal: quota of 5000 requests exceeded", Likely),
         ("app.py", "new", "error at /code/app.py:12: upstream returned 503", Likely),
@@ -47,7 +47,8 @@ fn the_error_decides_about_the_only_change() {
         ("MODE", "fast", "cannot connect to db.example.com in MODE fast", External),
         ("MODE", "fast", "lost the connection", Unknown),
         ("DB", "192.0.2.7:5432", OUTSIDE, Confirmed),
-        ("LEVEL", "debug", "", Unknown),
+        ("LEVEL", "debug", "open /data/db: permission denied", Unknown),
+        ("HOME", "/srv", "open /data/db: permission denied", Likely),
     ] {
         let mut shop = Shop::new();
         shop.set("cm/settings", &format!("/data/{name}"), value);
@@ -57,6 +58,25 @@ fn the_error_decides_about_the_only_change() {
         assert_eq!(answer.verdict, expected, "{name}={value}: {output}");
         assert_eq!(answer.alternatives.is_empty(), matches!(expected, Confirmed | External));
         assert_eq!(answer.suspects[0].confirmed, expected == Confirmed);
+    }
+}
+
+#[test]
+fn of_two_settings_the_one_that_the_error_is_about_is_likely() {
+    for (name, output, expected) in [
+        ("DB_NAME", "fatal: could not open the database", Verdict::Likely),
+        ("API_TOKEN", "error: 401 Unauthorized", Verdict::Likely),
+        ("API_TOKEN", "fatal: could not open the database", Verdict::Tie),
+        ("DB_NAME", "panic: index out of range", Verdict::Tie),
+    ] {
+        let mut shop = Shop::new();
+        let edit = shop.set("cm/settings", &format!("/data/{name}"), "b");
+        shop.set("cm/settings", "/data/GREETING", "hello");
+        shop.restart();
+        shop.crash();
+        let answer = shop.why_with_output("deploy/web", output);
+        assert_eq!(answer.verdict, expected, "{name}: {output}");
+        assert!(expected == Verdict::Tie || answer.suspects[0].change.revision == edit);
     }
 }
 

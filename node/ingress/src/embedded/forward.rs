@@ -54,16 +54,18 @@ pub(super) async fn respond(
     request: ActiveRequest,
 ) -> Response<ResponseBody> {
     let mut counter = None;
+    let began = rt::now();
     let exchange = if request.is_admitted() {
         forward(router, incoming, &request.client, &mut counter).await
     } else {
         Err(429.into())
     };
     if let Some(counter) = counter {
-        counter.add(match &exchange {
+        let code = match &exchange {
             Ok((response, _)) => response.status().as_u16(),
             Err(own) => own.code,
-        });
+        };
+        counter.add(code, rt::now().since(began));
     }
     match exchange {
         Ok((response, upstream)) => response.map(|body| ResponseBody {

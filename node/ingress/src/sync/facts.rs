@@ -1,5 +1,6 @@
 //! Records the facts of Ingresses as Events: a certificate near or past its end, and a Service
-//! whose requests fail (`api::facts`). It runs beside the configuration, and never delays that.
+//! whose requests fail or turn slow (`api::facts`). It runs beside the configuration, and never
+//! delays that.
 //!
 //! The Events are the only durable state. The proxy lists them before its first write, so a new pod
 //! continues or ends the facts of an earlier one. It lists them again periodically, because another
@@ -14,6 +15,7 @@
 //! one replica sees failures, the fact can end and begin again at that interval.
 mod gauge;
 mod namespace;
+mod request_trends;
 
 use super::error::SyncError;
 use crate::IngressProxy;
@@ -28,12 +30,16 @@ use client::reflector::{ClusterApi, fetch, fetch_at_most};
 use gauge::{Gauge, RequestWindow};
 use model::backoff::doubling;
 use namespace::{FollowedFact, NamespaceFacts};
+use request_trends::RequestTrend;
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::watch;
+
+const OF_REQUESTS: [FactKind; 3] =
+    [FactKind::RequestsFail, FactKind::RequestsRefused, FactKind::RequestsSlow];
 
 /// What the proxy serves.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -78,11 +84,12 @@ pub(super) async fn run(
             if let Some(backend) = served.table.backends.get(&backend)
                 && let Some((namespace, service)) = backend.service.split_once('/')
                 && let Some(writer) = writers.get_mut(namespace)
-                && let Some(fact) =
-                    writer.facts.0.get_mut(&(FactKind::RequestsFail, service.into()))
-                && let Gauge::Requests(window) = &mut fact.gauge
             {
-                window.add(counts, rt::now());
+                for kind in OF_REQUESTS {
+                    if let Some(fact) = writer.facts.0.get_mut(&(kind, service.into())) {
+                        fact.gauge.add(counts, rt::now(), rt::wall());
+                    }
+                }
             }
         }
 
@@ -114,7 +121,7 @@ fn follow(served: &Served, mut old: BTreeMap<String, FactWriter>) -> BTreeMap<St
     writers
 }
 
-/// Returns, by namespace, two facts for each Secret and one for each Service, without a history.
+/// Returns, by namespace, two facts for each Secret and three for each Service, without a history.
 fn possible_facts(Served { table, validities }: &Served) -> BTreeMap<&str, NamespaceFacts> {
     let mut gauges = Vec::new();
     for (host, secret) in &table.tls {
@@ -129,8 +136,13 @@ fn possible_facts(Served { table, validities }: &Served) -> BTreeMap<&str, Names
     }
     for backend in table.backends.values() {
         let Some(ingress) = &backend.ingress else { continue };
-        let gauge = Gauge::Requests(RequestWindow::new(rt::now()));
-        gauges.push((FactKind::RequestsFail, &backend.service, ingress, gauge));
+        for kind in OF_REQUESTS {
+            let gauge = match kind {
+                FactKind::RequestsFail => Gauge::Requests(RequestWindow::new(rt::now())),
+                _ => Gauge::Trend(Box::new(RequestTrend::new(kind, rt::wall()))),
+            };
+            gauges.push((kind, &backend.service, ingress, gauge));
+        }
     }
 
     let mut namespaces = BTreeMap::<_, NamespaceFacts>::new();

@@ -111,7 +111,8 @@ pub async fn default_gateway() -> Result<Option<IpAddr>, RoutesError> {
 /// # Errors
 /// If the kernel refuses.
 pub async fn add_private_address(address: PrivateAddress) -> Result<(), RoutesError> {
-    let (ip, table) = (address.ip(), RoutingTable::read(IpFamily::Ipv4).await?);
+    let ip = address.ip();
+    let table = RoutingTable::read(IpFamily::Ipv4).await?;
     let lo = table.device("lo").ok_or(RoutesError::NoLoopback)?;
     let added = table.handle.address().replace_ip(lo, ip, table.family.bits()).execute().await;
     Ok(added.cannot(format_args!("add the address {ip}"))?)
@@ -122,7 +123,8 @@ pub async fn add_private_address(address: PrivateAddress) -> Result<(), RoutesEr
 /// # Errors
 /// If the kernel refuses.
 pub async fn remove_private_address(address: PrivateAddress) -> Result<(), RoutesError> {
-    let (ip, table) = (address.ip(), RoutingTable::read(IpFamily::Ipv4).await?);
+    let ip = address.ip();
+    let table = RoutingTable::read(IpFamily::Ipv4).await?;
     for one in table.addresses.iter().filter(|one| local(one) == Some(ip)) {
         let deleted = table.handle.address().del(one.clone()).execute().await;
         deleted.cannot(format_args!("remove the address {ip}"))?;

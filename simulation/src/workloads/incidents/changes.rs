@@ -10,14 +10,25 @@ pub(super) const NODE: &str = "n1";
 pub(super) const DATABASE: &str = "192.0.2.17:5432";
 /// A release with a bug.
 pub(super) const BROKEN_IMAGE: &str = "app:2.0";
+/// A release that runs, but fails requests.
+pub(super) const FAILING_IMAGE: &str = "app:2.1";
 
 pub(super) struct Harm {
     pub(super) name: &'static str,
     pub(super) change: Change,
     /// Whether it shows only at the next start of a pod.
     pub(super) is_latent: bool,
-    /// Whether a container starts with the change, and its program then fails.
-    pub(super) ends_program: bool,
+    pub(super) symptom: HarmSymptom,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum HarmSymptom {
+    /// The state of an object shows it.
+    State,
+    /// A container starts with the change, and its program then ends.
+    Crashes,
+    /// All pods stay ready.
+    FailedRequests,
 }
 
 #[derive(Clone)]
@@ -163,7 +174,27 @@ pub(super) fn upgrade(random: &mut RandomStream, app: &str) -> Vec<Change> {
 }
 
 pub(super) fn harmful(random: &mut RandomStream, app: &str) -> Harm {
-    if random.chance(400) { harm_to_program(random, app) } else { harm_to_objects(random, app) }
+    match random.below(10) {
+        0..3 => harm_to_program(random, app),
+        3..5 => harm_to_requests(random, app),
+        _ => harm_to_objects(random, app),
+    }
+}
+
+fn harm_to_requests(random: &mut RandomStream, app: &str) -> Harm {
+    let settings = format!("configmaps/{app}");
+    let all = [
+        ("failing release", Change::of_container(app, "image", FAILING_IMAGE)),
+        ("failing variable", Change::of_variable(app, "PRICING", "new")),
+        ("failing setting", Change::set(&settings, "data.PRICING", "new")),
+    ];
+    let (name, change) = random.pick(&all).clone();
+    Harm {
+        name,
+        is_latent: change.object == settings,
+        symptom: HarmSymptom::FailedRequests,
+        change,
+    }
 }
 
 fn harm_to_program(random: &mut RandomStream, app: &str) -> Harm {
@@ -177,7 +208,7 @@ fn harm_to_program(random: &mut RandomStream, app: &str) -> Harm {
         ("release", Change::of_container(app, "image", BROKEN_IMAGE)),
     ];
     let (name, change) = random.pick(&all).clone();
-    Harm { name, is_latent: change.object == settings, ends_program: true, change }
+    Harm { name, is_latent: change.object == settings, symptom: HarmSymptom::Crashes, change }
 }
 
 /// A change that keeps pods from starting, or requests from reaching them.
@@ -214,7 +245,7 @@ fn harm_to_objects(random: &mut RandomStream, app: &str) -> Harm {
     ];
     let is_latent = random.chance(500);
     let (name, change) = random.pick(if is_latent { &latent[..] } else { &direct });
-    Harm { name, change: change.clone(), is_latent, ends_program: false }
+    Harm { name, change: change.clone(), is_latent, symptom: HarmSymptom::State }
 }
 
 /// A harmless change that `web` or `api` reads. `own` is the workload of the incident.
@@ -226,6 +257,10 @@ pub(super) fn read(random: &mut RandomStream, own: &str) -> Change {
         Change::set(format!("configmaps/{app}"), "data.LOG_LEVEL", level),
         Change::set(format!("configmaps/{app}-pages"), "data.greeting", format!("Hi {number}")),
         Change::of_variable(app, "THEME", &format!("theme-{number}")),
+        Change::of_variable(app, "WORKERS", &number.to_string()),
+        Change::of_container(app, "resources", json!({"limits": {"memory": "128Mi"}})),
+        Change::of_pod(app, "metadata.labels.team", format!("team-{number}")),
+        Change::set(format!("configmaps/{app}"), "data.BANNER", format!("sale {number}")),
         // A release of the incident's own workload would overwrite a harmful image.
         release(if own == "web" { "api" } else { "web" }, &format!("1.{number}")),
     ];

@@ -1,23 +1,14 @@
 //! The programs of the shop: when they fail, and what they print. A simulated machine runs no
 //! programs, so the client ends the containers and makes up their output.
-use super::changes::{BROKEN_IMAGE, DATABASE};
+use super::changes::{BROKEN_IMAGE, DATABASE, FAILING_IMAGE};
+use super::traffic::Traffic;
 use crate::adapters::machine::StartedContainer;
+use debugger::limits::WHY_OUTPUT_LINES;
 use model::revision::Millis;
 use std::time::Duration;
 
 /// The reason of a container that has reached its memory limit.
 const OUT_OF_MEMORY: &str = "OOMKilled";
-/// A program prints one line of `CHATTER` in this time.
-const LINE_INTERVAL_MILLIS: u64 = 3_000;
-/// What a working program prints. The lines have words that errors have too.
-const CHATTER: [&str; 6] = [
-    "no jobs in queue",
-    "10.244.0.1 \"GET /greeting HTTP/1.1\" 304 Not Modified",
-    "batch done: 12 sent, 0 failed",
-    "level=info msg=\"request served\" path=/cart status=200 error=nil timeout=30s",
-    "cache entry not found, loading it",
-    "level=info msg=\"health check\" errors=0 upstream=api",
-];
 
 /// Whether an error names the input or the address that causes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +24,7 @@ pub(super) struct Programs {
     /// How long a program runs before a bug or a leak ends it.
     pub(super) delay_millis: u64,
     pub(super) wording: Wording,
+    pub(super) traffic: Traffic,
     pub(super) is_database_stopped: bool,
     pub(super) has_old_leak: bool,
 }
@@ -45,11 +37,25 @@ pub(super) enum Defect {
     Bug,
     Leak,
     NoDatabase,
+    /// It goes on, but its requests fail.
+    Requests,
 }
 
 impl Programs {
-    pub(super) fn new(app: &'static str, delay_millis: u64, wording: Wording) -> Self {
-        Self { app, delay_millis, wording, is_database_stopped: false, has_old_leak: false }
+    pub(super) fn new(
+        app: &'static str,
+        delay_millis: u64,
+        wording: Wording,
+        traffic: Traffic,
+    ) -> Self {
+        Self {
+            app,
+            delay_millis,
+            wording,
+            traffic,
+            is_database_stopped: false,
+            has_old_leak: false,
+        }
     }
 
     pub(super) fn defect(&self, container: &StartedContainer) -> Option<Defect> {
@@ -63,6 +69,8 @@ impl Programs {
             Some(Defect::Setting)
         } else if container.command.len() > 1 {
             Some(Defect::Flag)
+        } else if container.image == FAILING_IMAGE || variable(container, "PRICING") == "new" {
+            Some(Defect::Requests)
         } else {
             (container.image == BROKEN_IMAGE).then_some(Defect::Bug)
         }
@@ -79,31 +87,32 @@ impl Programs {
             Defect::NoDatabase | Defect::Flag => Some((1, "Error")),
             Defect::Setting | Defect::Bug => is_due.then_some((1, "Error")),
             Defect::Leak => is_due.then_some((137, OUT_OF_MEMORY)),
+            Defect::Requests => None,
         }
     }
 
-    /// The output of one run, as `kubectl logs --timestamps` prints it.
-    pub(super) fn output(&self, container: &StartedContainer, now: Millis) -> String {
-        let start = container.started;
-        let end = container.end.as_ref().map_or(now, |exit| exit.finished);
+    /// The last lines of one run, as `kubectl logs --timestamps` prints them. `printed` has those
+    /// about its requests.
+    pub(super) fn output(&self, container: &StartedContainer, printed: &str) -> String {
+        let start = container.started.rfc3339();
         let level = variable(container, "LOG_LEVEL");
         let mut lines = vec![
-            (start, format!("starting {} with LOG_LEVEL={level}", container.image)),
-            (start, "loaded /etc/pages/greeting".into()),
+            format!("{start} starting {} with LOG_LEVEL={level}", container.image),
+            format!("{start} loaded /etc/pages/greeting"),
         ];
-        let times = (1..).map(|number| Millis(start.0 + number * LINE_INTERVAL_MILLIS));
-        let chatter = CHATTER.into_iter().cycle().map(String::from);
-        lines.extend(times.take_while(|time| *time < end).zip(chatter));
-        if has_failed(container) {
-            lines.extend(self.error(container).map(|error| (end, error)));
+        lines.extend(printed.lines().map(String::from));
+        if let Some(exit) = container.end.as_ref().filter(|_| has_failed(container)) {
+            lines.extend(
+                self.error(container).map(|error| format!("{} {error}", exit.finished.rfc3339())),
+            );
         }
-        lines.into_iter().map(|(time, line)| time.rfc3339() + " " + &line + "\n").collect()
+        lines[lines.len().saturating_sub(WHY_OUTPUT_LINES)..].join("\n")
     }
 
     /// The last line of a failed run. A program that is killed prints none.
     fn error(&self, container: &StartedContainer) -> Option<String> {
         let message = match (self.defect(container)?, self.wording) {
-            (Defect::Leak, _) => return None,
+            (Defect::Leak | Defect::Requests, _) => return None,
             (Defect::NoDatabase, Wording::Precise) => {
                 format!("dial tcp {}: connect: connection refused", variable(container, "DATABASE"))
             }

@@ -1,7 +1,7 @@
 //! The client's requests to the shop's namespace, and the time between them.
 use super::changes::{self, Change};
 use super::judge::Revisions;
-use super::programs::{Programs, has_failed};
+use super::programs::{Defect, Programs, has_failed};
 use crate::adapters::machine::{Machine, StartedContainer};
 use crate::harness::api_client::ApiRequest;
 use crate::workloads::worker::{WorkloadClient, items, name};
@@ -21,6 +21,8 @@ pub(super) const COLLEAGUE: &str = "k9s/v0.50.0";
 const PAUSES: [u64; 5] = [0, 0, 1, 3, 12];
 /// How often in a second the client ends the containers whose programs fail.
 const TICKS: u32 = 4;
+/// The time from the start of a container until it gets requests.
+const READY_AFTER: Duration = Duration::from_secs(2);
 /// A rollout and the first back-offs of a container take less time.
 const RESTARTS_SECONDS: u64 = 60;
 
@@ -33,6 +35,8 @@ pub(super) struct Shop<'a> {
     /// What the client has done and seen, for the report of a wrong answer.
     pub(super) story: Vec<String>,
     machine: Machine,
+    /// The number of requests that each container has served, by its id.
+    served: BTreeMap<String, u64>,
 }
 
 impl<'a> Shop<'a> {
@@ -40,7 +44,15 @@ impl<'a> Shop<'a> {
         let namespace = format!("shop-{}", worker.random.below(1 << 30));
         let machine = worker.harness.machines().remove(changes::NODE);
         let machine = machine.expect("the workload runs only in a cluster with nodes");
-        Self { worker, namespace, programs, unread: Vec::new(), story: Vec::new(), machine }
+        Self {
+            worker,
+            namespace,
+            programs,
+            unread: Vec::new(),
+            story: Vec::new(),
+            machine,
+            served: BTreeMap::new(),
+        }
     }
 
     pub(super) fn note(&mut self, text: impl Display) {
@@ -163,9 +175,36 @@ impl<'a> Shop<'a> {
     pub(super) async fn wait(&mut self, seconds: u64) {
         for _ in 0..seconds * u64::from(TICKS) {
             rt::sleep(Duration::from_secs(1) / TICKS).await;
+            self.serve();
             for container in self.running() {
                 if let Some((code, reason)) = self.programs.exit(&container, rt::wall()) {
                     self.machine.end(&container.id, code, reason);
+                }
+            }
+        }
+    }
+
+    /// Lets `web` and `api` print the lines for the requests that are due.
+    fn serve(&mut self) {
+        let traffic = self.programs.traffic;
+        let now = rt::wall();
+        let fails = |container: &StartedContainer| {
+            self.programs.defect(container) == Some(Defect::Requests)
+        };
+        // `web` meets a pod of `api` only when that is ready.
+        let is_ready = |container: &StartedContainer| now.since(container.started) > READY_AFTER;
+        let api_fails = self.programs.app == "api"
+            && self.running().iter().any(|api| fails(api) && is_ready(api));
+        for app in ["web", "api"] {
+            let containers = self.machine.started_containers(&self.namespace, app);
+            for container in containers.into_iter().filter(|container| container.end.is_none()) {
+                let is_broken = fails(&container) || (app == "web" && api_fails);
+                let due = (now.0 - container.started.0.min(now.0)) / traffic.interval_millis;
+                let served = self.served.insert(container.id.clone(), due).unwrap_or(0);
+                for number in served..due {
+                    for line in traffic.lines(number, is_broken).lines() {
+                        self.machine.print(&container.id, now, line);
+                    }
                 }
             }
         }
@@ -254,7 +293,7 @@ impl<'a> Shop<'a> {
         let mut runs = self.machine.started_containers(&container.namespace, &container.pod);
         runs.retain(|run| !container.previous || run.end.is_some());
         let run = runs.iter().max_by_key(|run| run.started)?;
-        Some(self.programs.output(run, rt::wall()))
+        Some(self.programs.output(run, &self.machine.printed(&run.id)))
     }
 
     async fn ask<T: DeserializeOwned + Default>(&mut self, resource: &str, spec: Value) -> T {

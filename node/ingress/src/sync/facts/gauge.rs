@@ -1,4 +1,5 @@
 //! Compares certificates and the counts of requests with their thresholds. Pure.
+use super::request_trends::RequestTrend;
 use crate::certificate::Validity;
 use crate::limits::{
     EXPIRY_WARNING_MAX, EXPIRY_WARNING_PERCENT, FAILED_REQUESTS_MIN, FAILED_REQUESTS_THRESHOLDS,
@@ -18,6 +19,7 @@ pub(super) enum Gauge {
         validity: Option<Validity>,
     },
     Requests(RequestWindow),
+    Trend(Box<RequestTrend>),
 }
 
 /// The requests to one Service during the last `REQUEST_WINDOW`.
@@ -28,6 +30,15 @@ pub(super) struct RequestWindow {
 }
 
 impl Gauge {
+    /// Counts requests to the Service of the fact.
+    pub(super) fn add(&mut self, counts: RequestCounts, now: rt::Instant, wall: Millis) {
+        match self {
+            Self::Requests(window) => window.add(counts, now),
+            Self::Trend(trend) => trend.add(counts, wall),
+            Self::UnreadSecret | Self::Certificate { .. } => {}
+        }
+    }
+
     /// Returns the reading for a fact about the Secret or Service `subject`.
     pub(super) fn read(
         &mut self,
@@ -50,7 +61,8 @@ impl Gauge {
                 FactReading::High { container: None, predicate }
             }
             Self::Certificate { .. } => FactReading::Low,
-            Self::Requests(window) => window.read(subject, now),
+            Self::Requests(window) => window.read(subject, now, wall),
+            Self::Trend(trend) => trend.read(subject, wall),
         }
     }
 }
@@ -60,24 +72,30 @@ impl RequestWindow {
         Self { opened: now, counts: VecDeque::new() }
     }
 
-    pub(super) fn add(&mut self, counts: RequestCounts, now: rt::Instant) {
+    fn add(&mut self, counts: RequestCounts, now: rt::Instant) {
         self.forget_old(now);
         self.counts.push_back((now, counts));
+    }
+
+    /// The time from which on the failures exceed their threshold most clearly.
+    fn onset(&self) -> Option<rt::Instant> {
+        let percent = i128::from(FAILED_REQUESTS_THRESHOLDS.begin_percent);
+        let excesses = self.counts.iter().rev().scan(0, |excess, (at, counts)| {
+            let all = i128::from(counts.served + counts.failed);
+            *excess += 100 * i128::from(counts.failed) - percent * all;
+            Some((*excess, *at))
+        });
+        excesses.max().map(|(_, at)| at)
     }
 
     fn forget_old(&mut self, now: rt::Instant) {
         self.counts.retain(|(at, _)| now.since(*at) < REQUEST_WINDOW);
     }
 
-    fn read(&mut self, service: &str, now: rt::Instant) -> FactReading {
+    fn read(&mut self, service: &str, now: rt::Instant, wall: Millis) -> FactReading {
         self.forget_old(now);
-        let mut sum = RequestCounts::default();
-        for (_, counts) in &self.counts {
-            sum += *counts;
-        }
-
-        let failed = sum.failed;
-        let total = sum.served + failed;
+        let failed = self.counts.iter().map(|(_, counts)| counts.failed).sum();
+        let total = self.counts.iter().map(|(_, counts)| counts.served + counts.failed).sum();
         let reading = FAILED_REQUESTS_THRESHOLDS.compare(failed, total, || {
             format!(
                 "answered {failed} of {total} requests for the Service {service} with a server \
@@ -87,6 +105,10 @@ impl RequestWindow {
         });
         match reading {
             FactReading::High { .. } if failed < FAILED_REQUESTS_MIN => FactReading::Elevated,
+            FactReading::High { container, predicate } => {
+                let onset = wall - now.since(self.onset().unwrap_or(now));
+                FactReading::HighSince { container, predicate, onset }
+            }
             // A new proxy has seen too little to end the fact of an earlier one.
             FactReading::Low if now.since(self.opened) < REQUEST_WINDOW => FactReading::Unknown,
             reading => reading,
@@ -128,13 +150,13 @@ mod tests {
         let mut window = RequestWindow::new(rt::Instant(0));
         let mut read = |second: u64, served, failed| {
             let now = rt::Instant(second * 1_000_000_000);
-            window.add(RequestCounts { served, failed }, now);
-            window.read("web", now)
+            window.add(RequestCounts { served, failed, ..RequestCounts::default() }, now);
+            window.read("web", now, Millis(second * 1_000))
         };
         assert_eq!(read(0, 1, 0), FactReading::Unknown);
         assert_eq!(read(30, 1_000, 20), FactReading::Low);
         assert_eq!(read(60, 0, 4), FactReading::Elevated);
-        assert_matches!(read(89, 20, 1), FactReading::High { .. });
+        assert_matches!(read(89, 20, 1), FactReading::HighSince { onset: Millis(60_000), .. });
         assert_eq!(read(120, 0, 0), FactReading::Low);
     }
 }

@@ -49,6 +49,9 @@ impl NamespaceFacts {
             {
                 fact.tracker.adopt(record.clone());
                 fact.is_adopted = true;
+                if let (Gauge::Trend(trend), true) = (&mut fact.gauge, record.holds) {
+                    trend.resume(record.since);
+                }
             }
             fact.stored = stored;
         }
@@ -65,7 +68,9 @@ impl FollowedFact {
         let (kind, subject) = key;
         let reading = self.gauge.read(*kind, subject, now, wall);
         let measured = match &reading {
-            FactReading::High { predicate, .. } => Some(predicate.clone()),
+            FactReading::High { predicate, .. } | FactReading::HighSince { predicate, .. } => {
+                Some(predicate.clone())
+            }
             _ => None,
         };
         if self.tracker.observe(reading, wall) && measured.is_some() {
@@ -106,6 +111,12 @@ fn describe_end(kind: FactKind, subject: &str) -> String {
         }
         FactKind::CertificateExpiring => {
             format!("no longer has a certificate that expires soon, from the Secret {subject}")
+        }
+        FactKind::RequestsSlow => {
+            format!("is no longer known to be slow for the Service {subject}")
+        }
+        FactKind::RequestsRefused => {
+            format!("no longer refuses most requests for the Service {subject}")
         }
         _ => {
             format!("no longer answers many requests for the Service {subject} with a server error")
