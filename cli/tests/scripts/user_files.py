@@ -184,7 +184,8 @@ def write_large_files():
     lines = ["  \\'" + "x" * 70 + "\r\n"] * 200_000
     write("string.yaml", [config_map("a"), 'b: "\r\n', *lines, '  "'])
     write("quotes.yaml", [config_map("a"), 'b: "', *["\\'" * 1_000] * 7_500, '"'])
-    write("comments.yaml", [config_map("a"), *["#" * 1023 + "\n"] * 15_000])
+    comment = ("#" * 1023 + "\n") * 5_000
+    write("comments.yaml", [config_map(name) + comment + "---\n" for name in "abc"])
     for number in range(70):
         write(f"parts/{number}.yaml", [])
         os.truncate(f"parts/{number}.yaml", MIB)
@@ -248,7 +249,9 @@ def check_limits():
     for line, limit in limits():
         output, code, mib = run(line)
         print(f"{mib:4} MiB  {line}: {output[-200:]}", end="")
-        if code not in (1, 2) or limit not in output or mib - program_mib > INPUT_MIB_MAX:
+        # `check` goes on after one bad document, and counts that as a problem that it has found.
+        codes = (5,) if "Errors: 1." in output else (1, 2)
+        if code not in codes or limit not in output or mib - program_mib > INPUT_MIB_MAX:
             problems.append(line)
     assert not problems, problems
 
