@@ -296,10 +296,19 @@ impl Agent {
         &self.interfaces.node
     }
 
-    /// Returns why no pod can start at the moment, if that is so. The node is then not Ready.
-    #[must_use]
-    pub fn start_problem(&self) -> Option<String> {
-        self.interfaces.runtime.start_problem()
+    /// Returns why no pod can start, as soon as that is known. The node is then not Ready.
+    pub fn start_problem(&self) -> impl Future<Output = Option<String>> + use<> {
+        let runtime = self.interfaces.runtime.clone();
+        async move {
+            loop {
+                let changed = runtime.start_problem_changed();
+                let problem = runtime.start_problem();
+                if problem.as_deref() != Some(crate::runtime::TRIAL_RUNS) {
+                    return problem;
+                }
+                changed.await;
+            }
+        }
     }
 
     /// Runs the agent until the future is dropped. Pods keep running after that. The future ends by

@@ -531,6 +531,9 @@ pub struct ExecSpec {
     pub awaits_output: bool,
 }
 
+/// The `start_problem` of a runtime that does not know yet whether pods can start.
+pub const TRIAL_RUNS: &str = "the trial pod has not ended yet";
+
 /// Runs sandboxes and containers. Every call may be retried, and removing something that does not
 /// exist succeeds.
 pub trait Runtime: Send + Sync {
@@ -538,6 +541,10 @@ pub trait Runtime: Send + Sync {
     /// Returns why no pod can start, although the runtime answers. The node is then not Ready.
     fn start_problem(&self) -> Option<String> {
         None
+    }
+    /// Ends when that may have changed. The agent also asks again from time to time.
+    fn start_problem_changed(&self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(std::future::pending())
     }
     /// Looks up a local image.
     fn image<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>>;

@@ -121,9 +121,18 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         Failure::new(error, next)
     })?;
     let agent = &opened.agent;
-    let name = agent.name();
-    let runtime = &agent.runtime;
+    let name = agent.name().to_owned();
+    let runtime = agent.runtime.clone();
     let problem = agent.start_problem();
+    let announcing = async {
+        announce(&name, &runtime, problem.await, output);
+        std::future::pending().await
+    };
+    rt::race(opened.run(crate::program::stopped()), announcing).await;
+    Ok(())
+}
+
+fn announce(name: &str, runtime: &str, problem: Option<String>, output: Output) {
     let event = json!({"event": "ready", "node": name, "runtime": runtime, "problem": problem});
     match output {
         Output::Text => match problem {
@@ -133,6 +142,4 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         Output::Json => println!("{event}"),
         Output::Yaml => println!("--- {event}"),
     }
-    opened.run(crate::program::stopped()).await;
-    Ok(())
 }

@@ -57,7 +57,7 @@ use node::network::PodNetwork;
 use node::network::policy::{PolicyFilter, PolicyTable};
 use node::network::routes::{NoRoutes, Routes};
 use node::pod::sysctl::SysctlPattern;
-use node::runtime::{PidLimit, Runtime, RuntimeError, RuntimeInfo};
+use node::runtime::{PidLimit, Runtime, RuntimeError, RuntimeInfo, TRIAL_RUNS};
 use node::service_proxy::ServiceProxy;
 use node::state_file::StateFile;
 use node::volume::driver::VolumeDriver;
@@ -492,19 +492,35 @@ async fn open_runtime(
         return open_cri(socket, pods, config.resources.containers.log_file_bytes).await;
     }
     let containers = pods.trial(dir, &config.binary, &config.images)?;
-    let ChosenEngine { trial, limitations, problem } =
+    let ChosenEngine { trial, limitations } =
         engine::choose(containers, &config.runtime, &config.runtime_handlers).await?;
-    if let Err(error) = std::fs::write(dir.join(PROBLEM_FILE), problem.as_deref().unwrap_or("")) {
-        tracing::warn!(%error, "cannot save the trial's result; `rutter up` will report it late");
-    }
+    // A new node is not Ready anyway until it has its network, so its trial runs beside that. Any
+    // other node would turn NotReady meanwhile.
+    let is_new = !dir.join(PROBLEM_FILE).exists();
+    let problem = if is_new { Some(TRIAL_RUNS.into()) } else { first_trial(&trial).await };
 
     if let Some(archives) = &config.images.archives {
         folder::start_import(trial.images.clone(), archives).await?;
     }
     let (opened, starts) = open_embedded(trial.clone(), pods, limitations, &config.runtime).await?;
     starts.problem.send_replace(problem);
-    rt::spawn_may_block("trial pods", trial.monitor(starts));
+    rt::spawn_may_block("trial pods", async move {
+        if is_new {
+            starts.problem.send_replace(first_trial(&trial).await);
+        }
+        trial.monitor(starts).await;
+    });
     Ok(opened)
+}
+
+/// Returns and saves why no pod can start.
+async fn first_trial(trial: &Trial) -> Option<String> {
+    let problem = engine::first_problem(trial).await;
+    let text = problem.as_deref().unwrap_or_default();
+    if let Err(error) = std::fs::write(trial.dir.join(PROBLEM_FILE), text) {
+        tracing::warn!(%error, "cannot save the trial's result; `rutter up` will report it late");
+    }
+    problem
 }
 
 /// Opens the runtime that the directory was used with, and starts no trial pod.

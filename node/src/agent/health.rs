@@ -141,12 +141,13 @@ async fn check_runtime(
         if !send(HealthUpdate::Runtime(result)) {
             return;
         }
+        let changed = runtime.start_problem_changed();
         let problem = runtime.start_problem();
         if problem != reported_problem {
             send(HealthUpdate::StartProblem(problem.clone()));
             reported_problem = problem;
         }
-        rt::sleep(HEALTH_CHECK_EVERY).await;
+        rt::timeout(HEALTH_CHECK_EVERY, changed).await;
     }
 }
 

@@ -16,12 +16,10 @@ pub(super) struct ChosenEngine {
     /// Has the engine and its handlers.
     pub(super) trial: Trial,
     pub(super) limitations: Vec<String>,
-    /// Why no pod can start.
-    pub(super) problem: Option<String>,
 }
 
-/// Opens the engine of `choice`, and tries it unless pods are running. `containers` has the OCI
-/// engine. A node never gives up containers because they fail: its pods rely on their isolation.
+/// Opens the engine of `choice`. `containers` has the OCI engine. A node never gives up containers
+/// because they fail: its pods rely on their isolation.
 ///
 /// # Errors
 /// If the rights or the programs for containers are missing, or if the choice would change the
@@ -35,11 +33,11 @@ pub(super) async fn choose(
     let may_have_run_containers = dir.join("network").try_exists().unwrap_or(true);
     match (choice, privileges::denial()) {
         (RuntimeChoice::Process, _) => {
-            return Ok(choose_processes(containers, "--runtime process").await);
+            return Ok(choose_processes(containers, "--runtime process"));
         }
         (RuntimeChoice::Fallback, denial) if !may_have_run_containers => {
             let cause = denial.map_or("--runtime fallback".into(), |denial| denial.to_string());
-            let mut chosen = choose_processes(containers, &cause).await;
+            let mut chosen = choose_processes(containers, &cause);
             chosen.limitations.push(process::APPROVED_COMMANDS_ONLY.into());
             return Ok(chosen);
         }
@@ -51,18 +49,17 @@ pub(super) async fn choose(
     }
 
     containers.handlers = handler::find_all(handlers).await?;
-    let problem = first_problem(&containers).await;
-    Ok(ChosenEngine { trial: containers, limitations: Vec::new(), problem })
+    Ok(ChosenEngine { trial: containers, limitations: Vec::new() })
 }
 
-async fn choose_processes(containers: Trial, cause: &str) -> ChosenEngine {
+fn choose_processes(containers: Trial, cause: &str) -> ChosenEngine {
     let trial = Trial { engine: Engine::Process, handlers: BTreeMap::new(), ..containers };
-    let problem = first_problem(&trial).await;
-    ChosenEngine { trial, limitations: process::limitations(cause), problem }
+    ChosenEngine { trial, limitations: process::limitations(cause) }
 }
 
-/// One failed trial must not take running pods out of their Services, so their node has none.
-async fn first_problem(trial: &Trial) -> Option<String> {
+/// Says why no pod can start. One failed trial must not take running pods out of their Services, so
+/// their node has none.
+pub(super) async fn first_problem(trial: &Trial) -> Option<String> {
     match running_engine(&trial.dir) {
         Ok(Some(_)) => None,
         Ok(None) => trial.run().await.err().map(|error| error.to_string()),

@@ -17,6 +17,7 @@ use crate::shim::protocol::{
 };
 use crate::tree;
 use crate::user_namespace;
+use futures::future::BoxFuture;
 use model::backoff::doubling;
 use node::network::PodNetwork;
 use node::pod::resources::Limits;
@@ -774,6 +775,11 @@ impl Runtime for Embedded {
 
     fn start_problem(&self) -> Option<String> {
         self.starts.problem.borrow().clone().or_else(|| self.network.problem())
+    }
+
+    fn start_problem_changed(&self) -> BoxFuture<'static, ()> {
+        let mut problem = self.starts.problem.subscribe();
+        Box::pin(async move { problem.changed().await.ignore_error("the runtime has ended") })
     }
 
     fn stop<'a>(&'a self, container: &'a str, grace: Duration) -> RuntimeFuture<'a, ()> {
