@@ -61,6 +61,11 @@ pub(crate) fn was_quiet_before(log: LogReader<'_>, pod: &Arc<Object>) -> bool {
     predecessor(pod, &of(log, pod)).is_some_and(|one| was_quiet(log, one))
 }
 
+/// Whether it has replaced one whose output did.
+pub(super) fn was_failing_before(log: LogReader<'_>, pod: &Arc<Object>) -> bool {
+    predecessor(pod, &of(log, pod)).is_some_and(|one| !was_quiet(log, one))
+}
+
 /// The last rise of failures in the output of the pod or of its predecessors, if it is recent.
 pub(crate) fn last_failure(log: LogReader<'_>, pod: &Arc<Object>) -> Option<HeldFact> {
     let own = EarlierPod { pod: pod.clone(), end: log.past.now };

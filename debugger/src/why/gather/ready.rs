@@ -1,7 +1,8 @@
 //! Examines an object whose pods are all ready. A person who asks about it has a reason, and probes
 //! miss many failures. So this reads the recorded facts, the output and the recent changes.
 use crate::limits::{
-    WHY_BRANCHES_MAX, WHY_CLOCK_ERROR, WHY_CONTAINERS_MAX, WHY_RECENT_CHANGE, WHY_STABLE_RUN,
+    WHY_BRANCHES_MAX, WHY_CLOCK_ERROR, WHY_CONTAINERS_MAX, WHY_RECENT_CHANGE, WHY_SLOW_START,
+    WHY_STABLE_RUN,
 };
 use crate::why::answer::Container;
 use crate::why::gather::case::Case;
@@ -195,6 +196,10 @@ fn state_errors(case: &mut Case<'_>, found: ContainerErrors) -> Option<Millis> {
         // A recording has neither facts nor the output of earlier pods.
         OutputChange::AllTheTime => log.is_recording(),
         OutputChange::FromStart => log.is_recording() || predecessors::was_quiet_before(log, &pod),
+        // A program may be silent during its start, and then go on as its predecessor did.
+        OutputChange::Rise if since.since(pod.created) < WHY_SLOW_START => {
+            !predecessors::was_failing_before(log, &pod)
+        }
         OutputChange::ServerErrors | OutputChange::Rise => true,
     };
     let are_new = change == OutputChange::Rise;

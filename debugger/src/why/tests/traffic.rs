@@ -67,7 +67,7 @@ fn errors_from_the_start_are_a_failure_only_if_the_predecessor_had_none() {
     let mut shop = Shop::new();
     let errors = |shop: &Shop| {
         let line = |age| (shop.cluster.now() - Duration::from_secs(age)).rfc3339() + " ERROR x\n";
-        String::from_iter((1..31).rev().map(line))
+        String::from_iter((1..25).rev().map(line))
     };
     let started = shop.cluster.now();
     for pod in shop.pods("web") {
