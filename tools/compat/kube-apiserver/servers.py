@@ -71,7 +71,7 @@ class Server:
 
 def unverified():
     """TLS settings for a local server with a certificate of its own."""
-    context = ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     return context
