@@ -129,6 +129,8 @@ pub const WHY_RECENT_CHANGE: Duration = Duration::from_hours(24);
 pub const WHY_FIGHT_WRITES: usize = 3;
 /// A fight has ended if nobody has set the field back for this long.
 pub const WHY_FIGHT_PAUSE: Duration = Duration::from_mins(5);
+/// A symptom is recorded at most this long after its onset.
+pub const WHY_FACT_DELAY: Duration = Duration::from_secs(130);
 /// A node has judged the output of a pod that has run for this long.
 pub const WHY_COMPARED_RUN: Duration = Duration::from_secs(25);
 /// A fact has whole seconds, and the clock of its node may be a little behind the log's.

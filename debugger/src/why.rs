@@ -18,7 +18,9 @@ use crate::past::Past;
 use answer::{Explanation, Question};
 use api::status::Status;
 use gather::log_reader::{LogReader, ReadBudget};
+use model::object::Object;
 use model::revision::Revision;
+use std::sync::Arc;
 use store::history::query::Scope;
 
 /// Finds the cause of an object's state or of a change.
@@ -33,7 +35,7 @@ pub fn explain(
 ) -> Result<Explanation, Status> {
     let mut explanation = match &question.at {
         Some(at) => explain_past(past, namespace, question, at)?,
-        None => explain_present(past, namespace, question)?,
+        None => explain_present(past, namespace, question, &[])?,
     };
     render::recording::fit(&mut explanation, past, question.dir.as_deref());
     Ok(explanation)
@@ -51,7 +53,11 @@ fn explain_past(
     let now = moment::time_of(past, Revision(revision.0 + 1))?.unwrap_or(past.now);
     // The present output says nothing about the past, and the commands would act on the present.
     let question = &Question { output: None, outputs: [].into(), ..question.clone() };
-    let then = explain_present(Past { present, now, ..past }, namespace, question)?;
+    let budget = ReadBudget::default();
+    let searched = (!question.all_namespaces).then_some(namespace);
+    let later =
+        gather::facts::written_after(LogReader::new(past, &budget), searched, revision, now);
+    let then = explain_present(Past { present, now, ..past }, namespace, question, &later)?;
     Ok(Explanation { repair: None, container: None, containers: Vec::new(), ..then })
 }
 
@@ -59,9 +65,10 @@ fn explain_present(
     past: Past<'_>,
     namespace: &str,
     question: &Question,
+    later_facts: &[Arc<Object>],
 ) -> Result<Explanation, Status> {
     let budget = ReadBudget::default();
-    let log = LogReader::new(past, &budget);
+    let log = LogReader { later_facts, ..LogReader::new(past, &budget) };
     let gathered = gather::subject::gather(log, namespace, question)?;
     let conclusion = decide::conclude(&gathered);
     Ok(render::explanation(log, &gathered, &conclusion))

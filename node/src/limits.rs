@@ -277,6 +277,8 @@ pub(crate) const FACT_SAMPLE_EVERY: Duration = Duration::from_secs(5);
 /// The newest output of a container that is read for one sample. That is about 200 lines a second,
 /// and of a busier container only this much counts.
 pub(crate) const FACT_OUTPUT_BYTES_MAX: u64 = 128 << 10;
+/// The age of the output that a new agent reads again, to learn what is usual.
+pub(crate) const FACT_OUTPUT_REREAD: Duration = Duration::from_mins(10);
 /// The containers of workloads whose usual output a node remembers for their successors.
 pub(crate) const FACT_PREDECESSORS_MAX: usize = 1_000;
 /// The earlier samples of a container that are kept. Throttling is averaged over them.

@@ -19,7 +19,7 @@ pub(crate) mod edit;
 pub(crate) mod effect;
 pub(crate) mod episodes;
 mod evidence;
-mod facts;
+pub(crate) mod facts;
 mod failure;
 mod fights;
 mod finalizers;

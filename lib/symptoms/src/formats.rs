@@ -9,7 +9,9 @@ use crate::words::is_error_word;
 /// How grave a program calls a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// Any level below a warning.
+    /// Also `trace`.
+    Debug,
+    /// The other levels below a warning.
     Info,
     /// The program goes on.
     Warning,
@@ -78,7 +80,8 @@ fn of_fields<'l>(fields: impl Iterator<Item = (&'l str, &'l str)>) -> LineFields
 /// meanings in syslog and in other libraries.
 fn numbered_level(number: u32) -> Option<Level> {
     match number {
-        10..40 => Some(Level::Info),
+        10..30 => Some(Level::Debug),
+        30..40 => Some(Level::Info),
         40..50 => Some(Level::Warning),
         50..=60 => Some(Level::Error),
         _ => None,
@@ -89,8 +92,10 @@ fn numbered_level(number: u32) -> Option<Level> {
 /// translates them.
 fn named_level(name: &str) -> Option<Level> {
     Some(match &*name.to_lowercase() {
-        "trace" | "trce" | "trc" | "verbose" | "vrb" | "debug" | "dbug" | "dbg" | "fine"
-        | "info" | "inf" | "information" | "notice" | "note" | "log" | "detail" | "hint"
+        "trace" | "trce" | "trc" | "verbose" | "vrb" | "debug" | "dbug" | "dbg" | "fine" => {
+            Level::Debug
+        }
+        "info" | "inf" | "information" | "notice" | "note" | "log" | "detail" | "hint"
         | "statement" | "context" => Level::Info,
         "warn" | "warning" | "wrn" | "warnung" | "attention" => Level::Warning,
         "error" | "err" | "eror" | "fail" | "severe" | "fatal" | "ftl" | "crit" | "critical"

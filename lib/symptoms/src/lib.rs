@@ -5,5 +5,6 @@
 mod formats;
 pub mod output;
 pub mod records;
+pub mod recovery;
 pub mod trend;
 pub mod words;

@@ -15,7 +15,7 @@ const START_FAILURES_MIN: u64 = 3;
 /// The trends in the records of one run.
 #[derive(Clone, Debug)]
 pub struct OutputTrends {
-    /// Of failures among all records.
+    /// Of failures among all records but details.
     pub failures: Trend,
     /// Of the statuses from 400 to 499 among the requests.
     pub refusals: Trend,
@@ -58,7 +58,7 @@ impl OutputTrends {
     pub fn add(&mut self, records: &[OutputRecord<'_>], now: Millis) {
         for record in records {
             let time = record.time.unwrap_or(now).min(now);
-            if time < self.ready {
+            if time < self.ready || record.is_detail() {
                 continue;
             }
             let failed = u64::from(record.is_failure);

@@ -89,6 +89,13 @@ fn is_continuation(text: &str, stack: Stack) -> bool {
 }
 
 impl<'t> OutputRecord<'t> {
+    /// Whether it is only for debugging. The number of those says nothing about the work, and one
+    /// setting multiplies it.
+    #[must_use]
+    pub fn is_detail(&self) -> bool {
+        self.level == Some(Level::Debug) && self.status.is_none()
+    }
+
     fn of_line(time: Option<Millis>, text: &'t str) -> Self {
         let formats::LineFields { level, status } = formats::read(text);
         let is_failure = match (level, status) {

@@ -35,6 +35,14 @@ pub fn words(line: &str) -> Vec<String> {
     parts.filter(|word| !word.is_empty()).map(str::to_lowercase).collect()
 }
 
+/// What stays the same when a program repeats a message with other times, counts and ids.
+#[must_use]
+pub fn shape(line: &str) -> Vec<String> {
+    let mut words = words(line);
+    words.retain(|word| !word.contains(|letter: char| letter.is_ascii_digit()));
+    words
+}
+
 /// Whether a server cannot be found, or does not answer.
 #[must_use]
 pub fn is_connection_failure(line: &str) -> bool {

@@ -97,7 +97,7 @@ impl FactSampler {
             }
             let ready = ready?.max(since);
             Some(if since < self.started {
-                FollowedOutput::midway(name, file, rt::wall())
+                FollowedOutput::midway(name, file, ready)
             } else {
                 let trends = self.predecessors.trends_for(&pod.metadata, name, ready);
                 FollowedOutput::new(name, file, trends)

@@ -1,5 +1,5 @@
 //! Follows the output of containers for the facts about it. No fact has any text of the output.
-use crate::limits::FACT_PREDECESSORS_MAX;
+use crate::limits::{FACT_OUTPUT_REREAD, FACT_PREDECESSORS_MAX};
 use crate::pod::spec::Metadata;
 use crate::streams::log_text::stamped_lines;
 use api::facts::{FactKind, FactReading, FactRecord};
@@ -24,6 +24,8 @@ pub(crate) struct FollowedOutput {
     trends: OutputTrends,
     /// The kinds of which an earlier agent may have left a fact.
     unadopted: Vec<FactKind>,
+    /// When a run of an earlier agent became ready, until its first sample.
+    inherited: Option<Millis>,
 }
 
 /// The trends of the last run of each workload's containers, with the time of its last sample.
@@ -33,18 +35,31 @@ pub(crate) struct Predecessors(BTreeMap<String, (Millis, OutputTrends)>);
 impl FollowedOutput {
     /// Begins a run that has become ready under this agent.
     pub(crate) fn new(container: &str, file: PathBuf, trends: OutputTrends) -> Self {
-        Self { container: container.into(), file, offset: 0, trends, unadopted: Vec::new() }
+        let container = container.into();
+        Self { container, file, offset: 0, trends, unadopted: Vec::new(), inherited: None }
     }
 
     /// Begins a run that an earlier agent has followed.
-    pub(crate) fn midway(container: &str, file: PathBuf, now: Millis) -> Self {
-        Self { unadopted: KINDS.into(), ..Self::new(container, file, OutputTrends::midway(now)) }
+    pub(crate) fn midway(container: &str, file: PathBuf, ready: Millis) -> Self {
+        let new = Self::new(container, file, OutputTrends::new(ready));
+        Self { unadopted: KINDS.into(), inherited: Some(ready), ..new }
     }
 
     /// Counts the new bytes of the file, which now has this length.
     pub(crate) fn add(&mut self, length: u64, bytes: &[u8], now: Millis) {
         self.offset = length;
-        self.trends.add(&symptoms::records::read(stamped_lines(bytes).lines()), now);
+        let lines = stamped_lines(bytes);
+        let records = symptoms::records::read(lines.lines());
+        // The end of the file gives a run its past back, so a failure that began while no agent ran
+        // is a rise too. Only a young run with its whole file is judged from its start.
+        if let Some(ready) = self.inherited.take()
+            && (now.since(ready) > FACT_OUTPUT_REREAD || length > bytes.len() as u64)
+        {
+            let first = records.iter().find_map(|record| record.time).unwrap_or(now);
+            let from = first.max(ready).max(now - FACT_OUTPUT_REREAD);
+            self.trends = OutputTrends::midway(from.min(now));
+        }
+        self.trends.add(&records, now);
     }
 
     fn trend(&mut self, kind: FactKind) -> &mut Trend {
@@ -168,8 +183,35 @@ mod tests {
 
         let mut facts = FactConditions::default();
         facts.adopt(&status["conditions"]);
-        let mut output = FollowedOutput::midway("web", "0.log".into(), Millis(900_000));
+        let mut output = FollowedOutput::midway("web", "0.log".into(), Millis(0));
         assert_eq!(run((&mut facts, &mut output), 900..1_200, |_| "ERROR hunter2"), 0);
         assert_eq!(run((&mut facts, &mut output), 1_200..1_500, usual), 1);
+    }
+
+    #[test]
+    fn details_neither_hide_a_rise_nor_make_one() {
+        let chatty = |second: u64, last| if second.is_multiple_of(9) { last } else { "DEBUG step" };
+        let mixed = |number: u64| if number.is_multiple_of(2) { "ERROR usual" } else { "paid" };
+        let mut facts = FactConditions::default();
+        let mut output = FollowedOutput::new("web", "0.log".into(), OutputTrends::new(Millis(0)));
+        assert_eq!(run((&mut facts, &mut output), 0..600, |at| chatty(at, mixed(at / 9))), 0);
+        assert_eq!(run((&mut facts, &mut output), 600..900, mixed), 0);
+
+        let mut output = FollowedOutput::new("web", "0.log".into(), OutputTrends::new(Millis(0)));
+        assert_eq!(run((&mut facts, &mut output), 0..600, |at| chatty(at, "paid")), 0);
+        assert_eq!(run((&mut facts, &mut output), 600..700, |at| chatty(at, "ERROR new")), 1);
+    }
+
+    #[test]
+    fn a_failure_that_began_while_no_agent_ran_has_its_onset() {
+        let line = |second: u64| {
+            let text = if second < 880 { "paid" } else { "ERROR no basket" };
+            format!("{} stdout F {text}\n", Millis(second * 1_000).rfc3339())
+        };
+        let file = String::from_iter((0..900).map(line));
+        let mut output = FollowedOutput::midway("web", "0.log".into(), Millis(0));
+        output.add(file.len() as u64, file.as_bytes(), Millis(900_000));
+        let reading = read(FactKind::OutputFails, std::slice::from_mut(&mut output), None);
+        std::assert_matches!(reading, FactReading::HighSince { onset: Millis(880_000), .. });
     }
 }

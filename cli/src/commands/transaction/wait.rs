@@ -111,7 +111,7 @@ impl<'a> Wait<'a> {
             let search = async {
                 let server = &mut scope.connect().await?;
                 let all = &namespaces(&plan.objects, &server.namespace) | &affected;
-                measured::find(server, all.iter().flatten()).await
+                measured::find(server, all.iter().flatten(), &plan.objects).await
             };
             match rt::timeout(ROUND_MAX, search).await {
                 Some(Ok(found)) => symptomatic = found,

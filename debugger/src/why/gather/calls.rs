@@ -17,6 +17,8 @@ pub(crate) struct Call {
     pub(crate) port: Option<i64>,
     /// The name is written as a host, and is not just a word.
     pub(crate) is_host: bool,
+    /// It is a host or the whole value of a setting, which may also be a label such as `TEAM=api`.
+    pub(crate) may_be_host: bool,
 }
 
 /// Returns Services that exist or have existed, except those of the pod itself.
@@ -42,7 +44,9 @@ pub(crate) fn find(log: LogReader<'_>, pod: &Object, text: &str) -> BTreeMap<Key
         {
             let found = Call::between(&text[..start], word, &text[start + word.len()..]);
             let call = calls.entry(key).or_default();
-            *call = Call { port: call.port.or(found.port), is_host: call.is_host || found.is_host };
+            call.port = call.port.or(found.port);
+            call.is_host |= found.is_host;
+            call.may_be_host |= found.may_be_host;
         }
         start += piece.len();
     }
@@ -74,7 +78,11 @@ impl Call {
             || word.contains(['.', '_'])
             || near.ends_with("://")
             || near.ends_with('@');
-        Self { port, is_host }
+        let quotes = [' ', '"', '\''];
+        let rest = after.trim_start_matches(quotes);
+        let is_whole_value = near.trim_end_matches(quotes).ends_with(['=', ':'])
+            && (rest.is_empty() || rest.starts_with(['\n', '\r', ',', ';']));
+        Self { port, is_host, may_be_host: is_host || is_whole_value }
     }
 }
 

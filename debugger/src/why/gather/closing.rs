@@ -1,6 +1,6 @@
 //! Completes a case whose search has ended: with the sources and the ways back of its candidates,
 //! with what a reader should be warned of, and with the end of an earlier failure.
-use crate::limits::{WHY_RECENT_CHANGE, WHY_SUSPECTS_MAX};
+use crate::limits::{WHY_CLOCK_ERROR, WHY_RECENT_CHANGE, WHY_SUSPECTS_MAX};
 use crate::why::answer::Question;
 use crate::why::gather::candidate::{Candidate, Route, TrialResult};
 use crate::why::gather::case::{Case, PastFailure};
@@ -135,11 +135,10 @@ fn past_symptom(case: &Case<'_>) -> Option<PastFailure> {
     let log = case.log;
     let pod = case.diagnosis.newest_pod().filter(|_| case.diagnosis.problem.is_none())?;
     let last = predecessors::last_failure(log, &pod)?;
-    let moment = |time| (log.revision_at(time), time);
     let state = ObjectState::Measured(last.fact.predicate);
     Some(PastFailure {
-        since: moment(last.fact.since),
-        until: moment(last.until),
+        since: (log.revision_at(last.fact.since + WHY_CLOCK_ERROR), last.fact.since),
+        until: (log.revision_at(last.until), last.until),
         is_cut: false,
         count: 1,
         example: last.revision,

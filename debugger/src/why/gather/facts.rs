@@ -2,7 +2,7 @@
 //! (`api::facts`). A view of the past has the facts of that moment.
 //!
 //! A recording has the facts of Ingresses only if it knows their authors from an audit log.
-use crate::limits::WHY_LOOKUP_BYTES;
+use crate::limits::{WHY_CHANGES_MAX, WHY_FACT_DELAY, WHY_LOOKUP_BYTES};
 use crate::why::gather::log_reader::LogReader;
 use api::facts::{CONDITION_PREFIX, EVENT_COMPONENT, FactKind, FactRecord, IngressFact};
 use api::kinds::networking::ingress::route_table::{PROXY_NAME, PROXY_NAMESPACE};
@@ -10,10 +10,11 @@ use api::typed::core_v1::{Event, Node, Pod};
 use api::typed::networking_v1::{Ingress, IngressSpec};
 use model::object::Object;
 use model::object::key::Key;
-use model::revision::Millis;
+use model::revision::{Millis, Revision};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
-use store::history::query::{Authors, ChangeQuery, Scope};
+use store::history::query::{Authors, ChangeQuery, RecordedChange, Scope};
 
 /// The newest state of one fact.
 #[derive(Clone)]
@@ -37,6 +38,36 @@ pub(crate) fn of(log: LogReader<'_>, object: &Object) -> Vec<Fact> {
         }
         _ => Vec::new(),
     }
+}
+
+/// Like `of`, and with the symptoms that had begun, but were not yet recorded.
+pub(crate) fn with_hindsight(log: LogReader<'_>, object: &Object) -> Vec<Fact> {
+    let later = log.later_facts.iter().filter(|later| later.uid == object.uid);
+    let mut facts = Vec::from_iter(later.flat_map(|later| of_conditions(log, later)));
+    facts.retain(|fact| fact.holds && fact.kind.is_symptom() && fact.since <= log.past.now);
+    facts.splice(..0, of(log, object));
+    facts
+}
+
+/// A symptom is recorded only when it is certain. This returns the versions of pods and Events that
+/// may date one back to `revision`, whose time is `then`. Without a namespace, it searches all.
+pub(crate) fn written_after(
+    log: LogReader<'_>,
+    namespace: Option<&str>,
+    revision: Revision,
+    then: Millis,
+) -> Vec<Arc<Object>> {
+    let query = |resource| ChangeQuery {
+        after: revision,
+        through: log.revision_at(then + WHY_FACT_DELAY),
+        ..ChangeQuery::newest(Scope::resource(resource, namespace), WHY_CHANGES_MAX)
+    };
+    let path = Pod::FIELD.status().conditions();
+    let has_fact = |change: &RecordedChange| change.event.object.mentions(&path, CONDITION_PREFIX);
+    let pods = log.search(query(Pod::RESOURCE), &has_fact).0;
+    let events =
+        log.search(ChangeQuery { authors: proxy(), ..query(Event::RESOURCE) }, &|_| true).0;
+    pods.into_iter().chain(events).map(|change| change.event.object.clone()).collect()
 }
 
 /// Returns the facts that hold about the requests of Ingresses to this Service.
@@ -107,16 +138,25 @@ fn recorded_by_proxy(log: LogReader<'_>, namespace: &str) -> Vec<IngressFact> {
         .take_while(|_| log.spend(WHY_LOOKUP_BYTES))
         .filter(|event| event.created <= past.now && past.access.may_read(event))
         .collect();
-    let Some(oldest) = events.iter().map(|event| event.created).min() else { return Vec::new() };
+    let later = log.later_facts.iter().filter(|later| {
+        &*later.key.resource == Event::RESOURCE && &*later.key.namespace == namespace
+    });
+    let later = later.filter_map(|event| IngressFact::of_event(Event::new(&log.decode(event))));
+    let later = later.filter(|IngressFact { record, .. }| {
+        record.holds && record.kind.is_symptom() && record.since <= past.now
+    });
+    let mut newest =
+        BTreeMap::from_iter(later.map(|fact| ((fact.record.kind, fact.subject.clone()), fact)));
+    let Some(oldest) = events.iter().map(|event| event.created).min() else {
+        return newest.into_values().collect();
+    };
     let existing: BTreeSet<_> = events.iter().map(|event| event.uid).collect();
 
-    let account = format!("system:serviceaccount:{PROXY_NAMESPACE}:{PROXY_NAME}");
     let written = ChangeQuery {
         after: log.revision_at(oldest - Duration::from_secs(1)),
-        authors: Authors::User(account.into()),
+        authors: proxy(),
         ..ChangeQuery::newest(Scope::resource(Event::RESOURCE, Some(namespace)), usize::MAX)
     };
-    let mut newest = BTreeMap::new();
     // The newest come first, so the end of the budget cannot leave an outdated state.
     for change in log.changes(written) {
         let event = &change.event.object;
@@ -127,6 +167,10 @@ fn recorded_by_proxy(log: LogReader<'_>, namespace: &str) -> Vec<IngressFact> {
         }
     }
     newest.into_values().collect()
+}
+
+fn proxy() -> Authors {
+    Authors::User(format!("system:serviceaccount:{PROXY_NAMESPACE}:{PROXY_NAME}").into())
 }
 
 fn fact_about(object: &Object, record: FactRecord) -> Fact {

@@ -36,6 +36,9 @@ pub(crate) fn examine(case: &mut Case<'_>) {
             continue;
         }
         case.episode = Some(Period::since(log, fight.first.0, fight.first.1));
+        case.diagnosis.findings.retain(|finding| {
+            finding.key != key || !matches!(finding.state, ObjectState::Unremarkable)
+        });
         case.diagnosis.report(&key, Problem::Fight, ObjectState::Fought(fight));
         case.diagnosis.advice = Some(Advice::ChooseOneWriter(key));
         case.candidates.clear();

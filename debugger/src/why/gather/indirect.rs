@@ -47,7 +47,7 @@ pub(crate) fn candidates(
     found.extend(egress_changes(log, pod, after));
 
     let is_called =
-        |service, call: &Call| call.is_host || case.servers.services.contains_key(service);
+        |service, call: &Call| call.may_be_host || case.servers.services.contains_key(service);
     let services = calls.iter().filter(|(service, call)| is_called(*service, call));
     let mut services = Vec::from_iter(services.map(|(service, _)| service.clone()));
     // The limit must not cut off a Service that the errors name.
@@ -85,7 +85,12 @@ pub(crate) fn own_changes(
     let examined = case.diagnosis.related.keys().chain(case.facts.iter().map(|fact| &fact.about));
     let ingresses = examined.filter(|key| &*key.resource == Ingress::RESOURCE);
     for edit in edit::in_effect(log, ingresses.map(Scope::object), after) {
-        if edit.old.is_some() && !edit.changes_only(|path| path.starts_with("metadata.labels")) {
+        // The annotations that configure a proxy have its domain as their prefix.
+        let is_remark = |path: &str| {
+            path.starts_with("metadata.labels")
+                || (path.starts_with("metadata.annotations.") && !path.contains('/'))
+        };
+        if edit.old.is_some() && !edit.changes_only(is_remark) {
             let route = Route::Dependency(edit.key().clone());
             found.push(Candidate::new(edit, route).because(RouteNote::ChangesIngress));
         }
@@ -111,7 +116,7 @@ pub(crate) fn all_reaching(
         found.extend(selectors(log, &custom, pod));
         found.extend(part_changes(case, after));
         found.extend(egress_changes(log, pod, after));
-        let checks = needs::certain_checks(log, pod);
+        let checks = needs::possible_checks(log, pod);
         for service in checks.iter().filter_map(Check::service).take(WHY_BRANCHES_MAX) {
             found.extend(behind(log, service, &custom, (after, log.revision)));
         }
@@ -192,7 +197,7 @@ fn behind(
             if let Some(backend) = backends(log, service).iter().max_by_key(|pod| pod.created) {
                 found.extend(needs::newly_read(log, backend, after, through));
                 found.extend(selectors(log, custom, backend));
-                let checks = needs::certain_checks(log, backend);
+                let checks = needs::possible_checks(log, backend);
                 level.extend(checks.iter().filter_map(Check::service).cloned());
             }
         }

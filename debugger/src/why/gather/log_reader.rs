@@ -52,11 +52,13 @@ pub(crate) struct LogReader<'a> {
     pub(crate) budget: &'a ReadBudget,
     /// The last revision that is read.
     pub(crate) revision: Revision,
+    /// For a question about the past: the later versions of pods and Events that have facts.
+    pub(crate) later_facts: &'a [Arc<Object>],
 }
 
 impl<'a> LogReader<'a> {
     pub(crate) fn new(past: Past<'a>, budget: &'a ReadBudget) -> Self {
-        Self { past, budget, revision: past.present.revision() }
+        Self { past, budget, revision: past.present.revision(), later_facts: &[] }
     }
 
     /// The same reader of a copy of the cluster.
@@ -269,22 +271,38 @@ impl<'a> LogReader<'a> {
         about: &Object,
         reasons: &[&str],
     ) -> impl Iterator<Item = String> + use<'a> {
+        let warnings = self.events(about, "Warning", reasons).into_iter();
+        warnings.map(move |event| Event::new(&self.decode(event)).message().into())
+    }
+
+    /// Whether a probe has made the node stop this container since that time.
+    pub(crate) fn is_killed_by_probe(self, pod: &Object, container: &str, since: Millis) -> bool {
+        let start = format!("Container {container} failed ");
+        self.events(pod, "Normal", &["Killing"]).into_iter().any(|event| {
+            let value = self.decode(event);
+            let event = Event::new(&value);
+            event.message().starts_with(&start) && event.last_timestamp().millis() >= Some(since)
+        })
+    }
+
+    /// Newest first. Without `reasons`, they may have any.
+    fn events(self, about: &Object, r#type: &str, reasons: &[&str]) -> Vec<&'a Arc<Object>> {
         // The name of an Event starts with that of its object, and a dot.
         let namespace = &*about.key.namespace;
         let start = format!("{}.", about.key.name);
         let events = self.past.present;
         let events = events.list_after(Event::RESOURCE, Some(namespace), Some((namespace, &start)));
         let uid = about.uid.to_string();
-        let warnings = self.readable(events.take_while(|event| event.key.name.starts_with(&start)));
-        let warnings = warnings.filter(|event| {
+        let events = self.readable(events.take_while(|event| event.key.name.starts_with(&start)));
+        let events = events.filter(|event| {
             let field = |name| event.facet.field(name).unwrap_or_default();
-            (field("type"), field("involvedObject.uid")) == ("Warning", &uid)
+            (field("type"), field("involvedObject.uid")) == (r#type, &uid)
                 && event.created <= self.past.now
                 && (reasons.is_empty() || reasons.contains(&field("reason")))
         });
-        let mut warnings: Vec<_> = warnings.collect();
-        warnings.sort_by_key(|event| std::cmp::Reverse(event.revision));
-        warnings.into_iter().map(move |event| Event::new(&self.decode(event)).message().into())
+        let mut events: Vec<_> = events.collect();
+        events.sort_by_key(|event| std::cmp::Reverse(event.revision));
+        events
     }
 
     /// The matching changes, newest first. If the log cannot be read, the answer says so.

@@ -38,13 +38,22 @@ pub(crate) fn checks(
 
 /// The checks for the names that a pod's configuration has as hosts.
 pub(crate) fn certain_checks(log: LogReader<'_>, pod: &Arc<Object>) -> Vec<Check> {
+    checks_of(log, pod, |call| call.is_host)
+}
+
+/// The same for the names that may be hosts. They can explain a failure, but do not show one.
+pub(crate) fn possible_checks(log: LogReader<'_>, pod: &Arc<Object>) -> Vec<Check> {
+    checks_of(log, pod, |call| call.may_be_host)
+}
+
+fn checks_of(log: LogReader<'_>, pod: &Arc<Object>, is_wanted: fn(&Call) -> bool) -> Vec<Check> {
     let mut calls =
         calls_of(log, &Reading { files: log.revision, ..Reading::at(pod, pod.revision) });
-    calls.retain(|_, call| call.is_host);
+    calls.retain(|_, call| is_wanted(call));
     if calls.is_empty() { Vec::new() } else { checks(log, pod, &calls) }
 }
 
-/// The first of those checks that fails now.
+/// The first of the certain checks that fails now.
 pub(crate) fn first_broken(log: LogReader<'_>, pod: &Arc<Object>) -> Option<Check> {
     let mut checks = certain_checks(log, pod).into_iter();
     checks.find(|check| check.diagnose(log).is_some_and(|found| found.problem.is_some()))

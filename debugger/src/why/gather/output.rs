@@ -11,7 +11,9 @@ use std::time::Duration;
 use symptoms::output::{OutputTrends, are_mostly_failures};
 use symptoms::records::{self, Level, OutputRecord};
 use symptoms::trend::Tally;
-use symptoms::words::{LOGIN_FAILURES, LOOKUP_FAILURES, has_any, is_connection_failure, words};
+use symptoms::words::{
+    LOGIN_FAILURES, LOOKUP_FAILURES, has_any, is_connection_failure, shape, words,
+};
 
 /// These report an error only in the last line of a container that fails.
 const LAST_WORDS: &str = "invalid|illegal|unknown|unrecognized|unsupported|unexpected|bad|wrong\
@@ -95,9 +97,11 @@ impl<'o> ContainerOutput<'o> {
         now: Millis,
     ) -> Option<ReadyErrors> {
         let time = |record: &OutputRecord<'_>| record.time.unwrap_or(now);
-        let records = Vec::from_iter(self.records.iter().copied().filter(|one| time(one) >= ready));
+        let mut records =
+            Vec::from_iter(self.records.iter().copied().filter(|one| time(one) >= ready));
         let is_cut = self.is_full && records.len() == self.records.len();
         let seen_from = if is_cut { time(records.first()?) } else { ready };
+        records.retain(|record| !record.is_detail());
         let mut trends = OutputTrends::new(seen_from);
         trends.add(&records, now);
 
@@ -250,13 +254,6 @@ fn quote<'l>(lines: impl DoubleEndedIterator<Item = &'l str>) -> Vec<String> {
     let mut quoted = Vec::from_iter(last.map(String::from));
     quoted.reverse();
     quoted
-}
-
-/// What stays the same when a program repeats a message with other times, counts and ids.
-fn shape(line: &str) -> Vec<String> {
-    let mut words = words(line);
-    words.retain(|word| !word.contains(|letter: char| letter.is_ascii_digit()));
-    words
 }
 
 /// Whether the line only announces the end, as in `fatal: exiting`.

@@ -55,8 +55,12 @@ pub(crate) fn examine(case: &mut Case<'_>) -> bool {
     let refused = worst.as_ref().filter(|worst| worst.errors.change == OutputChange::Refusals);
     let refused =
         refused.map(|worst| (worst.pod.key.clone(), worst.container.clone(), worst.errors.since));
+    let has_risen = worst.as_ref().is_some_and(|it| it.errors.change == OutputChange::Rise);
     let printed = worst.and_then(|worst| state_errors(case, worst));
     // A node has seen all of the output, so its onset is better than that of the last lines.
+    let from_start = case.facts.iter().find(|fact| fact.kind == FactKind::OutputFailsFromStart);
+    let from_start = from_start.filter(|_| !has_risen).map(|fact| fact.since);
+    let printed = printed.map(|since| from_start.map_or(since, |start| start.min(since)));
     if let Some(began) = measured.or(printed) {
         add_causes(case, pod.as_ref(), after, began);
     } else if !blames_refusals(case, pod.as_ref(), after, refused) {

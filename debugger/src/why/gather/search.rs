@@ -4,7 +4,7 @@ use crate::limits::WHY_NEEDS_DEPTH_MAX;
 use crate::why::gather::candidate::Candidate;
 use crate::why::gather::case::Case;
 use crate::why::gather::failure::Failure;
-use crate::why::gather::finding::{Advice, ObjectState};
+use crate::why::gather::finding::{Advice, ObjectFinding, ObjectState};
 use crate::why::gather::log_reader::LogReader;
 use crate::why::gather::notes::{Caution, Checked};
 use crate::why::gather::observation::{Strength, WeighedObservation, weaken};
@@ -84,7 +84,11 @@ fn of_problem<'a>(case: &mut Case<'a>, problem: Problem) -> Option<Outage<'a>> {
 fn of_ready<'a>(case: &mut Case<'a>) -> Option<Outage<'a>> {
     let is_silent = ready::examine(case);
     let pod = case.diagnosis.newest_pod()?;
-    let outage = best_outage(case, needs::certain_checks(case.log, &pod))?;
+    let checks = match case.diagnosis.problem {
+        Some(_) => needs::possible_checks(case.log, &pod),
+        None => needs::certain_checks(case.log, &pod),
+    };
+    let outage = best_outage(case, checks)?;
 
     // People remove a Service that is no longer used, and forget its name in a configuration.
     if let Some(missing) = outage.case.check.service().filter(|key| case.log.is_missing(key))
@@ -211,7 +215,12 @@ fn continue_with<'a>(case: &mut Case<'a>, outage: Outage<'a>) {
     if let Check::Connection(Connection { client, service: Some(service), .. }) = &need.check {
         diagnosis.state(client, ObjectState::Needs(service.clone()));
     }
-    diagnosis.findings.extend(need.diagnosis.findings);
+    // The facts of the client are around both cases, and it has stated them already.
+    let is_repeated = |finding: &ObjectFinding| {
+        matches!(finding.state, ObjectState::Measured(_))
+            && case.facts.iter().any(|fact| fact.about == finding.key)
+    };
+    diagnosis.findings.extend(need.diagnosis.findings.into_iter().filter(|it| !is_repeated(it)));
     diagnosis.advice = need.diagnosis.advice.or(diagnosis.advice.take());
     case.containers.extend(need.containers);
     case.unread.extend(need.unread);

@@ -31,7 +31,7 @@ pub(crate) fn around(diagnosis: &Diagnosis<'_>) -> Vec<Fact> {
             }
         }
     }
-    found.splice(..0, objects.iter().flat_map(|object| facts::of(log, object)));
+    found.splice(..0, objects.iter().flat_map(|object| facts::with_hindsight(log, object)));
 
     let mut distinct = first_of_each_kind(found);
     for fact in &mut distinct {

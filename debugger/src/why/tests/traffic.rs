@@ -53,6 +53,46 @@ fn the_onset_of_a_fact_leads_to_a_dependency_an_hour_later_and_without_an_object
 }
 
 #[test]
+fn a_symptom_shows_in_the_past_from_its_onset_and_not_only_from_its_record() {
+    let mut shop = Shop::new();
+    let guilty = release(&mut shop, "db");
+    let onset = shop.cluster.now();
+    shop.cluster.advance(Duration::from_secs(3));
+    let meanwhile = shop.set("cm/unused", "/data/a", "later");
+    shop.cluster.advance(Duration::from_secs(10));
+    record(&mut shop, "OutputFails", onset);
+    let at = Some(meanwhile.0.to_string());
+    let answer = shop.ask(&Question { object: Some("web".into()), at, ..Question::default() });
+    assert_eq!(first(&answer), (Verdict::Likely, guilty));
+}
+
+#[test]
+fn a_name_that_is_the_whole_value_of_a_variable_leads_to_its_service() {
+    let mut shop = Shop::new();
+    shop.set("deploy/web", &format!("{CONTAINER}/env"), json!([{"name": "UP", "value": "db"}]));
+    shop.set("cm/settings", "/data", json!({}));
+    shop.restart();
+    shop.cluster.advance(HOUR);
+    let guilty = release(&mut shop, "db");
+    let onset = shop.cluster.now();
+    record(&mut shop, "OutputFails", onset);
+    assert_eq!(first(&shop.why("deploy/web")), (Verdict::Likely, guilty));
+}
+
+#[test]
+fn refusals_that_begin_with_a_rollout_are_its_problem_whatever_it_changes() {
+    for (pause, verdict) in [(0, Verdict::Likely), (20, Verdict::Healthy)] {
+        let mut shop = Shop::new();
+        let variables = json!([{"name": "PRICING", "value": "new"}]);
+        let edit = shop.set("deploy/web", &format!("{CONTAINER}/env"), variables);
+        shop.cluster.advance(Duration::from_secs(pause));
+        let onset = shop.cluster.now();
+        record(&mut shop, "RequestsRefused", onset);
+        assert_eq!(first(&shop.why("deploy/web")), (verdict, edit));
+    }
+}
+
+#[test]
 fn two_changes_that_arrive_together_are_a_tie() {
     let mut shop = Shop::new();
     release(&mut shop, "web");

@@ -100,6 +100,23 @@ def impatient_liveness_probe(shop):
     judge(shop, "deployment/web")
 
 
+@incident(minutes=2)
+def liveness_probe_at_wrong_port(shop):
+    """A new liveness probe asks a closed port. The program answers the node's signal with code 1.
+    Right: the release with the probe is the cause, and not the harmless one before it.
+    Source: Cloud-OpsBench, liveness_probe_incorrect_port."""
+    shop.app("web", "trap 'exit 1' TERM; httpd -f -p 8080 -h /tmp & wait")
+    shop.fails = lambda: shop.restarts() >= 2
+    shop.wait_until_healthy()
+    shop.kubectl("set env deployment/web BANNER=sale", "ben")
+    shop.wait_until_healthy()
+
+    with shop.guilty("deployment/web"):
+        asks = probe(httpGet={"port": 9090}, failureThreshold=3)
+        shop.patch("deployment/web", container_patch(livenessProbe=asks), "dana")
+    judge(shop, "deployment/web")
+
+
 @incident()
 def request_too_large(shop):
     """A release requests 500 cores instead of 500m. Then a harmless release follows it.

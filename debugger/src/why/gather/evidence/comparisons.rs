@@ -1,5 +1,5 @@
 //! Evidence that tells apart several changes that all fit. It never speaks against the only one.
-use super::errors::{ADDRESS_WORDS, CONNECTION_WORDS, has_words};
+use super::errors::{ADDRESS_WORDS, CONNECTION_WORDS, concerns_requests, has_words};
 use super::kind::{AboutChange, Kinds};
 use crate::limits::WHY_SURVIVED_RUN;
 use crate::why::gather::candidate::Candidate;
@@ -34,7 +34,11 @@ fn other_change_was_closer(case: &Case<'_>, candidate: &Candidate) -> Option<Obs
 /// Secret may have any effect, whatever its name is.
 fn other_change_fits_better(case: &Case<'_>, candidate: &Candidate) -> Option<Observation> {
     let class = class_of(case)?;
-    let fits = |candidate: &Candidate| candidate.inputs.iter().any(|input| concerns(input, class));
+    // A change without inputs, such as that of an Ingress, decides where requests go.
+    let fits = |candidate: &Candidate| {
+        candidate.inputs.iter().any(|input| concerns(input, class))
+            || (matches!(class, FailureClass::Refusal) && candidate.inputs.is_empty())
+    };
     let is_plain = |input: &ChangedInput| !input.names.is_empty() && !input.is_secret();
     let is_other =
         !candidate.inputs.is_empty() && candidate.inputs.iter().all(is_plain) && !fits(candidate);
@@ -46,6 +50,8 @@ fn class_of(case: &Case<'_>) -> Option<FailureClass> {
     let errors = case.errors.text();
     if case.diagnosis.problem == Some(Problem::Memory) {
         Some(FailureClass::Memory)
+    } else if case.diagnosis.problem == Some(Problem::Refusals) {
+        Some(FailureClass::Refusal)
     } else if case.errors.is_about_login() || has_any(&errors, "unauthorized") {
         Some(FailureClass::Login)
     } else if has_any(&errors, "pars|syntax") {
@@ -61,6 +67,7 @@ fn concerns(input: &ChangedInput, class: FailureClass) -> bool {
     match class {
         FailureClass::Memory => has_words(input, MEMORY_WORDS),
         FailureClass::Login => has_words(input, LOGIN_WORDS),
+        FailureClass::Refusal => concerns_requests(input),
         // Only a file, or a value with a structure, has a syntax.
         FailureClass::Syntax => has_words(input, ".|{|[|,|="),
         _ => has_words(input, CONNECTION_WORDS) || has_words(input, ADDRESS_WORDS),

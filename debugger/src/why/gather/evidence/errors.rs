@@ -1,7 +1,7 @@
 //! Evidence from the way in which a container fails, and from its errors.
 use super::kind::{AboutChange, Kinds};
 use super::timing::{run_failed_without_it, run_worked_with_it};
-use crate::limits::{WHY_FIELDS_MAX, WHY_STABLE_RUN};
+use crate::limits::{WHY_FIELDS_MAX, WHY_STABLE_RUN, WHY_SURVIVED_RUN};
 use crate::why::gather::candidate::{Baseline, Candidate, Route};
 use crate::why::gather::case::Case;
 use crate::why::gather::inputs;
@@ -213,10 +213,9 @@ fn failure_is_of_other_class(case: &Case<'_>, candidate: &Candidate) -> Option<O
         };
         (FailureClass::Connection, is_unrelated)
     } else if case.diagnosis.problem == Some(Problem::Refusals) {
-        (
-            FailureClass::Refusal,
-            lacks(&|input| concerns(input, REQUEST_WORDS) || concerns_addresses(input)),
-        )
+        // A scanner hardly begins in the very moment at which a change takes effect.
+        let is_later = case.began().since(candidate.arrived) > WHY_SURVIVED_RUN;
+        (FailureClass::Refusal, is_later && lacks(&concerns_requests))
     } else if case.errors.is_about_file_access() {
         (FailureClass::FileAccess, lacks(&|input| concerns(input, FILE_WORDS)))
     } else {
@@ -238,6 +237,11 @@ fn untested<'c>(case: &Case<'_>, candidate: &'c Candidate) -> &'c [ChangedInput]
         _ => false,
     };
     if is_untested { &candidate.inputs } else { &[] }
+}
+
+/// Whether the input may say which requests a server accepts, or where it sends them.
+pub(super) fn concerns_requests(input: &ChangedInput) -> bool {
+    concerns(input, REQUEST_WORDS) || concerns_addresses(input)
 }
 
 /// Whether the input may say where a server is.

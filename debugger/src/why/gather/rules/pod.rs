@@ -226,11 +226,16 @@ fn report_container(diagnosis: &mut Diagnosis<'_>, pod: &Object, container: Cont
     let mut probes = diagnosis.log.warnings(pod, &["Unhealthy"]);
     let probe = probes.find(|message| !message.starts_with("Readiness"));
     let code = ended.exit_code().unwrap_or(0);
+    // A program may answer the signal with any code, so only the node's Event tells for those.
+    let is_killed = || {
+        let started = ended.started_at().millis();
+        started.is_some_and(|started| diagnosis.log.is_killed_by_probe(pod, name, started))
+    };
     let (problem, end) = match probe {
         _ if ended.reason() == "OOMKilled" => {
             (Problem::Memory, out_of_memory(Pod::new(&diagnosis.log.decode(pod)), name, ended))
         }
-        Some(probe) if matches!(code, 0 | 137 | 143) => {
+        Some(probe) if matches!(code, 0 | 137 | 143) || is_killed() => {
             (Problem::Probe, ContainerEnd::Probe(diagnosis.quote(&probe)))
         }
         _ => {
