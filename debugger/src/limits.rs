@@ -99,6 +99,8 @@ pub const WHY_RECENT_REVISIONS: u64 = 64;
 pub const WHY_CHANGES_MAX: usize = 256;
 /// The earlier objects of one name whose changes are compared.
 pub const WHY_REPLACED_OBJECTS_MAX: usize = 8;
+/// The fields of a suspect that are shown. Any of them may be the guilty one.
+pub const WHY_SUSPECT_FIELDS_MAX: usize = 20;
 /// The fields of one change that are compared.
 pub const WHY_FIELDS_MAX: usize = 64;
 /// The suspects that are tried on a copy of the cluster.

@@ -275,14 +275,26 @@ impl<'a> LogReader<'a> {
         warnings.map(move |event| Event::new(&self.decode(event)).message().into())
     }
 
-    /// Whether a probe has made the node stop this container since that time.
+    /// Whether a probe has made the node stop the run of this container that began at `since`.
     pub(crate) fn is_killed_by_probe(self, pod: &Object, container: &str, since: Millis) -> bool {
-        let start = format!("Container {container} failed ");
-        self.events(pod, "Normal", &["Killing"]).into_iter().any(|event| {
-            let value = self.decode(event);
-            let event = Event::new(&value);
-            event.message().starts_with(&start) && event.last_timestamp().millis() >= Some(since)
-        })
+        let field = format!("{{{container}}}");
+        let newest = |reason, words| {
+            let mut events = self.events(pod, "Normal", &[reason]).into_iter();
+            events.find_map(|event| {
+                let value = self.decode(event);
+                let event = Event::new(&value);
+                let is_wanted = event.involved_object().field_path().ends_with(&field)
+                    && event.message().contains(words);
+                is_wanted.then(|| (event.count().unwrap_or(1), event.last_timestamp().millis()))
+            })
+        };
+        let Some((kills, last)) = newest("Killing", " probe, will be restarted") else {
+            return false;
+        };
+        // A node limits the rate of its Events. If those of this run are missing, the earlier runs
+        // stand for it.
+        let has_always_killed = |(starts, started)| started < Some(since) && kills + 1 >= starts;
+        last >= Some(since) || newest("Started", "").is_some_and(has_always_killed)
     }
 
     /// Newest first. Without `reasons`, they may have any.

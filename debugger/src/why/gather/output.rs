@@ -23,6 +23,9 @@ const MESSAGE_FIELDS: [&str; 6] = ["msg", "message", "err", "error", "reason", "
 /// A predecessor with errors at this pace would have got a fact for them.
 const DENSE_ERRORS_PAUSE: Duration = Duration::from_secs(4);
 
+/// Errors of new shapes explain a rise only from this share of the errors on.
+const NEW_ERRORS_PERCENT: usize = 10;
+
 /// The last records of one run, oldest first.
 pub(crate) struct ContainerOutput<'o> {
     records: Vec<OutputRecord<'o>>,
@@ -121,10 +124,13 @@ impl<'o> ContainerOutput<'o> {
             records.iter().filter(is_bad).partition(|record| Some(time(record)) < onset);
         let count = errors.len();
         let since = time(errors.first()?);
-        // The errors of an ordinary day go on beside the new ones.
+        // The errors of an ordinary day go on beside the new ones. But if hardly any is new, then a
+        // known error has become frequent.
         let usual = BTreeSet::from_iter(old.iter().map(|record| shape(record.text)));
-        if errors.iter().any(|record| !usual.contains(&shape(record.text))) {
-            errors.retain(|record| !usual.contains(&shape(record.text)));
+        let is_new = |record: &OutputRecord<'_>| !usual.contains(&shape(record.text));
+        let new = errors.iter().filter(|record| is_new(record)).count();
+        if 100 * new >= NEW_ERRORS_PERCENT * count {
+            errors.retain(|record| is_new(record));
         }
         Some(ReadyErrors { lines: ErrorLines::of(&errors), count, since, change })
     }
@@ -305,6 +311,22 @@ mod tests {
             let message = without_context(line);
             assert!(message.contains("bad POOL=0") && !message.contains("v2"), "{message}");
         }
+    }
+
+    #[test]
+    fn one_new_error_does_not_hide_a_known_one_that_has_become_frequent() {
+        let line = |at: u64| {
+            let text = match at {
+                40 | 101.. => "ERROR connection refused",
+                100 => "ERROR timeout",
+                _ => "INFO paid",
+            };
+            format!("{} {text}\n", Millis(at * 1_000).rfc3339())
+        };
+        let text = String::from_iter((0..150).map(line));
+        let errors =
+            ContainerOutput::parse(&text).errors_while_ready(Millis(0), None, Millis(150_000));
+        assert_eq!(errors.expect("it has errors").lines.last_message(), "ERROR connection refused");
     }
 
     #[test]

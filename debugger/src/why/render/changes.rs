@@ -1,6 +1,6 @@
 //! Describes a change, and a chain of changes.
 use crate::describe::{self, Author, Detail};
-use crate::limits::{WHY_NAMES_MAX, WHY_SUMMARY_BYTES_MAX};
+use crate::limits::{WHY_NAMES_MAX, WHY_SUMMARY_BYTES_MAX, WHY_SUSPECT_FIELDS_MAX};
 use crate::why::answer::{Cause, Certainty, ChangeSummary};
 use crate::why::gather::chain::Chain;
 use crate::why::gather::effect::Effect;
@@ -36,6 +36,10 @@ pub(super) fn because(causes: &[Cause]) -> String {
 }
 
 pub(super) fn summarize(log: LogReader<'_>, change: &RecordedChange) -> ChangeSummary {
+    summarize_with(log, change, WHY_NAMES_MAX)
+}
+
+fn summarize_with(log: LogReader<'_>, change: &RecordedChange, fields_max: usize) -> ChangeSummary {
     let event = &change.event;
     let author = Author::of(&change.command);
     let (verb, detail) = match Effect::of(event) {
@@ -46,8 +50,8 @@ pub(super) fn summarize(log: LogReader<'_>, change: &RecordedChange) -> ChangeSu
         Effect::Removal => ("finished the deletion of", None),
     };
     let fields = match detail {
-        Some(detail) => first_fields(&describe::fields(log.past, change, detail)),
-        None => first_fields(&rules_of(log, &event.object)),
+        Some(detail) => first_fields(&describe::fields(log.past, change, detail), fields_max),
+        None => first_fields(&rules_of(log, &event.object), fields_max),
     };
 
     let key = &event.object.key;
@@ -70,13 +74,13 @@ pub(super) fn summarize_suspect(
     change: &RecordedChange,
     old: Option<&Arc<Object>>,
 ) -> ChangeSummary {
-    let summary = summarize(log, change);
+    let summary = summarize_with(log, change, WHY_SUSPECT_FIELDS_MAX);
     let Some(old) = old.filter(|_| change.event.before.is_none()) else { return summary };
     let mut fields = describe::fields_between(log.past, old, &change.event.object, Detail::Usual);
     fields.retain(|field| !field.path.starts_with(&FieldPath::of(&["metadata"])));
     ChangeSummary {
         text: format!("{} anew", summary.text),
-        fields: first_fields(&fields),
+        fields: first_fields(&fields, WHY_SUSPECT_FIELDS_MAX),
         ..summary
     }
 }
@@ -109,8 +113,8 @@ fn inline(value: &Value) -> String {
     }
 }
 
-fn first_fields<T: ToString>(fields: &[T]) -> Vec<String> {
-    let mut shown: Vec<_> = fields.iter().take(WHY_NAMES_MAX).map(ToString::to_string).collect();
+fn first_fields<T: ToString>(fields: &[T], limit: usize) -> Vec<String> {
+    let mut shown: Vec<_> = fields.iter().take(limit).map(ToString::to_string).collect();
     if fields.len() > shown.len() {
         shown.push(format!("and {} more", fields.len() - shown.len()));
     }

@@ -217,3 +217,38 @@ fn a_job_that_has_used_the_same_database_is_a_suspect_without_an_undo() {
     );
     assert!(answer.repair.expect("advice").commands.is_empty());
 }
+
+#[test]
+fn a_probe_that_has_killed_each_reported_run_explains_any_exit_code() {
+    for (kills, end) in [(5, "is stopped by its probe"), (1, "exits with 1")] {
+        let mut shop = Shop::new();
+        let long_ago = shop.cluster.now().rfc3339();
+        shop.cluster.advance(Duration::from_secs(60));
+        shop.cluster.set_pods_start(false);
+        shop.restart();
+        shop.crash();
+        let key = shop.newest_pod();
+        let uid = shop.cluster.past().present.get_key(&key).expect("it exists").uid.to_string();
+        let about = json!({
+            "kind": "Pod", "namespace": "shop", "name": &*key.name, "uid": uid,
+            "fieldPath": "spec.containers{web}",
+        });
+        for (r#type, reason, count, message) in [
+            ("Normal", "Started", 6, "Started container web"),
+            ("Normal", "Killing", kills, "Container web failed liveness probe, will be restarted"),
+            ("Warning", "Unhealthy", kills, "Liveness probe failed: connection refused"),
+        ] {
+            let name = format!("{}.{}", key.name, reason.to_lowercase());
+            let event = json!({
+                "apiVersion": "v1", "kind": "Event",
+                "metadata": {"namespace": "shop", "name": name},
+                "involvedObject": about, "type": r#type, "reason": reason, "message": message,
+                "count": count, "lastTimestamp": long_ago,
+            });
+            let write = api::writes::create("events", &event).expect("the object is valid");
+            shop.cluster.write("system:node:n1", "", vec![write]);
+        }
+        let answer = shop.why("deploy/web");
+        assert!(answer.findings.iter().any(|finding| finding.text.contains(end)), "{end}");
+    }
+}

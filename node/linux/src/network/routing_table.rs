@@ -3,7 +3,7 @@ use super::links::{address_family, open};
 use super::private_address::PrivateAddress;
 use crate::context::Context as _;
 use api::pod_range::Cidr;
-use futures::TryStreamExt as _;
+use futures::{Stream, TryStreamExt as _};
 use model::ip_family::IpFamily;
 use node::network::plan::HostNetwork;
 use node::network::routes::RoutesError;
@@ -18,6 +18,9 @@ use std::net::IpAddr;
 
 /// The routing protocol number that marks Rutter's routes.
 const PROTOCOL: RouteProtocol = RouteProtocol::Other(114);
+
+/// How often an interrupted dump is repeated.
+const DUMP_RETRIES: usize = 10;
 
 /// The name prefix of VXLAN devices.
 pub(super) const TUNNEL: &str = "ruv";
@@ -132,22 +135,28 @@ pub async fn remove_private_address(address: PrivateAddress) -> Result<(), Route
     Ok(())
 }
 
+/// The kernel interrupts a dump whose table changes meanwhile, as it does when a pod starts.
+async fn dump<T, S>(request: impl Fn() -> S) -> Result<Vec<T>, RoutesError>
+where
+    S: Stream<Item = Result<T, rtnetlink::Error>>,
+{
+    let mut result = request().try_collect().await;
+    for _ in 0..DUMP_RETRIES {
+        if matches!(result, Err(rtnetlink::Error::IncompleteDump)) {
+            result = request().try_collect().await;
+        }
+    }
+    Ok(result.cannot("read the routing table")?)
+}
+
 impl RoutingTable {
     pub(super) async fn read(family: IpFamily) -> Result<Self, RoutesError> {
         let handle = open()?;
-        const OPERATION: &str = "read the routing table";
-        let all = handle.route().dump().match_family(address_family(family)).execute();
-        let entries = all
-            .try_collect::<Vec<_>>()
-            .await
-            .cannot(OPERATION)?
-            .into_iter()
-            .filter_map(|message| RouteEntry::read(message, family))
-            .collect();
+        let routes = || handle.route().dump().match_family(address_family(family)).execute();
+        let routes = dump(routes).await?.into_iter();
+        let entries = routes.filter_map(|message| RouteEntry::read(message, family)).collect();
         let mut links = BTreeMap::new();
-        for link in
-            handle.link().dump().execute().try_collect::<Vec<_>>().await.cannot(OPERATION)?
-        {
+        for link in dump(|| handle.link().dump().execute()).await? {
             let mut read = Link::default();
             for attribute in link.attributes {
                 match attribute {
@@ -158,8 +167,7 @@ impl RoutingTable {
             }
             links.insert(link.header.index, read);
         }
-        let mut addresses: Vec<AddressMessage> =
-            handle.address().dump().execute().try_collect().await.cannot(OPERATION)?;
+        let mut addresses = dump(|| handle.address().dump().execute()).await?;
         addresses.retain(|address| local(address).is_some_and(|ip| family.has(ip)));
         Ok(Self { handle, family, entries, links, addresses })
     }
