@@ -293,7 +293,8 @@ impl<'a> LogReader<'a> {
         };
         // A node limits the rate of its Events. If those of this run are missing, the earlier runs
         // stand for it.
-        let has_always_killed = |(starts, started)| started < Some(since) && kills + 1 >= starts;
+        let has_always_killed =
+            |(starts, started)| kills + 1 >= starts && (kills > 1 || started < Some(since));
         last >= Some(since) || newest("Started", "").is_some_and(has_always_killed)
     }
 

@@ -222,7 +222,7 @@ fn a_job_that_has_used_the_same_database_is_a_suspect_without_an_undo() {
 fn a_probe_that_has_killed_each_reported_run_explains_any_exit_code() {
     for (kills, end) in [(5, "is stopped by its probe"), (1, "exits with 1")] {
         let mut shop = Shop::new();
-        let long_ago = shop.cluster.now().rfc3339();
+        let long_ago = shop.cluster.now();
         shop.cluster.advance(Duration::from_secs(60));
         shop.cluster.set_pods_start(false);
         shop.restart();
@@ -238,12 +238,14 @@ fn a_probe_that_has_killed_each_reported_run_explains_any_exit_code() {
             ("Normal", "Killing", kills, "Container web failed liveness probe, will be restarted"),
             ("Warning", "Unhealthy", kills, "Liveness probe failed: connection refused"),
         ] {
+            // The node's limit has dropped the Events that followed the last start.
+            let last = if reason == "Started" { shop.cluster.now() } else { long_ago };
             let name = format!("{}.{}", key.name, reason.to_lowercase());
             let event = json!({
                 "apiVersion": "v1", "kind": "Event",
                 "metadata": {"namespace": "shop", "name": name},
                 "involvedObject": about, "type": r#type, "reason": reason, "message": message,
-                "count": count, "lastTimestamp": long_ago,
+                "count": count, "lastTimestamp": last.rfc3339(),
             });
             let write = api::writes::create("events", &event).expect("the object is valid");
             shop.cluster.write("system:node:n1", "", vec![write]);
