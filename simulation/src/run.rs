@@ -630,8 +630,10 @@ async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<Counterexa
         let Logged::Entry(entry) = line.what else { continue };
         let onset = Onset::Index(line.index);
         for command in entry.commands.into_iter().filter(is_unexpected) {
-            // A recorder is a client that never rests, and each new watch of Secrets is a read.
-            let has_accesses = line.index <= last_retry || harness.recording.is_running();
+            // A recorder and an ingress proxy never rest, and each new watch of Secrets is a read.
+            let has_accesses = line.index <= last_retry
+                || harness.recording.is_running()
+                || harness.scenario.has_workload("ingress");
             if has_accesses && &*command.agent == apiserver::state::accesses::AGENT {
                 continue;
             }
