@@ -21,6 +21,7 @@ mod seccomp;
 mod secret_files;
 mod shim_client;
 pub(crate) mod shim_program;
+pub(crate) mod start_health;
 pub(crate) mod stats;
 mod termination;
 pub mod user;

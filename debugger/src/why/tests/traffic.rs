@@ -69,9 +69,8 @@ fn a_symptom_shows_in_the_past_from_its_onset_and_not_only_from_its_record() {
 #[test]
 fn a_name_that_is_the_whole_value_of_a_variable_leads_to_its_service() {
     let mut shop = Shop::new();
+    shop.set("cm/settings", "/data/DB", "none");
     shop.set("deploy/web", &format!("{CONTAINER}/env"), json!([{"name": "UP", "value": "db"}]));
-    shop.set("cm/settings", "/data", json!({}));
-    shop.restart();
     shop.cluster.advance(HOUR);
     let guilty = release(&mut shop, "db");
     let onset = shop.cluster.now();

@@ -12,8 +12,9 @@ use crate::limits::{
 use crate::network::bridge::Bridge;
 use crate::network::netns;
 use crate::runtime::cgroup::missing_controllers;
-use crate::runtime::embedded::{Embedded, StartHealth};
+use crate::runtime::embedded::Embedded;
 use crate::runtime::handler::Handler;
+use crate::runtime::start_health::StartHealth;
 use crate::shim::protocol::Engine;
 use model::backoff::doubling;
 use node::network::PodNetwork as _;

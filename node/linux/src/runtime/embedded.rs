@@ -7,6 +7,7 @@ use crate::limits::SHIM_WAIT;
 use crate::runtime::cgroup::Driver;
 use crate::runtime::handler::{self, DEFAULT_HANDLER, Handler};
 use crate::runtime::shim_client::{self, read_line, wait_for_exit};
+use crate::runtime::start_health::StartHealth;
 use crate::runtime::{
     cgroup, container_id, container_view, embedded_storage, gvisor, gvisor_root, image_volumes,
     mounts, oci, process, secret_files, stats,
@@ -37,7 +38,6 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::sync::{Notify, watch};
 
 /// The record of a sandbox while it is being attached to the network. If the agent exits meanwhile,
 /// or cannot undo the attachment, this becomes the record of a dead sandbox. The agent stops that
@@ -63,15 +63,6 @@ pub struct Embedded {
     changes: Mutex<Option<UnboundedReceiver<String>>>,
     limitations: Vec<String>,
     pub(crate) starts: Arc<StartHealth>,
-}
-
-/// Connects the runtime with the task that runs trial pods.
-#[derive(Default)]
-pub(crate) struct StartHealth {
-    /// Notified when a sandbox or a container does not start. The pod itself may be the cause.
-    pub(crate) failed: Notify,
-    /// Why no pod can start.
-    pub(crate) problem: watch::Sender<Option<String>>,
 }
 
 impl Embedded {
@@ -778,8 +769,7 @@ impl Runtime for Embedded {
     }
 
     fn start_problem_changed(&self) -> BoxFuture<'static, ()> {
-        let mut problem = self.starts.problem.subscribe();
-        Box::pin(async move { problem.changed().await.ignore_error("the runtime has ended") })
+        Box::pin(self.starts.changed())
     }
 
     fn stop<'a>(&'a self, container: &'a str, grace: Duration) -> RuntimeFuture<'a, ()> {
