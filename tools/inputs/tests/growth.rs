@@ -214,6 +214,8 @@ async fn check_pairs(share: usize, shares: usize) {
     let mut pairs = 0;
     for sample in samples() {
         let server = Server::new().await;
+        // `why` also examines the object that this one has replaced, so each size needs one.
+        costs(&server, sample.kind, &sample.object).await;
         let mut valid = Vec::new();
         for field in sample.fields.iter().filter(|field| field.can_grow()) {
             let mut object = sample.object.clone();
