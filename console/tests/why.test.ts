@@ -69,13 +69,19 @@ test("a ready workload that prints errors fails in each place", async ({ page })
   await open(page, "/?ns=errors");
   await expect(page.getByRole("main")).toContainText("Healthy workloads1of 1");
 
-  // Errors count only if they repeat and go on, so each attempt prints further ones.
-  const script = 'for n in 1 2 3; do echo "ERROR cannot read the price list"; done >/proc/1/fd/1';
+  // Errors count only if they follow successful work and go on, so each attempt prints more.
+  const print = async (line: string, seconds: number) => {
+    for (let second = 0; second < seconds; second++) {
+      kubectl("-n errors exec deployment/web -- sh -c", `echo "${line}" >/proc/1/fd/1`);
+      await page.waitForTimeout(1_000);
+    }
+  };
+  await print("INFO served", 12);
   const expectSoon = expect.configure({ timeout: 10_000 });
   const region = (name: string) => page.getByRole("region", { name });
   await expect(async () => {
     await leavePage(page);
-    kubectl("-n errors exec deployment/web -- sh -c", script);
+    await print("ERROR cannot read the price list", 12);
     await open(page, "/objects/deployment/errors/web");
     await expectSoon(page.getByText("1/1 ready, but failing")).toContainClass("text-bad");
     await expectSoon(part(page, "From the output")).toContainText("price list");
