@@ -136,14 +136,14 @@ pub(crate) fn add_settings(
     Ok(arguments)
 }
 
-/// Returns the program's definition without required flags, because the file may have those.
+/// Returns the definition of `COMMANDS` without required flags, because the file may have those.
+/// It has no other command, because it is copied for each key.
 fn with_optional_flags(definition: &Command) -> Command {
-    let mut program = definition.clone().no_binary_name(true);
-    for name in COMMANDS {
-        program =
-            program.mut_subcommand(name, |command| command.mut_args(|flag| flag.required(false)));
-    }
-    program
+    let commands = definition.get_subcommands().filter(|one| COMMANDS.contains(&one.get_name()));
+    Command::new("rutter")
+        .no_binary_name(true)
+        .args(definition.get_arguments().cloned())
+        .subcommands(commands.map(|command| command.clone().mut_args(|flag| flag.required(false))))
 }
 
 /// Turns keys into the flags of one command.

@@ -1,6 +1,6 @@
 //! A client for the administrative API under `/rutter/v1/`, and readiness checks of members and
 //! nodes.
-use crate::client::ApiClient;
+use crate::client::{ApiClient, Connection};
 use crate::failure::Failure;
 use crate::kubeconfig;
 use control::member_protocol::ClusterStatus;
@@ -11,14 +11,23 @@ use std::path::Path;
 
 /// Sends a request whose answer is JSON.
 pub async fn call(target: &ApiClient, request: &OperatorRequest) -> Result<Value, Failure> {
+    send(&mut target.connect().await?, request).await
+}
+
+async fn send(connection: &mut Connection, request: &OperatorRequest) -> Result<Value, Failure> {
     let body = request.body();
     let method = if body.is_some() { Method::POST } else { Method::GET };
-    target.connect().await?.json(method, &request.path(), body.as_ref()).await
+    connection.json(method, &request.path(), body.as_ref()).await
 }
 
 /// Members, leader, revision, state hashes, nodes.
 pub async fn status(target: &ApiClient) -> Result<ClusterStatus, Failure> {
-    let status = call(target, &OperatorRequest::Status).await?;
+    status_through(&mut target.connect().await?).await
+}
+
+/// As [`status`], for a caller that asks often.
+pub(crate) async fn status_through(connection: &mut Connection) -> Result<ClusterStatus, Failure> {
+    let status = send(connection, &OperatorRequest::Status).await?;
     serde_json::from_value(status).map_err(|error| {
         Failure::new(
             format!("cannot parse the member's status ({error})"),

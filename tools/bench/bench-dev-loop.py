@@ -4,6 +4,7 @@ image, and a reset. It compares Rutter, also inside Docker, with Kubernetes. Nee
 containerd, docker-registry and a quiet machine. Each round runs in namespaces of its own."""
 
 import contextlib
+import http.client
 import json
 import os
 import statistics
@@ -11,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -26,6 +28,7 @@ RUTTER = os.path.abspath(sys.argv[1])
 ROUNDS = 3
 CHANGES = 5
 POLL_SECONDS = 0.01
+ANSWER_SECONDS = 0.03
 PATIENCE = 120
 PEER_REGISTRY = "localhost:5000"
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
@@ -113,10 +116,14 @@ def deploy(cluster: Running, image: str) -> str:
 
 def await_text(url: str, text: str) -> None:
     # A packet to a Service without rules gets no answer, and TCP would repeat it only after 1 s.
-    line = ["curl", "--silent", "--noproxy", "*", "--max-time", "0.1", url]
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
     def answers() -> bool:
-        return subprocess.run(line, capture_output=True, text=True, check=False).stdout == text
+        try:
+            with opener.open(url, timeout=ANSWER_SECONDS) as answer:
+                return bool(answer.read() == text.encode())
+        except (OSError, http.client.HTTPException):
+            return False
 
     clusters.eventually(text, answers, PATIENCE, POLL_SECONDS)
 

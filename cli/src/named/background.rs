@@ -18,7 +18,7 @@ use std::time::Duration;
 
 pub(crate) const LOG: &str = "up.log";
 const PID: &str = "up.pid";
-pub(crate) const POLL: Duration = Duration::from_millis(5);
+pub(crate) const POLL: Duration = Duration::from_millis(3);
 /// The process stops each of up to five members within ten seconds, after the nodes.
 const STOP_WAIT: Duration = Duration::from_secs(70);
 

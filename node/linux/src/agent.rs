@@ -498,7 +498,7 @@ async fn open_runtime(
     // A new node is not Ready anyway until it has its network, so its trial runs beside that. Any
     // other node would turn NotReady meanwhile.
     let is_new = !dir.join(PROBLEM_FILE).exists();
-    let problem = if is_new { Some(TRIAL_RUNS.into()) } else { first_trial(&trial).await };
+    let problem = if is_new { Some(TRIAL_RUNS.into()) } else { first_trial(&trial, || ()).await };
 
     if let Some(archives) = &config.images.archives {
         folder::start_import(trial.images.clone(), archives).await?;
@@ -507,7 +507,9 @@ async fn open_runtime(
     starts.problem.send_replace(problem);
     rt::spawn_may_block("trial pods", async move {
         if is_new {
-            starts.problem.send_replace(first_trial(&trial).await);
+            let early = starts.clone();
+            let passed = move || drop(early.problem.send_replace(None));
+            starts.problem.send_replace(first_trial(&trial, passed).await);
         }
         trial.monitor(starts).await;
     });
@@ -515,8 +517,8 @@ async fn open_runtime(
 }
 
 /// Returns and saves why no pod can start.
-async fn first_trial(trial: &Trial) -> Option<String> {
-    let problem = engine::first_problem(trial).await;
+async fn first_trial(trial: &Trial, passed: impl FnOnce() + Send + 'static) -> Option<String> {
+    let problem = engine::first_problem(trial, passed).await;
     let text = problem.as_deref().unwrap_or_default();
     if let Err(error) = std::fs::write(trial.dir.join(PROBLEM_FILE), text) {
         tracing::warn!(%error, "cannot save the trial's result; `rutter up` will report it late");

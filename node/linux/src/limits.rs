@@ -150,8 +150,8 @@ pub const DNS_CONNECTIONS_MAX: usize = 200;
 pub const DNS_IDLE_MAX: Duration = Duration::from_secs(10);
 /// How often the agent checks that the host has the DNS server's address before it starts the
 /// server, and the interval.
-pub const DNS_ADDRESS_LOOKS: u32 = 30;
-pub const DNS_ADDRESS_EVERY: Duration = Duration::from_millis(100);
+pub const DNS_ADDRESS_LOOKS: u32 = 600;
+pub const DNS_ADDRESS_EVERY: Duration = Duration::from_millis(5);
 /// The DNS server's file is rewritten when the changes at its end exceed both this size and that of
 /// the rest.
 pub const DNS_CHANGES_BYTES_MIN: usize = 1 << 20;

@@ -3,6 +3,7 @@ use crate::nfnetlink::{self, name_attribute};
 use model::ip_family::IpFamily;
 use nix::libc;
 use node::network::nft::NftError;
+use std::borrow::Cow;
 use std::net::IpAddr;
 use std::process::Stdio;
 use std::time::Duration;
@@ -77,7 +78,31 @@ pub(crate) async fn check(script: &str) -> Result<(), NftError> {
 /// # Errors
 /// If nft fails, times out or is not installed.
 pub(crate) async fn apply(text: &str) -> Result<(), NftError> {
-    run(&["-f", "-"], text).await
+    let script = without_needless_deletions(text, table_exists);
+    if script.trim().is_empty() {
+        return Ok(());
+    }
+    run(&["-f", "-"], &script).await
+}
+
+/// Leaves out the deletions with which `script` begins, if their tables are missing. After any
+/// deletion, nft waits for the kernel's readers, which takes four times as long as the rest.
+fn without_needless_deletions(script: &str, exists: impl Fn(&str, &str) -> bool) -> Cow<'_, str> {
+    let mut rest = script;
+    let mut creations = String::new();
+    while let Some((addition, after)) = rest.split_once('\n')
+        && let Some((deletion, after)) = after.split_once('\n')
+        && let Some(name) = addition.strip_prefix("add table ")
+        && deletion.trim_start().strip_prefix("delete table ") == Some(name)
+        && name.split_once(' ').is_some_and(|(family, table)| !exists(family, table))
+    {
+        rest = after;
+        // This fails if a transaction that was cancelled has written the table meanwhile.
+        if rest.contains(name) {
+            creations += &format!("create table {name}\n");
+        }
+    }
+    if creations.is_empty() { rest.into() } else { (creations + rest).into() }
 }
 
 async fn run(arguments: &[&str], text: &str) -> Result<(), NftError> {
@@ -160,6 +185,7 @@ fn kernel_has(family: &str, request: u16, names: &[u8]) -> bool {
     let family = match family {
         "ip" => libc::NFPROTO_IPV4,
         "ip6" => libc::NFPROTO_IPV6,
+        "inet" => libc::NFPROTO_INET,
         "bridge" => libc::NFPROTO_BRIDGE,
         "netdev" => libc::NFPROTO_NETDEV,
         _ => unreachable!("no table of the family {family} is checked"),
@@ -199,6 +225,20 @@ pub(crate) fn table(prefix: &str, agent: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn only_the_deletion_of_a_missing_table_is_left_out() {
+        let delete = |table: &str| format!("add table ip {table}\ndelete table ip {table}\n");
+        for (script, expected) in [
+            (delete("new"), String::new()),
+            (delete("old"), delete("old")),
+            (delete("new") + &delete("old"), delete("old")),
+            (delete("new") + "table ip new {}\n", "create table ip new\ntable ip new {}\n".into()),
+        ] {
+            let exists = |_: &str, table: &str| table == "old";
+            assert_eq!(super::without_needless_deletions(&script, exists), expected);
+        }
+    }
+
     #[test]
     fn an_error_names_no_service() {
         let stderr = "/dev/stdin:3:23-36: Error: No such file or directory; did you mean chain \

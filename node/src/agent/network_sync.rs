@@ -209,6 +209,10 @@ impl NetworkSync {
     ) -> BoxFuture<'static, Result<Applied, String>> {
         let interfaces = self.interfaces.clone();
         let dns_is_off = cache.choice(Part::Dns) != Choice::Builtin;
+        if range.is_none() && interfaces.network.is_some() {
+            // A new node waits for the update that follows its range, so that one needs no rest.
+            self.schedules[part as usize].began = None;
+        }
         match part {
             NetworkPart::Routes => self.update_routes(cache, range),
             NetworkPart::Services => self.update_services(cache, range),

@@ -76,8 +76,11 @@ impl Registration {
 
     pub(super) fn handle_health(&mut self, update: HealthUpdate) {
         // Without the taint, the replacement of an evicted pod could be scheduled here again.
-        // A new node waits for the result of its paths.
-        let is_urgent = matches!(update, HealthUpdate::Resources(_) | HealthUpdate::Paths(_));
+        // A new node waits for its paths and for its trial pod, and either may end last.
+        let is_urgent = matches!(
+            update,
+            HealthUpdate::Resources(_) | HealthUpdate::Paths(_) | HealthUpdate::StartProblem(_)
+        );
         if self.health.apply(update) {
             let due = if is_urgent { Millis::EPOCH } else { clock::now() + REGISTER_AGAIN };
             self.at = self.at.map(|at| at.min(due));

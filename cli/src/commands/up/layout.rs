@@ -15,7 +15,7 @@ use std::time::Duration;
 /// Polling interval for child processes.
 pub const POLL: Duration = Duration::from_millis(100);
 /// The shortest pause between two looks at a member or a node that starts.
-const START_POLL_MIN: Duration = Duration::from_millis(8);
+const START_POLL_MIN: Duration = Duration::from_millis(3);
 /// Offset of the link ports from the API ports.
 const LINK_OFFSET: u16 = 100;
 /// The default link address of `rutter control`.
@@ -29,7 +29,7 @@ pub(crate) const FORK_REPORT: &str = "fork.json";
 /// Pauses between two looks at a start that began at `started`. A quick start is noticed at once,
 /// and a slow one is not slowed down further.
 pub async fn pause_of_start(started: rt::Instant) {
-    rt::sleep((rt::now().since(started) / 32).clamp(START_POLL_MIN, POLL)).await;
+    rt::sleep((rt::now().since(started) / 64).clamp(START_POLL_MIN, POLL)).await;
 }
 
 /// The directory, size and settings of a local cluster.

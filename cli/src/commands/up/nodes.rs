@@ -2,7 +2,7 @@
 use super::layout::pause_of_start;
 use super::members::READY_WAIT;
 use super::process::ChildProcess;
-use crate::client::ApiClient;
+use crate::client::{ApiClient, Connection};
 use crate::escape::escape;
 use crate::failure::Failure;
 use crate::operator;
@@ -40,6 +40,7 @@ pub(super) async fn await_ready(
     let started = rt::now();
     let mut ready = Vec::new();
     let mut explained = BTreeSet::new();
+    let mut connection = None;
     while ready.len() < count {
         pause_of_start(started).await;
         for child in children.iter_mut() {
@@ -47,7 +48,7 @@ pub(super) async fn await_ready(
         }
 
         // The next round repeats a failed request.
-        let mut nodes = list(target).await.unwrap_or_default();
+        let mut nodes = list(target, &mut connection).await.unwrap_or_default();
         nodes.iter().try_for_each(|node| check_trial(dir, &node.name))?;
         let problem = nodes.iter().find_map(|node| node.problem.clone());
         nodes.retain(|node| node.problem.is_none());
@@ -131,11 +132,20 @@ fn check_trial(dir: &Path, node: &str) -> Result<(), Failure> {
 }
 
 /// Lists the nodes whose agent has connected. Any other Node shows its state of an earlier run.
-async fn list(target: &ApiClient) -> Result<Vec<NodeState>, Failure> {
-    let mut connected = operator::status(target).await?.nodes;
+/// `kept` is the connection of the last call that has succeeded.
+async fn list(
+    target: &ApiClient,
+    kept: &mut Option<Connection>,
+) -> Result<Vec<NodeState>, Failure> {
+    let mut connection = match kept.take() {
+        Some(connection) => connection,
+        None => target.connect().await?,
+    };
+    let mut connected = operator::status_through(&mut connection).await?.nodes;
     connected.retain(|node| node.session.is_some());
 
-    let list = target.connect().await?.json(Method::GET, "/api/v1/nodes", None).await?;
+    let list = connection.json(Method::GET, "/api/v1/nodes", None).await?;
+    *kept = Some(connection);
     let nodes = list["items"].as_array().into_iter().flatten().map(state);
     Ok(nodes.filter(|node| connected.iter().any(|other| other.name == node.name)).collect())
 }

@@ -58,11 +58,14 @@ fn choose_processes(containers: Trial, cause: &str) -> ChosenEngine {
 }
 
 /// Says why no pod can start. One failed trial must not take running pods out of their Services, so
-/// their node has none.
-pub(super) async fn first_problem(trial: &Trial) -> Option<String> {
+/// their node has none. `passed` is that of [`Trial::run`].
+pub(super) async fn first_problem(
+    trial: &Trial,
+    passed: impl FnOnce() + Send + 'static,
+) -> Option<String> {
     match running_engine(&trial.dir) {
         Ok(Some(_)) => None,
-        Ok(None) => trial.run().await.err().map(|error| error.to_string()),
+        Ok(None) => trial.run(passed).await.err().map(|error| error.to_string()),
         Err(error) => Some(error.to_string()),
     }
 }

@@ -154,14 +154,19 @@ impl NetworkMonitor {
         let is_complete = |applied: &Applied| {
             applied.routes.len() == families && applied.services.is_some() && applied.dns.is_some()
         };
-        let has_begun = |applied: &Applied| applied.services.is_some();
-        self.applied.wait_for(has_begun).await.ignore_error("the loop below then ends");
-        let waited = rt::timeout(PATHS_FIRST_WAIT, self.applied.wait_for(is_complete));
-        if waited.await.is_none() {
-            // The node has no range, or one of its other conditions says what has failed.
-            self.report(None);
-            self.applied.wait_for(is_complete).await.ignore_error("the loop below then ends");
-        }
+        let bridge = self.settings.bridge.clone();
+        let attaching = attach_probe_pods(bridge, self.applied.clone(), families);
+        let waiting = async {
+            let has_begun = |applied: &Applied| applied.services.is_some();
+            self.applied.wait_for(has_begun).await.ignore_error("the loop below then ends");
+            let waited = rt::timeout(PATHS_FIRST_WAIT, self.applied.wait_for(is_complete));
+            if waited.await.is_none() {
+                // The node has no range, or one of its other conditions says what has failed.
+                self.report(None);
+                self.applied.wait_for(is_complete).await.ignore_error("the loop below then ends");
+            }
+        };
+        futures::join!(attaching, waiting);
 
         while !self.results.is_closed() {
             self.keep_firewall_open().await;
@@ -308,6 +313,20 @@ impl NetworkMonitor {
 
     fn send(&self, check: NetworkCheck) {
         self.results.send(check).ignore_error("the loop ends when the agent has stopped");
+    }
+}
+
+/// Attaches the probe pods as soon as the first routes are written, while Services and DNS start.
+async fn attach_probe_pods(
+    bridge: Option<Arc<Bridge>>,
+    mut applied: watch::Receiver<Applied>,
+    families: usize,
+) {
+    let routed = applied.wait_for(|applied| applied.routes.len() == families).await;
+    // Another cluster may have the range if its routes cannot be written.
+    let is_own = routed.is_ok_and(|applied| applied.routes.values().all(|one| one.is_written));
+    if let Some(bridge) = bridge.filter(|_| is_own) {
+        bridge.probe_pods().await.ignore_error("the first try repeats this, and reports the error");
     }
 }
 

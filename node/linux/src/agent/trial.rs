@@ -46,13 +46,16 @@ pub(super) struct Trial {
 }
 
 impl Trial {
-    /// Runs the pod to its end, and removes it.
-    pub(super) async fn run(&self) -> Result<(), RuntimeError> {
+    /// Runs the pod to its end, and removes it. If it has worked, `passed` is called in between.
+    pub(super) async fn run(
+        &self,
+        passed: impl FnOnce() + Send + 'static,
+    ) -> Result<(), RuntimeError> {
         if self.engine == Engine::Process {
-            return self.run_here().await;
+            return self.run_here(passed).await;
         }
         let trial = self.clone();
-        netns::inside(None, move || async move { Ok(trial.run_here().await) }).await?
+        netns::inside(None, move || async move { Ok(trial.run_here(passed).await) }).await?
     }
 
     /// Runs a trial whenever a pod has failed to start, and repeats it until it passes. Never ends.
@@ -63,7 +66,7 @@ impl Trial {
             }
 
             let mut failures = 0;
-            while let Err(error) = self.run().await {
+            while let Err(error) = self.run(|| ()).await {
                 let pause = doubling(TRIAL_PAUSE_MIN, failures, TRIAL_PAUSE_MAX);
                 tracing::warn!(%error, ?pause, "the trial pod has failed, will retry");
                 failures += 1;
@@ -94,9 +97,9 @@ impl Trial {
         Ok(crate::tree::remove(&dir).cannot_on("remove", &dir)?)
     }
 
-    async fn run_here(&self) -> Result<(), RuntimeError> {
+    async fn run_here(&self, passed: impl FnOnce()) -> Result<(), RuntimeError> {
         self.remove().await?;
-        let result = self.run_pod().await;
+        let result = self.run_pod().await.map(|()| passed());
         if let Err(error) = self.remove().await {
             tracing::warn!(%error, "cannot remove the trial pod; the next trial or purge does");
         }
@@ -158,8 +161,9 @@ impl Trial {
             ..ContainerSpec::default()
         };
 
-        let sandbox = runtime.run_sandbox(pod).await?;
-        let container = runtime.create(&sandbox, container).await?;
+        // The first look at the image writes it to the disk. `create` reports an error of that.
+        let (sandbox, _image) = futures::join!(runtime.run_sandbox(pod), runtime.image(image));
+        let container = runtime.create(&sandbox?, container).await?;
         runtime.start(&container).await?;
 
         let problem = match rt::timeout(TRIAL_EXIT_WAIT, exit_code(&runtime)).await.transpose()? {

@@ -151,6 +151,10 @@ impl ServerProcess {
         let Some(range) = inputs.range else { return Ok(None) };
         let (config, warning) = ServerConfig::new(inputs, range, self.foreign_pods);
         last.warning = warning;
+        if last.port.is_none() && !self.dir.exists() {
+            // No server has run here, so no rule and no flow leads to another port.
+            last.port = Some(PORT);
+        }
         self.replace(config, &mut last).await
     }
 

@@ -154,9 +154,9 @@ impl Bridge {
 
         let netns = self.dir.join("netns").join(id);
         netns::make(&netns, spec.first_host_id).await?;
-        let (host, inside) = veth_names(id);
+        let host = veth_name(id);
         let pod = links::PodInterface { ip, ranges: range, mtu: self.mtu };
-        links::join(&self.bridge, &host, &inside, &netns, pod).await?;
+        links::join(&self.bridge, &host, &netns, pod).await?;
         self.check_sources_of(&state, &host).await?;
         if !spec.ports.is_empty() {
             let chains = port_chains(id);
@@ -183,7 +183,7 @@ impl Bridge {
         }
         // The kernel deletes the link with its namespace, but deleting it first frees the address
         // at once.
-        let (link, _) = veth_names(id);
+        let link = veth_name(id);
         if let Err(error) = links::remove(&link).await {
             tracing::debug!(id, %error, "cannot remove the veth pair of a sandbox");
         }
@@ -328,14 +328,12 @@ impl Bridge {
             for (ip, id) in self.allocations()? {
                 let netns = self.dir.join("netns").join(&id);
                 if netns::is_namespace(&netns) {
-                    ports.push(veth_names(&id).0);
-                    match links::adopt(&veth_names(&id).0, &netns, ip).await {
+                    ports.push(veth_name(&id));
+                    match links::adopt(&veth_name(&id), &netns, ip).await {
                         Ok(mac) => running.extend(mac.map(|mac| (ip, mac))),
                         // The pod is being detached.
                         Err(_)
-                            if links::index(&links::open()?, &veth_names(&id).0)
-                                .await?
-                                .is_none() => {}
+                            if links::index(&links::open()?, &veth_name(&id)).await?.is_none() => {}
                         Err(error) => return Err(error),
                     }
                 }
@@ -383,7 +381,7 @@ impl Bridge {
         }
         state.ready = None;
         self.prepare(range).await?;
-        let pods = self.allocations()?.into_iter().map(|(_, id)| veth_names(&id).0);
+        let pods = self.allocations()?.into_iter().map(|(_, id)| veth_name(&id));
         for link in pods.chain(self.probe_links().into_iter().map(|(_, link)| link)) {
             match links::rejoin(&self.bridge, &link).await {
                 // The pod is being detached, or has not survived a reboot.
@@ -603,10 +601,9 @@ fn port_chains(id: &str) -> [String; 2] {
     [format!("port_{mark}"), format!("local_{mark}")]
 }
 
-/// The names of the veth pair: the host's end, and the pod's end before it is renamed to `eth0`.
-fn veth_names(id: &str) -> (String, String) {
-    let mark = short_hash(id);
-    (format!("ru{mark}"), format!("rp{mark}"))
+/// The name of the host's end of a sandbox's veth pair.
+fn veth_name(id: &str) -> String {
+    format!("ru{}", short_hash(id))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use node::network::NetworkError;
 use node::system_error::SystemError;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressFlags};
-use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
+use rtnetlink::packet_route::link::{InfoData, InfoVeth, LinkAttribute, LinkMessage};
 use rtnetlink::{
     Handle, LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVeth,
     RouteMessageBuilder,
@@ -18,6 +18,8 @@ use rtnetlink::{
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
+
+const POD_LINK: &str = "eth0";
 
 pub(super) fn open() -> Result<Handle, SystemError> {
     let (connection, handle, _) = rtnetlink::new_connection().cannot("open netlink")?;
@@ -106,7 +108,6 @@ pub(super) struct PodInterface {
 pub(super) async fn join(
     bridge: &str,
     host: &str,
-    inside: &str,
     netns: &Path,
     pod: PodInterface,
 ) -> Result<(), NetworkError> {
@@ -114,23 +115,16 @@ pub(super) async fn join(
     if let Some(old) = index(&handle, host).await? {
         handle.link().del_ifindex(old).execute().await.cannot("remove a stale veth pair")?;
     }
-    handle
-        .link()
-        .add(LinkVeth::new(host, inside).build())
-        .execute()
-        .await
-        .cannot("create the pod's veth pair")?;
+    // The pod's end is created in its namespace. A move there would wait for the kernel's readers,
+    // which takes longer than all other steps.
+    let file = std::fs::File::open(netns).cannot("open the pod's network namespace")?;
+    let inner = LinkUnspec::new_with_name(POD_LINK).setns_by_fd(file.as_raw_fd()).build();
+    let pair =
+        LinkVeth::new(host, POD_LINK).set_info_data(InfoData::Veth(vec![InfoVeth::Peer(inner)]));
+    handle.link().add(pair.build()).execute().await.cannot("create the pod's veth pair")?;
     let bridge = require_index(&handle, bridge).await?;
     let outer = require_index(&handle, host).await?;
-    let inner = require_index(&handle, inside).await?;
     close_port(host)?;
-    let file = std::fs::File::open(netns).cannot("open the pod's network namespace")?;
-    handle
-        .link()
-        .set(LinkUnspec::new_with_ifindex(inner).setns_by_fd(file.as_raw_fd()).build())
-        .execute()
-        .await
-        .cannot("move the veth into the pod's network namespace")?;
     let port = with_mtu(LinkUnspec::new_with_ifindex(outer), pod.mtu);
     handle
         .link()
@@ -139,8 +133,7 @@ pub(super) async fn join(
         .await
         .cannot("attach the veth to the bridge")?;
     enable_hairpin(&handle, outer).await?;
-    let name = inside.to_owned();
-    netns::inside(Some(netns), move || async move { configure(&name, pod).await }).await
+    netns::inside(Some(netns), move || configure(pod)).await
 }
 
 /// Makes the host's end of a running pod's veth pair a port of the bridge. Idempotent.
@@ -169,24 +162,16 @@ fn with_mtu(
     }
 }
 
-async fn configure(
-    name: &str,
-    PodInterface { ip, ranges, mtu }: PodInterface,
-) -> Result<(), NetworkError> {
+async fn configure(PodInterface { ip, ranges, mtu }: PodInterface) -> Result<(), NetworkError> {
     let handle = open()?;
     bring_up_loopback(&handle).await?;
-    let index = require_index(&handle, name).await?;
-    ignore_router_advertisements(name)?;
+    let index = require_index(&handle, POD_LINK).await?;
+    ignore_router_advertisements(POD_LINK)?;
     if ranges.families().has_ipv6() {
-        enable_ipv6(name)?;
+        enable_ipv6(POD_LINK)?;
     }
     let link = with_mtu(LinkUnspec::new_with_ifindex(index), mtu).address(mac_address(ip));
-    handle
-        .link()
-        .set(link.name("eth0").up().build())
-        .execute()
-        .await
-        .cannot("set up the pod's eth0")?;
+    handle.link().set(link.up().build()).execute().await.cannot("set up the pod's eth0")?;
     for (ip, range) in ranges.pod_addresses(ip).into_iter().zip(ranges.iter()) {
         add_address(&handle, index, ip, range).await.cannot("assign the pod's address")?;
         let route = match range.gateway() {

@@ -98,8 +98,10 @@ impl PacketFilter for NftTable {
     fn frontends(&self) -> ProxyFuture<'_, Vec<Frontend>> {
         Box::pin(async {
             let mut frontends = Vec::new();
+            if !self.is_installed().await? {
+                return Ok(frontends);
+            }
             for map in [SERVERS, EXTERNAL_SERVERS, NODE_PORTS] {
-                // This fails if there is no table.
                 let text = nft::list(&[
                     "--json",
                     "list",

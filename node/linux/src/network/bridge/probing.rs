@@ -1,6 +1,6 @@
 //! Attaches the probe pods to the bridge. They have the last addresses of the range, and give those
 //! up when a real pod needs them.
-use super::{Bridge, veth_names};
+use super::{Bridge, veth_name};
 use crate::context::Context as _;
 use crate::network::probe_pods::{PROBE_PORT, ProbePod, ProbePods};
 use crate::network::{links, netns};
@@ -97,10 +97,10 @@ impl Bridge {
         let namespace = netns::inside(None, || async {
             Ok(File::open("/proc/thread-self/ns/net").cannot("open a network namespace")?)
         });
-        let (link, inside) = veth_names(&format!("probe {role} of {}", self.bridge));
+        let link = veth_name(&format!("probe {role} of {}", self.bridge));
         let pod = ProbePod { ip, link, namespace: namespace.await? };
         let interface = links::PodInterface { ip, ranges, mtu: self.mtu };
-        links::join(&self.bridge, &pod.link, &inside, &pod.namespace(), interface).await?;
+        links::join(&self.bridge, &pod.link, &pod.namespace(), interface).await?;
         Ok(pod)
     }
 }
@@ -138,7 +138,7 @@ mod tests {
             links::remove("rubtest").await?;
             let pods = bridge.probe_pods().await?.expect("they have kept their addresses");
             assert_eq!(paths::find_broken(&pods, &Destinations::default()).await?, [].into());
-            let link = links::find(&links::open()?, &veth_names("c").0).await?.expect("a link");
+            let link = links::find(&links::open()?, &veth_name("c")).await?.expect("a link");
             let is_port = |attribute| matches!(attribute, LinkAttribute::Controller(_));
             assert!(link.attributes.into_iter().any(is_port));
             bridge.purge().await;
