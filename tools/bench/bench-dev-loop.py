@@ -40,7 +40,8 @@ ROWS = "create table orders as select id, repeat(md5(id::text), 30) from generat
 METHOD = f"""\
 Kubernetes is that of the section on one machine, with `docker-registry`. That registry, and Docker
 with Rutter's image, run before the clock starts. kind does not run on the measured machine. Rutter
-is `rutter up --name dev --detach --local-registry`. All figures are medians of {ROUNDS} rounds.
+is `rutter up --name dev --detach --local-registry`. The systems take turns, and all figures are
+medians of {ROUNDS} rounds.
 
 A start lasts from empty directories, through the push of BusyBox's image, until a Deployment
 answers through its Service, which inside Docker is a load balancer on localhost. A change lasts
@@ -205,16 +206,25 @@ def start_peer_registry(home: Path) -> None:
     clusters.Process(line, "listening on").wait_until_ready()
 
 
-def medians(system: str, environment: dict[str, str]) -> dict[str, float]:
-    rounds = []
-    for number in range(ROUNDS):
-        print(f"measuring {system}, round {number + 1} of {ROUNDS}", file=sys.stderr, flush=True)
-        with tempfile.TemporaryDirectory(prefix="bench-") as home, nodes.cgroup(Path(home).name):
-            own = {"HOME": home, "XDG_STATE_HOME": home, "KUBECONFIG": f"{home}/config"}
-            line = [f"{development.ROOT}/tools/scripts/isolated", sys.executable, "-B", __file__]
-            output = subprocess.check_output([*line, RUTTER, system], env=environment | own)
-            rounds.append(json.loads(output))
-    return {name: statistics.median(one[name] for one in rounds) for name in rounds[0]}
+def run_round(system: str, environment: dict[str, str]) -> dict[str, float]:
+    with tempfile.TemporaryDirectory(prefix="bench-") as home, nodes.cgroup(Path(home).name):
+        own = {"HOME": home, "XDG_STATE_HOME": home, "KUBECONFIG": f"{home}/config"}
+        line = [f"{development.ROOT}/tools/scripts/isolated", sys.executable, "-B", __file__]
+        output = subprocess.check_output([*line, RUTTER, system], env=environment | own)
+        return dict(json.loads(output))
+
+
+def medians(systems: list[str], environment: dict[str, str]) -> list[dict[str, float]]:
+    """The systems take turns, because the speed of a shared machine changes within minutes."""
+    rounds: dict[str, list[dict[str, float]]] = {system: [] for system in systems}
+    for number in range(1, ROUNDS + 1):
+        for system in systems:
+            rounds[system].append(run_round(system, environment))
+            print(f"round {number} of {ROUNDS}, {system}: {rounds[system][-1]}", file=sys.stderr)
+    return [
+        {name: statistics.median(one[name] for one in own) for name in own[0]}
+        for own in rounds.values()
+    ]
 
 
 def print_section() -> None:
@@ -230,7 +240,7 @@ def print_section() -> None:
             "CLUSTER_IMAGE": archive.name,
             "CARGO_TARGET_DIR": str(development.TOOLS.parent),
         }
-        host, docker, peer = (medians(one, environment) for one in ("host", "docker", "Kubernetes"))
+        host, docker, peer = medians(["host", "docker", "Kubernetes"], environment)
 
     print("| seconds | Rutter | inside Docker | Kubernetes | ratio | ratio inside Docker |")
     print("| --- " * 6 + "|")
