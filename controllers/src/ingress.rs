@@ -13,7 +13,9 @@ mod backends;
 mod hosts;
 mod permissions;
 mod proxy;
+mod replicas;
 mod rules;
+mod selector;
 mod table;
 
 use crate::framework::controller::Controller;
@@ -29,7 +31,7 @@ use api::kinds::networking::ingress::route_table::{
     HOST_CLAIMS, PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY, TABLE_VERSION,
 };
 use api::parts;
-use api::typed::core_v1::{ConfigMap, Event, Namespace, Pod, Secret, Service};
+use api::typed::core_v1::{ConfigMap, Event, Namespace, Node, Pod, Secret, Service};
 use api::typed::networking_v1::{Ingress, IngressClass};
 use model::command::Write;
 use model::decision::Decision;
@@ -66,7 +68,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         Ingress::RESOURCE | IngressClass::RESOURCE | HOST_CLAIMS => true,
         Service::RESOURCE | Secret::RESOURCE => has_ingresses(&key.namespace),
         Namespace::RESOURCE => &*key.name == PROXY_NAMESPACE || has_ingresses(&key.name),
-        Pod::RESOURCE => proxy::is_pod(&event.object),
+        Pod::RESOURCE => selector::is_pod(&event.object),
+        Node::RESOURCE => view.count(Ingress::RESOURCE, None) > 0 && replicas::follows(event),
         Event::RESOURCE => proxy::is_port_event(&event.object),
         _ => parts::is_key(key),
     };

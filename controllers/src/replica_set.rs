@@ -32,8 +32,8 @@ use api::typed::apps_v1::ReplicaSet;
 use api::typed::core_v1::{Pod, PodTemplateSpec, ReplicationController};
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
-use model::object::Object;
 use model::object::key::Key;
+use model::object::{Object, Uid};
 use model::revision::Millis;
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::{Value, json};
@@ -416,6 +416,20 @@ impl ReplicaSetSync<'_> {
         }
     }
 
+    /// The active pods of the other sets with the same controller, such as the new pods of a
+    /// rollout (Kubernetes' `getIndirectlyRelatedPods`).
+    fn pods_of_siblings(&self) -> Vec<PodSummary> {
+        let Some(owner) = self.object.facet.controller() else { return Vec::new() };
+        let Key { resource, namespace, .. } = &self.object.key;
+        let sets = self.view.list_by_owner(Uid(owner.uid)).filter(|set| {
+            (&set.key.resource, &set.key.namespace) == (resource, namespace)
+                && set.uid != self.object.uid
+        });
+        let owned = sets.flat_map(|set| self.view.list_by_owner(set.uid));
+        let pods = owned.filter(|object| &*object.key.resource == Pod::RESOURCE);
+        pods.map(PodSummary::read).filter(PodSummary::active).collect()
+    }
+
     /// Deletes up to `count` pods, limited by the size of a command. Returns their names.
     fn scale_down(
         &mut self,
@@ -427,7 +441,8 @@ impl ReplicaSetSync<'_> {
             return Ok(BTreeSet::new());
         }
         let mut names = Vec::with_capacity(count);
-        for pod in deletion_order(active, self.now).into_iter().take(count) {
+        let siblings = self.pods_of_siblings();
+        for pod in deletion_order(active, &siblings, self.now).into_iter().take(count) {
             self.writes.put(begin_deletion(&pod.object, "", self.now)?);
             names.push(pod.object.key.name.to_string());
             if self.writes.is_full() {
@@ -491,10 +506,14 @@ fn is_replica(pod: &PodSummary) -> bool {
 }
 
 /// Sorts pods for scaling down: unbound, pending and unready pods first, then by deletion cost and
-/// by the number of replicas on the same node (Kubernetes' `ActivePodsWithRanks`).
-fn deletion_order(active: &[PodSummary], now: Millis) -> Vec<&PodSummary> {
+/// by the number of replicas and `siblings` on the same node (Kubernetes' `ActivePodsWithRanks`).
+fn deletion_order<'p>(
+    active: &'p [PodSummary],
+    siblings: &[PodSummary],
+    now: Millis,
+) -> Vec<&'p PodSummary> {
     let mut on_node: BTreeMap<&str, usize> = BTreeMap::new();
-    for pod in active {
+    for pod in active.iter().chain(siblings) {
         *on_node.entry(&pod.node).or_insert(0) += 1;
     }
 

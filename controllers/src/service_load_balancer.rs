@@ -37,6 +37,8 @@ use store::view::View;
 pub const CONDITION: &str = "rutter.dev/LoadBalancerReady";
 /// The reason of the condition and of the Event if a port is refused.
 const REFUSED: &str = "PortUnavailable";
+/// The reason of the condition while the Service waits for its pods.
+pub(crate) const NO_ENDPOINT: &str = "NoReadyEndpoint";
 /// The reason of the condition and of the Event if another writer keeps removing the addresses.
 const CLEARED: &str = "StatusCleared";
 
@@ -269,6 +271,10 @@ fn serve(
 
     let (status, reason, message) = if !assignment.refusals.is_empty() {
         ("False", REFUSED, assignment.refusals.join("; "))
+    } else if addresses.is_empty() && addresses::lacks_endpoints(view, Service::new(&service)) {
+        let message =
+            "no pod is ready, and under externalTrafficPolicy Local only their nodes answer";
+        ("False", NO_ENDPOINT, message.to_owned())
     } else if addresses.is_empty() {
         (
             "False",

@@ -204,11 +204,17 @@ fn the_addresses_follow_nodes_and_local_endpoints() {
     cluster.update("services", "default", "web", |service| {
         service["spec"]["externalTrafficPolicy"] = "Local".into()
     });
-    assert_eq!(addresses(&mut cluster, "web"), BOTH, "it has addresses before it has pods");
+    assert_eq!(addresses(&mut cluster, "web"), "", "no node answers before a pod does");
+    let waiting = cluster.get("services", "default", "web").expect("the Service");
+    assert_eq!(condition(&waiting, CONDITION), ("False", "NoReadyEndpoint"));
     cluster.create("pods", pod("p", json!({"app": "web"})));
     assert_eq!(addresses(&mut cluster, "web"), "192.0.2.1");
     cluster.update("nodes", "", "n1", |node| {
         node["status"]["conditions"][0]["status"] = "False".into()
+    });
+    assert_eq!(addresses(&mut cluster, "web"), "", "the other nodes have no pod");
+    cluster.update("services", "default", "web", |service| {
+        service["spec"]["externalTrafficPolicy"] = "Cluster".into()
     });
     assert_eq!(addresses(&mut cluster, "web"), "192.0.2.2");
     cluster.update("nodes", "", "n2", |node| {

@@ -21,6 +21,7 @@ mod facets;
 mod flow_schemas;
 mod ingress;
 mod ingress_hosts;
+mod ingress_replicas;
 mod invalid_objects;
 mod job_failure_policy;
 mod job_indexes;

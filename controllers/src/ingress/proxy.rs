@@ -4,10 +4,13 @@
 //! The pod meets the Pod Security Standard `restricted`. An init container adds `rutter` to another
 //! program's image. The private keys are in an `emptyDir` of their own, which is in memory unless
 //! nodes may save Secrets.
+use super::replicas;
+use super::selector::{is_pod, labels};
 use crate::cloud::drain::SAFE_TO_EVICT;
 use crate::framework::fields;
 use crate::framework::objects::{admit, or_warning};
 use crate::framework::writes::{begin_deletion, create, replace};
+use crate::service_load_balancer::NO_ENDPOINT;
 use api::admission::request::{AdmissionRequest, Operation};
 use api::cluster_network::ClusterNetwork;
 use api::format::shell::Command;
@@ -31,7 +34,6 @@ use serde_json::{Value, json};
 use store::context::Context;
 use store::view::View;
 
-const NAME_LABEL: &str = "app.kubernetes.io/name";
 const PORT_UNAVAILABLE: &str = "PortUnavailable";
 const BUILTIN_IMAGE: &str = "rutter.dev/hello";
 /// The annotation with the program and the image from which the containers were generated.
@@ -62,9 +64,10 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
     // Annotations say whether the Deployment is current. A comparison of its spec would take
     // the edits of users for differences.
     let generated_for = format!("{program} {image}");
-    let existing = view
+    let mut existing = view
         .get(Deployment::RESOURCE, PROXY_NAMESPACE, PROXY_NAME)
         .map(|object| (object, object.value()));
+    let is_scaled = existing.as_mut().is_some_and(|(_, value)| replicas::update(view, value));
     let stored = Deployment::new(existing.as_ref().map_or(&Value::Null, |(_, value)| value));
     let same_program = stored.metadata().annotations().get(GENERATED_FOR) == Some(&*generated_for);
     let version = TABLE_VERSION.to_string();
@@ -74,7 +77,7 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
         if saves_keys { ("disk", json!({})) } else { ("memory", json!({"medium": "Memory"})) };
     let same_keys = stored.metadata().annotations().get(KEYS_IN) == Some(keys_in);
     let same_version = pod_annotations.get(TABLE_VERSION_ANNOTATION) == Some(&*version);
-    if same_program && same_keys && same_version {
+    if same_program && same_keys && same_version && !is_scaled {
         return Ok(writes);
     }
 
@@ -98,6 +101,7 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
         "status": {},
     });
     set_keys_volume(&mut desired, &keys_source);
+    replicas::update(view, &mut desired);
     admit(context, Deployment::RESOURCE, PROXY_NAME, &mut desired)?;
 
     let write = match existing {
@@ -182,11 +186,6 @@ pub(super) fn problems(view: &View) -> Vec<(&'static str, String)> {
     problems.into_iter().filter_map(|(reason, message)| Some((reason, message?))).collect()
 }
 
-/// Whether the pod is one of the proxy's.
-pub(super) fn is_pod(pod: &Object) -> bool {
-    &*pod.key.namespace == PROXY_NAMESPACE && pod.facet.label(NAME_LABEL) == Some(PROXY_NAME)
-}
-
 /// Whether the Event says that a port of the proxy's Service is not available.
 pub(super) fn is_port_event(event: &Object) -> bool {
     &*event.key.namespace == PROXY_NAMESPACE
@@ -254,15 +253,13 @@ fn missing_address(view: &View) -> Option<String> {
         _ => status
             .conditions()
             .iter()
-            .find(|condition| condition.status() == ConditionStatus::False)?
+            .filter(|condition| condition.status() == ConditionStatus::False)
+            // That lasts a moment at each start, and `failing_pod` reports a longer one.
+            .find(|condition| condition.reason() != NO_ENDPOINT)?
             .message(),
     };
     let pending = status.load_balancer().ingress().is_empty();
     pending.then(|| format!("Service {PROXY_NAMESPACE}/{PROXY_NAME} has no address: {reason}"))
-}
-
-fn labels() -> Value {
-    json!({NAME_LABEL: PROXY_NAME})
 }
 
 /// Returns the proxy's program and image, or `None` if ingress is off or left to another

@@ -53,21 +53,25 @@ fn is_served_by_agent(node: &Object, external: &str) -> bool {
 }
 
 /// Returns the Service's addresses, sorted. Under `externalTrafficPolicy: Local` they belong to the
-/// nodes with a serving endpoint. Until there is such a node any node qualifies, so that the
-/// Service has an address before its pods start.
+/// nodes with a serving endpoint, because no other node answers.
 pub(super) fn of_service(view: &View, service: Service<'_>) -> Vec<IpAddr> {
-    let local = service.spec().external_traffic_policy() == TrafficPolicy::Local;
-    let names = if local { nodes_with_endpoints(view, service) } else { BTreeSet::new() };
-    let mut addresses = Vec::new();
-    for family in served_families(view, service) {
-        let preferred =
-            of_nodes(names.iter().filter_map(|name| view.get(Node::RESOURCE, "", name)), family);
-        if preferred.is_empty() {
-            addresses.extend(of_nodes(view.list(Node::RESOURCE, None), family));
+    let local = is_local(service).then(|| nodes_with_endpoints(view, service));
+    let of_family = |family| match &local {
+        Some(names) => {
+            of_nodes(names.iter().filter_map(|name| view.get(Node::RESOURCE, "", name)), family)
         }
-        addresses.extend(preferred);
-    }
-    addresses
+        None => of_nodes(view.list(Node::RESOURCE, None), family),
+    };
+    served_families(view, service).into_iter().flat_map(of_family).collect()
+}
+
+/// Whether the Service has no address only because its pods do not serve.
+pub(super) fn lacks_endpoints(view: &View, service: Service<'_>) -> bool {
+    is_local(service) && nodes_with_endpoints(view, service).is_empty()
+}
+
+fn is_local(service: Service<'_>) -> bool {
+    service.spec().external_traffic_policy() == TrafficPolicy::Local
 }
 
 fn of_nodes<'a>(nodes: impl Iterator<Item = &'a Arc<Object>>, family: IpFamily) -> Vec<IpAddr> {

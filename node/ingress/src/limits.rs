@@ -12,6 +12,11 @@ pub(super) const IDLE_CONNECTIONS_MAX: usize = 256;
 pub(super) const ATTEMPTS_MAX: usize = 4;
 /// The wait for a connection to an endpoint. It allows for one lost SYN.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long an endpoint may answer no request before a new connection tests whether its machine is
+/// there. The pause doubles for as long as the request waits.
+pub(super) const PRESENCE_CHECK_AFTER: Duration = Duration::from_secs(1);
+/// How long other endpoints come before one that was silent. Its node is not Ready by then.
+pub(super) const SILENT_ENDPOINT_REST: Duration = Duration::from_secs(15);
 /// How long a connection may exist without a complete request head.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same for NGINX, which cannot close such a connection to admit another client.

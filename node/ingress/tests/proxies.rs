@@ -94,7 +94,9 @@ async fn check(name: &'static str, port: u16) {
         real.check_slow_clients_do_not_delay_others().await;
         real.check_streams_survive_a_change(&config).await;
         // The embedded proxy needs no cluster IP, because each attempt uses the newest endpoints.
-        if name != "builtin" {
+        if name == "builtin" {
+            real.check_a_dead_machine_loses_no_request(config.clone()).await;
+        } else {
             real.check_retries_with_a_cluster_ip(config.clone()).await;
         }
         real.check_graceful_stop().await;
@@ -151,6 +153,24 @@ async fn start_crashing_endpoint() -> SocketAddr {
         while let Ok((mut socket, _)) = listener.accept().await {
             let _ = socket.read_buf(&mut Vec::with_capacity(4_096)).await;
         }
+    });
+    address
+}
+
+/// Starts an endpoint that answers one request, and then acts like a machine that has died: its
+/// connection stays open, and it answers no other, because the queue of its port is full.
+fn start_dying_endpoint() -> SocketAddr {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+    let listener = socket.listen(0).expect("a listener");
+    let address = listener.local_addr().expect("an address");
+    rt::spawn("endpoint", async move {
+        let (mut open, _) = listener.accept().await.expect("the proxy connects");
+        let _queued = TcpStream::connect(address).await.expect("one connection fits");
+        open.read_buf(&mut Vec::with_capacity(4_096)).await.expect("a request");
+        let answer = format!("HTTP/1.1 200 OK\r\nendpoint: {address}\r\ncontent-length: 0\r\n\r\n");
+        open.write_all(answer.as_bytes()).await.expect("the answer");
+        std::future::pending::<()>().await;
     });
     address
 }
@@ -352,6 +372,17 @@ impl RealProxy {
                 );
             }
         }
+    }
+
+    async fn check_a_dead_machine_loses_no_request(&self, mut config: ProxyConfig) {
+        let dying = start_dying_endpoint();
+        add_route(&mut config, "dying.test", "", false, &[dying, self.endpoints[0]]);
+        apply(self, &config).await;
+        let mut answered = Vec::new();
+        for _ in 0..8 {
+            answered.push(self.get(0, "dying.test", "/").await.expect("an endpoint answers"));
+        }
+        assert_eq!(answered.iter().filter(|endpoint| **endpoint == dying).count(), 1);
     }
 
     async fn check_only_safe_requests_are_repeated(&self) {

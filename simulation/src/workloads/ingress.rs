@@ -4,13 +4,14 @@ use super::worker::{Workload, WorkloadClient};
 use crate::harness::authority::{CERTIFICATE, KEY};
 use crate::harness::ingress::{BROKEN_KEY, NAMESPACE, OTHER_NAMESPACE};
 use api::format::base64::encode;
+use api::kinds::networking::ingress::route_table::{PROXY_NAME, PROXY_NAMESPACE};
 use serde_json::{Value, json};
 use std::time::Duration;
 
 pub(crate) const WORKLOAD: Workload = Workload {
     name: "ingress",
     description: "create, change and delete Ingresses and their pods; renew, break and delete \
-        their certificates",
+        their certificates; restart the proxy",
     clients_max: 1,
     act: |worker| Box::pin(act(worker)),
 };
@@ -21,7 +22,14 @@ const PAUSE: Duration = Duration::from_millis(400);
 async fn act(worker: &mut WorkloadClient) {
     let name = *worker.random.pick(&["a", "b", "c"]);
     let app = *worker.random.pick(&["blue", "green"]);
-    match worker.random.below(10) {
+    match worker.random.below(21) / 2 {
+        10 => {
+            let annotations = json!({"restarted": worker.random.bits().to_string()});
+            let patch = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
+            let path =
+                format!("/apis/apps/v1/namespaces/{PROXY_NAMESPACE}/deployments/{PROXY_NAME}");
+            worker.ask("PATCH", &path, patch).await;
+        }
         0..=3 => {
             let backend = json!({"service": {"name": app, "port": {"number": 80}}});
             let path = json!({

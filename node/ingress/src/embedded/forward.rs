@@ -2,12 +2,13 @@
 use super::client::{ActiveRequest, ClientState};
 use super::headers;
 use super::routing::Router;
-use super::upstream::{ProxyBody, UpstreamConnection};
+use super::upstream::{EndpointPool, ProxyBody, UpstreamConnection};
 use crate::config::RouteRequest;
 use crate::limits::{ATTEMPTS_MAX, IDLE_TIMEOUT, SILENCE_TIMEOUT};
 use crate::requests::RequestCounter;
 use bytes::Bytes;
-use futures::future::{select, try_join};
+use futures::FutureExt as _;
+use futures::future::{pending, select, try_join};
 use http_body_util::Full;
 use https::body::Relayed;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
@@ -158,13 +159,35 @@ async fn deliver(
             headers::to_http1(&mut head, host, has_body)
         };
         converted.ok_or(400_u16)?;
-        let (error, again) = match pool.connection(idle_max).await {
+        let (error, again) = match pool.clone().connection(idle_max).await {
             Err(error) => (error, Some((head, body))),
             Ok(mut upstream) => {
                 let copy = repeatable.then(|| (head.clone(), ProxyBody::Right(Full::default())));
-                match upstream.send(Request::from_parts(head, body)).await {
-                    Ok(response) => return Ok((response, upstream)),
-                    Err(mut error) => {
+                let repeated_path = copy.as_ref().map(|(head, _)| head.uri.path());
+                // A server that is only overloaded is silent too, so the request waits for it
+                // unless another endpoint can take it.
+                let abandoned = async {
+                    let Some(path) = repeated_path else { return pending().await };
+                    let request =
+                        RouteRequest { host: name, path, client: client.ip, tls: client.tls };
+                    let is_better = |other: &EndpointPool| {
+                        !other.is_silent() && !failed.contains(&other.address)
+                    };
+                    loop {
+                        pool.silence().await;
+                        if router.choose(request, &failed).is_ok_and(|(one, _)| is_better(&one)) {
+                            return None;
+                        }
+                    }
+                };
+                let sending = upstream.send(Request::from_parts(head, body)).map(Some);
+                match rt::race(sending, abandoned).await {
+                    Some(Ok(response)) => {
+                        pool.note_answer();
+                        return Ok((response, upstream));
+                    }
+                    None => ("the endpoint's machine is silent".into(), copy),
+                    Some(Err(mut error)) => {
                         let unsent = error.take_message().map(Request::into_parts);
                         // The client may have broken off its upload, which is no fault of the
                         // Service.

@@ -106,10 +106,9 @@ impl Router {
             current.backends.get(current.config.route(request)?).ok_or(503_u16)?;
         let (before, after) =
             pools.split_at(next.fetch_add(1, Ordering::Relaxed) % pools.len().max(1));
-        after
-            .iter()
-            .chain(before)
-            .find(|pool| !failed.contains(&pool.address))
+        let mut untried = after.iter().chain(before).filter(|pool| !failed.contains(&pool.address));
+        (untried.clone().find(|pool| !pool.is_silent()))
+            .or_else(|| untried.next())
             .or(after.first())
             .map(|pool| (pool.clone(), counter.clone()))
             .ok_or(503)

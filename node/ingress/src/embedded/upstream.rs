@@ -1,5 +1,7 @@
 //! The connections to one endpoint: a pool for HTTP/1.1, or shared connections for HTTP/2.
-use crate::limits::{CONNECT_TIMEOUT, IDLE_CONNECTIONS_MAX, IDLE_TIMEOUT};
+use crate::limits::{
+    CONNECT_TIMEOUT, IDLE_CONNECTIONS_MAX, IDLE_TIMEOUT, PRESENCE_CHECK_AFTER, SILENT_ENDPOINT_REST,
+};
 use bytes::Bytes;
 use http_body_util::{Either, Full};
 use https::body::Relayed;
@@ -9,6 +11,7 @@ use hyper::client::conn::TrySendError;
 use hyper::{Request, Response};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +34,18 @@ pub(super) struct EndpointPool {
     idle: Mutex<VecDeque<(rt::Instant, Sender<ProxyBody>)>>,
     /// Each request in flight holds one reference.
     shared: tokio::sync::Mutex<Vec<Arc<Sender<ProxyBody>>>>,
+    presence: Mutex<Presence>,
+    /// Locked while a connection tests the presence, so that the waiting requests share one test.
+    testing: tokio::sync::Mutex<()>,
+}
+
+/// When the endpoint's machine has last shown that it is there, or that it is not.
+#[derive(Clone, Copy, Debug, Default)]
+enum Presence {
+    #[default]
+    Unknown,
+    Heard(rt::Instant),
+    Silent(rt::Instant),
 }
 
 /// The use of a connection for one request.
@@ -41,7 +56,55 @@ pub(super) enum UpstreamConnection {
 
 impl EndpointPool {
     pub(super) fn new(address: SocketAddr, http2: bool) -> Arc<Self> {
-        Arc::new(Self { address, http2, idle: Mutex::default(), shared: Vec::new().into() })
+        Arc::new(Self {
+            address,
+            http2,
+            idle: Mutex::default(),
+            shared: Vec::new().into(),
+            presence: Mutex::default(),
+            testing: ().into(),
+        })
+    }
+
+    /// Whether a recent connection has got no answer at all, as from a machine that has died.
+    pub(super) fn is_silent(&self) -> bool {
+        let presence = *self.presence.lock();
+        matches!(presence, Presence::Silent(at) if rt::now().since(at) < SILENT_ENDPOINT_REST)
+    }
+
+    pub(super) fn note_answer(&self) {
+        *self.presence.lock() = Presence::Heard(rt::now());
+    }
+
+    /// Returns when the endpoint turns out to be silent. A dead machine closes no connection, so a
+    /// request on an open one would wait for minutes.
+    pub(super) async fn silence(&self) {
+        let mut pause = PRESENCE_CHECK_AFTER;
+        loop {
+            rt::sleep(pause).await;
+            let _turn = self.testing.lock().await;
+            let presence = *self.presence.lock();
+            let is_heard = matches!(presence, Presence::Heard(at) if rt::now().since(at) < pause);
+            if !is_heard && !self.is_silent() {
+                let connecting = tokio::net::TcpStream::connect(self.address);
+                match rt::timeout(CONNECT_TIMEOUT, connecting).await {
+                    Some(Err(error)) if error.kind() == ErrorKind::HostUnreachable => {
+                        self.note_silence();
+                    }
+                    // A server that stops refuses connections while it ends its requests.
+                    Some(_) => self.note_answer(),
+                    None => self.note_silence(),
+                }
+            }
+            if self.is_silent() {
+                return;
+            }
+            pause *= 2;
+        }
+    }
+
+    fn note_silence(&self) {
+        *self.presence.lock() = Presence::Silent(rt::now());
     }
 
     /// Returns a connection that has been idle for less than `idle_max`, or a new one.
@@ -52,9 +115,14 @@ impl EndpointPool {
         match self.take_idle(idle_max) {
             Some(sender) => Ok(UpstreamConnection::Http1(sender, self)),
             // The box keeps the handshakes out of the future of every request.
-            None => Box::pin(rt::timeout(CONNECT_TIMEOUT, self.connect()))
-                .await
-                .ok_or("connection timed out")?,
+            None => {
+                let connected =
+                    Box::pin(rt::timeout(CONNECT_TIMEOUT, self.clone().connect())).await;
+                if connected.is_none() {
+                    self.note_silence();
+                }
+                connected.ok_or("connection timed out")?
+            }
         }
     }
 

@@ -14,8 +14,8 @@ use store::view::View;
 
 const INGRESSES: &str = "ingresses.networking.k8s.io";
 
-/// Checks that one proxy serves each Ingress of the workload, with the right pods, certificate and
-/// addresses. It sends requests to the proxy and does not read its table, so that a mistake in
+/// Checks that each proxy serves each Ingress of the workload, with the right pods, certificate and
+/// addresses. It sends requests to the proxies and does not read their table, so that a mistake in
 /// building the table cannot hide itself.
 pub(super) fn check_ingress(
     view: &View,
@@ -39,7 +39,9 @@ pub(super) fn check_ingress(
     for ingress in ingresses {
         let key = &ingress.key;
         let value = ingress.value();
-        let [proxy] = proxies else { return Err(format!("{} proxies serve {key}", proxies.len())) };
+        if proxies.is_empty() {
+            return Err(format!("no proxy serves {key}"));
+        }
         let host = text(&value, "/spec/rules/0/host");
         let rule = &value["spec"]["rules"][0]["http"]["paths"][0];
 
@@ -53,10 +55,10 @@ pub(super) fn check_ingress(
             continue;
         }
         if paths.insert(format!("{host}{}", text(rule, "/path"))) {
-            check_rule(view, proxy, host, rule)?;
+            proxies.iter().try_for_each(|proxy| check_rule(view, proxy, host, rule))?;
         }
         if hosts.insert(host.to_owned()) {
-            check_certificate(view, keys, proxy, host, &value)?;
+            check_certificate(view, keys, proxies, host, &value)?;
         }
 
         // The status of an Ingress repeats the addresses of the proxy's Service.
@@ -69,11 +71,38 @@ pub(super) fn check_ingress(
         if !addresses(&value).eq(addresses(&service)) {
             return Err(format!("{key} does not have the proxy's addresses: {}", value["status"]));
         }
-        if !proxy.is_saved() {
-            return Err("the ingress proxy has not saved its configuration".into());
+        if !proxies.iter().all(SimulatedIngress::is_saved) {
+            return Err("an ingress proxy has not saved its configuration".into());
         }
+        check_addresses(view, &value)?;
     }
     Ok(())
+}
+
+/// Checks that each address of the Ingress has a proxy, and that each machine for pods has one.
+fn check_addresses(view: &View, ingress: &Value) -> Result<(), String> {
+    let pods = view.list("pods", Some(PROXY_NAMESPACE));
+    let pods = pods.filter(|pod| pod.key.name.starts_with(PROXY_NAME) && ready(pod));
+    let hosts = BTreeSet::from_iter(pods.filter_map(|pod| pod.facet.field("spec.nodeName")));
+    let nodes = Vec::from_iter(view.list("nodes", None).map(|node| node.value()));
+    let addresses = |node: &Value| {
+        let all = items(node, "/status/addresses").iter();
+        Vec::from_iter(all.map(|entry| text(entry, "/address").to_owned()))
+    };
+    let serving = nodes.iter().filter(|node| hosts.contains(text(node, "/metadata/name")));
+    let answering = BTreeSet::from_iter(serving.flat_map(addresses));
+
+    // A cloud's load balancer has an address of its own.
+    let listed = items(ingress, "/status/loadBalancer/ingress").iter();
+    let mut listed = listed.filter(|entry| entry["ports"].is_array()).map(|one| text(one, "/ip"));
+    if let Some(address) = listed.find(|address| !answering.contains(*address)) {
+        return Err(format!("the Ingress lists {address}, which has no proxy"));
+    }
+    let mut free = nodes.iter().filter(|node| items(node, "/spec/taints").is_empty());
+    match free.find(|node| !addresses(node).iter().any(|address| answering.contains(address))) {
+        Some(node) => Err(format!("node {} has no ingress proxy", node["metadata"]["name"])),
+        None => Ok(()),
+    }
 }
 
 /// Checks that requests reach exactly the ready pods of the rule's Service.
@@ -109,7 +138,7 @@ fn check_rule(
 fn check_certificate(
     view: &View,
     keys: &Keys,
-    proxy: &SimulatedIngress,
+    proxies: &[SimulatedIngress],
     host: &str,
     ingress: &Value,
 ) -> Result<(), String> {
@@ -118,10 +147,12 @@ fn check_certificate(
     };
     let secret = keys.open(secret).map_err(|error| error.to_string())?;
     let data = &secret.value()["data"];
-    let served = proxy.certificate(host);
+    let mut served = proxies.iter().map(|proxy| proxy.certificate(host));
     if data["tls.key"] != BROKEN_KEY {
-        let current = served.is_some_and(|served| {
-            data["tls.crt"] == api::format::base64::encode(served.chain.as_bytes())
+        let current = served.all(|served| {
+            served.is_some_and(|served| {
+                data["tls.crt"] == api::format::base64::encode(served.chain.as_bytes())
+            })
         });
         return if current {
             Ok(())
@@ -129,11 +160,12 @@ fn check_certificate(
             Err(format!("{host} lacks the certificate of {}", secret.key))
         };
     }
-    let instead = if served.is_some() { "Its last valid" } else { "The default" };
-    let mut events = view.list("events", Some(NAMESPACE)).map(|event| event.value());
-    let reported = events.any(|event| {
-        event["involvedObject"]["uid"] == ingress["metadata"]["uid"]
-            && text(&event, "/message").contains(instead)
+    let reported = served.all(|served| {
+        let instead = if served.is_some() { "Its last valid" } else { "The default" };
+        view.list("events", Some(NAMESPACE)).map(|event| event.value()).any(|event| {
+            event["involvedObject"]["uid"] == ingress["metadata"]["uid"]
+                && text(&event, "/message").contains(instead)
+        })
     });
     if reported { Ok(()) } else { Err(format!("no Event reports that {} is invalid", secret.key)) }
 }

@@ -185,6 +185,10 @@ fn has_failed(container: ContainerStatus<'_>, now: Millis) -> bool {
         return !STARTING.contains(&state.waiting().reason());
     };
     let last = container.last_state().terminated();
+    // The node has lost that run, as at a reboot or a purge, so the program has not failed.
+    if last.reason() == "ContainerStatusUnknown" {
+        return false;
+    }
     let times = last.started_at().millis().zip(last.finished_at().millis());
     times.is_some_and(|(began, ended)| {
         // A leak ends each run after about the same time, however long that is.

@@ -118,6 +118,11 @@ pub(super) fn examine_ingress(
         && diagnosis.problem.is_none()
         && ServedClasses::of(log.past.present).serves_stored(object)
     {
+        // Without a proxy, no request reaches the Services, whatever their state is.
+        let front = Key::new(Service::RESOURCE, &proxy.key.namespace, &proxy.key.name);
+        if connection::backends(log, &front).is_empty() {
+            return [proxy].into_iter().chain(services).collect();
+        }
         for service in &services {
             if let Some(pod) = connection::backends(log, &service.key).first() {
                 connection::examine(diagnosis, &proxy, (service, None), pod);
