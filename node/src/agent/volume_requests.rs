@@ -55,6 +55,10 @@ pub(super) fn complete(
     (pod, volume): (&Arc<Pod>, &Volume),
     mut source: Value,
 ) -> Result<VolumeRequest, Unavailable> {
+    // The successor of a deleted Node can get that node's pods before it has a Node of its own.
+    if cache.node(node).is_none() && local_path::node_of(&source).is_some() {
+        return Err(Unavailable::Waiting("the node is not registered yet".into()));
+    }
     // Mark a volume of the built-in provisioner that is older than this machine's join.
     if cache.node(node).is_some_and(|node| precedes_join(&source, node, rt::wall())) {
         // The driver then creates no empty directory in place of one that an earlier machine had.
@@ -277,6 +281,8 @@ mod tests {
             let made = request(&[("nodes", node)], volume.clone(), &source).expect("a request");
             assert_eq!(made.volume["metadata"]["annotations"][RESTORED] == "n", needs_data);
         }
+        let without_node = request(&[], volume, &source).expect_err("its join is unknown");
+        assert_eq!(without_node, Unavailable::Waiting("the node is not registered yet".into()));
     }
 
     #[test]
