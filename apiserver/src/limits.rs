@@ -97,6 +97,8 @@ pub const PAGED_VIEWS_MAX: usize = 128;
 pub const AGENT_BYTES_MAX: usize = 128;
 /// Larger YAML bodies are decoded on a blocking thread.
 pub const YAML_INLINE_BYTES_MAX: usize = 8 * 1024;
+/// Size of a request that gives a node some files of a volume from a backup.
+pub(crate) const VOLUME_STEP_BYTES_MAX: usize = 3 * 1024 * 1024;
 /// Size of a body that is not a stored object: options, a review, a Scale.
 pub const PLAIN_BYTES_MAX: usize = 64 * 1024;
 /// Size and time limits for discarding an unread request body before responding.

@@ -47,4 +47,6 @@ pub(crate) mod purge;
 #[cfg(target_os = "linux")]
 pub(crate) mod recover;
 #[cfg(target_os = "linux")]
+pub(crate) mod retire;
+#[cfg(target_os = "linux")]
 pub mod up;

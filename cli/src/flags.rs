@@ -2,6 +2,7 @@
 pub mod addresses;
 pub mod audit;
 pub mod authentication;
+pub mod backups;
 pub(crate) mod cloud;
 pub mod cluster;
 pub(crate) mod consent;

@@ -7,7 +7,7 @@ const COMMANDS: &[(&str, &[&str])] = &[
     ("Change and repair", &["forecast", "apply", "undo", "restore", "reset"]),
     ("Try it on a copy", &["fork", "replay", "verify", "simulate"]),
     ("Use it beside Kubernetes", &["record", "test", "check"]),
-    ("Manage machines", &["control", "node", "token", "member", "cloud", "purge"]),
+    ("Manage machines", &["control", "node", "token", "member", "retire", "cloud", "purge"]),
     ("Protect the data", &["backup", "recover", "secrets", "authority"]),
     ("Other commands", &["mcp", "ingress", "completion", "manual"]),
 ];
@@ -15,6 +15,7 @@ const COMMANDS: &[(&str, &[&str])] = &[
 /// A flag belongs to the first group that has a part of its name.
 const FLAGS: &[(&str, &[&str])] = &[
     ("Audit", &["audit-"]),
+    ("Backups", &["backup-"]),
     ("Authentication and encryption", &["authentication-", "encryption-"]),
     (
         "Whole cluster (kept in the ConfigMap kube-system/parts)",

@@ -138,7 +138,7 @@ enum Command {
     /// The assistant's program starts this command, and talks to it on standard input and output.
     /// The tools have the rights of the kubeconfig. With --dir, they also read a recording.
     Mcp(scope::ScopeFlags),
-    /// Copies the cluster's log and keys into a directory, once or continuously.
+    /// Copies the cluster's log, keys and local volumes into a directory or to S3.
     ///
     /// The copy has all objects with their values, so keep it private. `rutter export` makes a file
     /// for other people.

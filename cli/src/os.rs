@@ -32,8 +32,8 @@ pub(crate) mod lock {
 }
 
 /// The names of the variants that `LinuxCommand` has only on Linux.
-pub(crate) const NEED_LINUX: [&str; 8] =
-    ["control", "node", "ingress", "recover", "fork", "member", "cloud", "purge"];
+pub(crate) const NEED_LINUX: [&str; 9] =
+    ["control", "node", "ingress", "recover", "fork", "member", "retire", "cloud", "purge"];
 
 /// Outside Linux, gives `definition` a placeholder for each command that needs Linux.
 pub(crate) fn with_placeholders(mut definition: Command) -> Command {

@@ -1,5 +1,6 @@
 //! Opens and replays the log of a stopped member or a backup. It writes nothing, so the directory
 //! may be a copy or read-only.
+use crate::commands::backup::snapshots;
 use crate::directory::{self, folders};
 use crate::export;
 use crate::failure::Failure;
@@ -58,6 +59,7 @@ pub(crate) fn open_newest(dir: &Path) -> Result<(Log, PathBuf), Failure> {
     if dir.is_file() {
         return Ok((open_member(dir)?, dir.to_owned()));
     }
+    let dir = &snapshots::log_dir(dir, crate::flags::passphrase::require_from_environment)?;
     let mut members = folders(&dir.join("members"))?;
     if members.is_empty() && !dir.join("log").exists() {
         for member in folders(dir)? {

@@ -4,6 +4,7 @@
 //! - `backup.json` names the cluster, the addresses of its API, and a revision that the log has.
 //! - `log/` has the files of a member's log.
 //! - `keys.json` has the member's key files, sealed with a passphrase.
+//! - `volumes/` is the client's repository of restic, with the files of volumes.
 //!
 //! Keys and log must fit together after a crash. So while the cluster's keys differ from the stored
 //! ones, new entries are not marked as committed. `keys.json` is replaced only when the log has
@@ -15,6 +16,7 @@
 pub(crate) mod keys;
 pub(crate) mod record;
 pub(crate) mod source;
+pub mod volumes;
 
 use crate::directory::Directory;
 use crate::directory::recovery::{KeyFiles, log_options, with_authority_of};

@@ -54,6 +54,8 @@ pub struct LinkServer {
     pub cluster: Arc<str>,
     pub encryption: Encryption,
     pub succession: Succession,
+    /// The program sets this once the member has started.
+    pub settings: Arc<OnceLock<crate::member_protocol::SharedSettings>>,
     peers: Peers,
     pid: u32,
     /// The runtime of all work but Raft's, wherever its session was accepted.
@@ -145,6 +147,7 @@ impl LinkServer {
             pid,
             peers,
             general_tasks: rt::Spawner::current(),
+            settings: Arc::default(),
             node_services: Arc::default(),
             joins: Slots::new(JOINS_MAX),
             strangers_log: LogRate::new(STRANGER_LINES_A_MINUTE),
@@ -577,6 +580,7 @@ impl LinkServer {
                 as u64,
             problems: report.problems.into_iter().map(line).collect(),
             notices: report.notices,
+            settings: self.settings.get().cloned(),
         }
     }
 

@@ -168,7 +168,14 @@ pub struct MemberStatus {
     pub problems: Vec<ProblemLine>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<String>,
+    /// `None` while the member starts, and from the previous version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings: Option<SharedSettings>,
 }
+
+/// The flags that all members should have alike, without their dashes. Each has its value, or a
+/// digest of its file. A flag that is not set is missing.
+pub type SharedSettings = std::collections::BTreeMap<String, String>;
 
 /// A state in which an operator must act. See `rt::monitor::Problem`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -58,6 +58,7 @@ pub(crate) fn register(member: &Member) -> Registration {
             report.declare(&metric);
         }
         crate::backup::record::report(&leader.view(), leader.now(), report);
+        crate::backup::volumes::report(&leader.view(), report);
         if leader.leading().is_some() {
             let view = leader.view();
             report_nodes(&view, report);

@@ -14,7 +14,9 @@ use crate::controller_manager::timings::SchedulerTimings;
 use crate::error::Cause;
 use crate::join_tokens;
 use crate::join_tokens::Replaces;
-use crate::limits::{LOG_LINES_MAX, MEMBER_TOKEN_MS, NODE_TOKEN_MS, REQUEST_TIMEOUT};
+use crate::limits::{
+    LOG_LINES_MAX, MEMBER_TOKEN_MS, NODE_TOKEN_MS, POD_STREAM_START_MAX, REQUEST_TIMEOUT,
+};
 use crate::link_server::LinkServer;
 use crate::member_protocol::{
     ClusterStatus, MemberHealth, MemberLine, MemberRequest, MemberResponse, MemberStatus, NodeLine,
@@ -97,8 +99,8 @@ impl Operator {
                 tracing::info!(user = by.actor, "sending the cluster's keys to a backup");
                 json!(self.backups.keys().await?)
             }
-            // These two and `Log` return early, because they answer with bytes or lines, and not
-            // with one JSON value.
+            // These two, `CopyStep` and `Log` return early, because they answer with bytes or
+            // lines, and not with one JSON value.
             OperatorRequest::BackupBase => return self.backups.base().await,
             OperatorRequest::BackupEntries { cluster, next, chain } => {
                 return self.backups.entries(&cluster, next, &chain).await;
@@ -106,6 +108,17 @@ impl Operator {
             OperatorRequest::BackupCompleted(completion) => {
                 backup::record::write(member, by, &completion).await?;
                 json!({})
+            }
+            OperatorRequest::VolumesCopied(completion) => {
+                backup::volumes::write(member, by, &completion).await?;
+                json!({})
+            }
+            OperatorRequest::CopyStep { node, step } => {
+                let services = self.link_server.node_services();
+                let services = services.map_err(|error| Status::unavailable(error.to_string()))?;
+                let head = messages::NodeStream::VolumeCopy(step);
+                let answer = services.nodes.page(&node, head, POD_STREAM_START_MAX).await?;
+                return Ok(OperationOutput::Bytes(answer));
             }
             OperatorRequest::BackupCertificate { public_key } => {
                 let authority = self.authority()?.get();
@@ -163,8 +176,7 @@ impl Operator {
         ClusterStatus {
             cluster: self.link_server.cluster.to_string(),
             asked: own.name,
-            backup: backup::record::BackupRecord::read(&view)
-                .map(|last| Millis(last.time).rfc3339()),
+            backup: backup::volumes::last_complete(&view).map(Millis::rfc3339),
             leader,
             problems,
             notices,
@@ -286,6 +298,7 @@ impl Operator {
         let members: Vec<String> =
             self.link_server.member.members().into_iter().map(|entry| entry.info.link).collect();
         Ok(json!({
+            "settings": self.link_server.settings.get().filter(|_| role == Role::Member),
             "token": token.to_string(), "id": token.id, "role": role.text(),
             "expires": token.expires.rfc3339(), "members": members,
         }))

@@ -413,6 +413,7 @@ impl Agent {
             host_ip,
             port: self.kubelet_port.clone(),
             dialer: Some(MemberDialer { sessions: self.sessions.clone(), is_allowed }),
+            volumes: self.interfaces.drivers.first().cloned(),
         };
         rt::spawn("streams", crate::streams::serve(session, Arc::new(services)))
     }

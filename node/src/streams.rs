@@ -1,5 +1,5 @@
-//! Serves the streams that a member opens to this node: logs, exec, attach, port-forward and
-//! metrics. Containers are looked up in the runtime.
+//! Serves the streams that a member opens to this node: logs, exec, attach, port-forward,
+//! metrics and the steps of a backup. Containers are looked up in the runtime.
 mod copy;
 mod log_files;
 mod log_follow;
@@ -15,6 +15,7 @@ pub use pod_socket::PodSocket;
 use crate::kubelet_port::{KubeletPort, PageError};
 use crate::limits::{FORWARD_CONNECT_WAIT, STREAM_HEAD_WAIT, STREAMS_MAX};
 use crate::runtime::{BoxDuplex, ExecSpec, Runtime, RuntimeError, SandboxView};
+use crate::volume::driver::VolumeDriver;
 use copy::Payload;
 use futures::future::{BoxFuture, Either, select};
 use link::error::LinkError;
@@ -40,6 +41,8 @@ pub struct StreamServices {
     pub port: Option<Arc<dyn KubeletPort>>,
     /// `None`: the node connects to no further member.
     pub dialer: Option<MemberDialer>,
+    /// The driver of local volumes, for backups.
+    pub volumes: Option<Arc<dyn VolumeDriver>>,
 }
 
 /// Serves each stream in its own task until the session ends. A followed log ends when the member
@@ -124,11 +127,11 @@ async fn serve_stream(
         Ok(OpenedStream::Page(page)) => {
             let sending = async {
                 sender.json(&StreamReply::Ready).await?;
-                sender.frame(page.as_bytes()).await?;
+                sender.frame(&page).await?;
                 sender.finish().await
             };
             if let Err(error) = sending.await {
-                tracing::debug!(%error, "cannot send the node's metrics");
+                tracing::debug!(%error, "cannot send the answer of a stream");
             }
         }
         Ok(OpenedStream::Bytes(pod, payload)) => {
@@ -152,7 +155,7 @@ async fn send_last_reply(sender: &mut Sender, reply: &StreamReply) {
 enum OpenedStream {
     Log(Box<log_follow::LogStream>),
     Bytes(BoxDuplex, Payload),
-    Page(String),
+    Page(Vec<u8>),
 }
 
 /// Opens the log, command, connection or page that a header asks for, and sends nothing yet. An
@@ -168,14 +171,21 @@ async fn open(head: NodeStream, services: &StreamServices) -> Result<OpenedStrea
     let PodStream { namespace, pod, uid, what } = match head {
         NodeStream::Pod(stream) => stream,
         NodeStream::Connect { .. } => unreachable!("`serve_stream` answers this request itself"),
-        NodeStream::Check { .. } => return Ok(OpenedStream::Page(String::new())),
+        NodeStream::Check { .. } => return Ok(OpenedStream::Page(Vec::new())),
         NodeStream::Metrics { path } => {
             let page = match kubelet_port {
                 Some(port) => port.page(&path).await,
                 None => Err(PageError::NotFound(path)),
             };
             let page = page.map_err(|error| refuse(error.code(), &error.to_string()))?;
-            return Ok(OpenedStream::Page(page));
+            return Ok(OpenedStream::Page(page.into()));
+        }
+        NodeStream::VolumeCopy(step) => {
+            let step = serde_json::from_value(step)
+                .map_err(|error| refuse(400, &format!("invalid step of a backup: {error}")))?;
+            let copying = services.volumes.as_ref().and_then(|driver| driver.copy(step));
+            let answer = copying.ok_or_else(|| refuse(400, "the node has no local volumes"))?.await;
+            return answer.map(OpenedStream::Page).map_err(|error| refuse(500, &error.to_string()));
         }
     };
 

@@ -57,6 +57,7 @@ SUITES = {
     "pods": [PYTHON, str(HERE / "kubelet/compare.py")],
     "application": [sys.executable, str(HERE / "application/run.py")],
     "hosts": [sys.executable, str(HERE / "hosts/run.py")],
+    "disasters": [sys.executable, str(HERE / "hosts/run.py"), "--disasters"],
     "dev-loop": [PYTHON, str(HERE / "dev-loop/run.py")],
     "incidents": [
         str(HERE.parent / "scripts/isolated"),
@@ -80,6 +81,7 @@ LONG_SUITES = (
     "lost-nodes",
     "pods",
     "hosts",
+    "disasters",
     "dev-loop",
     "incidents",
     "recorded-incidents",

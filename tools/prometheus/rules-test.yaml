@@ -116,6 +116,14 @@ tests:
         exp_samples: [{labels: '{alertname="RutterBackupOld",instance="bad"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'rutter_backup_timestamp_seconds{instance="bad"}', values: 0+0x40}
+      - {series: 'rutter_backup_lacks_volume{persistentvolumeclaim="data"}', values: 1+0x40}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples: [{labels: '{alertname="RutterBackupOld",instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'rutter_clock_offset_seconds{instance="bad"}', values: -60+0x40}
       - {series: 'rutter_clock_offset_seconds{instance="good"}', values: 0+0x40}
     promql_expr_test:

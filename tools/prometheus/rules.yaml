@@ -86,7 +86,9 @@ groups:
           summary: A part of a member's history cannot be read.
           runbook: docs/guides/operations/runbooks.md#rutterhistorydamaged
       - alert: RutterBackupOld
-        expr: time() - (topk(1, rutter_backup_timestamp_seconds) > 0) > 26 * 3600
+        expr: >-
+          time() - (topk(1, rutter_backup_timestamp_seconds) > 0) > 26 * 3600
+          or (topk(1, rutter_backup_timestamp_seconds) == 0 and on () rutter_backup_lacks_volume)
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -9,7 +9,7 @@ use crate::handlers::metrics_page;
 use crate::handlers::yaml::{self, YamlCall};
 use crate::http::request::{Content, JSON, Request, Response, TEXT};
 use crate::interfaces::operator::{Operation, OperationOutput};
-use crate::limits::PLAIN_BYTES_MAX;
+use crate::limits::{PLAIN_BYTES_MAX, VOLUME_STEP_BYTES_MAX};
 use crate::request::info::{self, Route};
 use crate::request::options::Parameters;
 use crate::request::public_paths;
@@ -28,6 +28,8 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use store::view::View;
 
+/// The only operation whose body may be large, because it has the files of a volume.
+const VOLUME_STEP: &str = "backup/copy";
 /// Prometheus' text format.
 const METRICS: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
 const BINARY: HeaderValue = HeaderValue::from_static("application/octet-stream");
@@ -96,6 +98,7 @@ impl UrlPermit<'_> {
     #[must_use]
     pub fn body_bytes_max(&self) -> Option<usize> {
         match self.handler {
+            UrlHandler::Change(VOLUME_STEP) => Some(VOLUME_STEP_BYTES_MAX),
             UrlHandler::Change(_) => Some(PLAIN_BYTES_MAX),
             UrlHandler::Yaml(YamlCall::Merge) => Some(EDIT_BYTES_MAX),
             UrlHandler::Yaml(_) => Some(REQUEST_BYTES_MAX),
@@ -350,7 +353,11 @@ async fn serve_operation(
         verb: verb.to_owned(),
         change: matches!(handler, UrlHandler::Change(_)),
         query,
-        body: decode::untyped(request.http)?.unwrap_or_default(),
+        body: match verb {
+            VOLUME_STEP => serde_json::from_slice(&request.http.body)
+                .map_err(|error| Status::bad_request(format!("invalid step: {error}")))?,
+            _ => decode::untyped(request.http)?.unwrap_or_default(),
+        },
     };
     match operator.call(operation).await? {
         OperationOutput::Value(value) => Ok(Response::value(200, &value)),

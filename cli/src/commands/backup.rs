@@ -1,59 +1,74 @@
-//! `rutter backup`: copies a cluster's log and keys into a directory, over HTTPS from any member.
+//! `rutter backup`: copies a cluster's log, its keys and the files of its local volumes.
 //!
-//! A run with `--follow` that is stopped fails if it has never caught up, or has damage that it
-//! could not repair. A run without that flag fails if a repair does. Only a backup that is already
-//! running can repair `keys.json` and `backup.json`.
+//! The volumes are listed before the log is copied, so the log has each volume that has a snapshot.
+//! A volume that fails stops neither the others nor the log, but the backup is then not complete.
 mod completion;
 mod credential;
+mod hook;
+mod log_copy;
+mod node_client;
+pub(crate) mod refill;
+pub(crate) mod repository;
+pub(crate) mod snapshots;
+mod staging;
+mod transfer;
+pub(crate) mod verification;
+mod volumes;
 
-use crate::client::{ApiClient, Connection};
-use crate::failure::{Failure, Output};
+use crate::client::ApiClient;
+use crate::failure::{EXIT_USAGE, Failure, Output};
 use crate::flags::cluster::ClusterFlags;
 use crate::flags::passphrase::PassphraseFlag;
-use crate::{kubeconfig, output};
-use bytes::Bytes;
-use client::KubeconfigFiles;
+use crate::{operator, output};
 use completion::Reporter;
-use control::backup::{Backup, BackupError, Header, Integrity, Progress, RepairRequest};
-use control::operator::request::OperatorRequest;
 use futures::FutureExt as _;
-use hyper::Method;
-use model::backoff::doubling;
+use log_copy::{Client, Printer};
+use model::revision::Millis;
+use repository::{Repository, is_repository};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use volumes::{VolumeList, VolumeResults};
 
-/// The pause after a complete copy. The member then waits for the next entry.
-const FOLLOW_PAUSE: Duration = Duration::from_millis(100);
-/// The first and the longest pause after all members have failed.
-const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
-/// The first and the longest timeout of a request. It grows while requests time out.
-const TIMEOUTS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(120));
-/// The timeout of the request for a base snapshot, which holds all objects.
-const BASE_TIMEOUT: Duration = Duration::from_secs(1_800);
-/// A single backup waits this long for a member that has a quorum.
-const QUORUM_WAIT_MAX: Duration = Duration::from_secs(10);
-/// The intervals of progress in text: while the backup catches up, and while it follows.
-const PROGRESS_EVERY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// The pauses of `--follow` after a complete copy of the volumes, and while there are none or one
+/// has failed.
+const VOLUME_PAUSES: (Duration, Duration) = (Duration::from_hours(6), Duration::from_mins(10));
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct BackupFlags {
     #[command(flatten)]
     cluster: ClusterFlags,
-    /// The backup's directory. An existing backup is continued.
-    #[arg(long, value_name = "DIR")]
+    /// The backup's directory, or a bucket as s3:https://HOST/BUCKET. An existing backup is
+    /// continued.
+    #[arg(long, value_name = "PLACE")]
     to: PathBuf,
-    /// Keep copying until the command is stopped.
+    /// Keep copying until the command is stopped: each write at once, and the volumes every six
+    /// hours.
     #[arg(short, long)]
     follow: bool,
     /// From now on, `rutter status` fails when the newest backup is older than this, such as 26h.
     /// 0s ends that. Default: 3m with --follow, and otherwise no change.
     #[arg(long, value_name = "DURATION", value_parser = parse_age, conflicts_with = "no_keys")]
     max_age: Option<Duration>,
-    /// Leave out the keys. Such a copy cannot be recovered. It still has all values but those of
-    /// Secrets, so keep it private.
+    /// Leave out the keys and the volumes. Such a copy cannot be recovered. It still has all values
+    /// but those of Secrets, so keep it private.
     #[arg(long, conflicts_with = "passphrase_file")]
     no_keys: bool,
+    /// Leave out the files of volumes.
+    #[arg(long)]
+    no_volumes: bool,
+    /// After a complete backup, delete the snapshots that are older than this, such as 30d.
+    #[arg(long, value_name = "DURATION", value_parser = parse_period, conflicts_with = "no_keys")]
+    keep: Option<Duration>,
+    /// Copy nothing. Read all files of the backup, and fail if one is damaged.
+    #[arg(long, conflicts_with_all = ["follow", "max_age", "no_keys", "no_volumes", "keep"])]
+    verify: bool,
+    /// A member has started this backup.
+    #[arg(long, hide = true)]
+    scheduled: bool,
+    /// A member has made an earlier one.
+    #[arg(long, hide = true)]
+    continued: bool,
     #[command(flatten)]
     passphrase: PassphraseFlag,
 }
@@ -63,42 +78,48 @@ fn parse_age(text: &str) -> Result<Duration, &'static str> {
     age.ok_or("expected 0s, or a duration of at least 5s, such as 26h")
 }
 
-/// Why an attempt has failed.
-enum Setback {
-    /// The member does not answer, or cannot serve at the moment.
-    Unavailable(Failure),
-    /// The member has no quorum, so it may lack acknowledged writes.
-    NoQuorum,
-    /// The member refuses, but another one may not.
-    Refused(Failure),
-    Final(Failure),
+/// Parses the length of a schedule or of a retention.
+pub(crate) fn parse_period(text: &str) -> Result<Duration, &'static str> {
+    let period = model::duration::parse(text).filter(|period| period.as_secs() >= 5);
+    period.ok_or("expected a duration of at least 5s, such as 6h or 30d")
 }
 
-impl From<BackupError> for Setback {
-    fn from(error: BackupError) -> Self {
-        Self::Final(failure(&error))
-    }
-}
-
-fn failure(error: &BackupError) -> Failure {
-    Failure::new(error, error.next())
+/// The part of a backup that restic does. It runs on a thread of its own, which restic blocks.
+#[derive(Clone)]
+struct SnapshotJob {
+    place: PathBuf,
+    passphrase: String,
+    keep: Option<Duration>,
+    is_scheduled: bool,
 }
 
 pub(crate) async fn run(flags: &BackupFlags, output: Output) -> Result<(), Failure> {
+    if flags.verify {
+        return verification::verify(&flags.to, &flags.passphrase.read()?, output);
+    }
+    if is_repository(&flags.to) && (flags.follow || flags.no_keys) {
+        let what = "--follow and --no-keys need a plain directory";
+        let failure = Failure::new(what, "omit that flag, or give --to such a directory");
+        return Err(failure.with_code(EXIT_USAGE));
+    }
     let passphrase = (!flags.no_keys).then(|| flags.passphrase.read_for_sealing()).transpose()?;
-    let mut client = Client::open(&flags.cluster, &flags.to, passphrase.as_deref())?;
-    client.reporter = (!flags.no_keys).then(|| Reporter::new(flags.follow, flags.max_age));
-    let mut printer = Printer { output, last: None };
-    let copying = client.copy(flags.follow, Some(&mut printer)).map(Some);
-    let result = match rt::race(crate::program::stopped().map(|()| None), copying).await {
-        Some(result) => result.and_then(|()| client.require_max_age(flags)),
-        None if flags.follow && client.is_complete => client.require_intact(),
-        None => {
-            Err(Failure::new("the backup is incomplete", "run the same command to continue it"))
+    let job = passphrase.map(|passphrase| SnapshotJob {
+        place: flags.to.clone(),
+        passphrase,
+        keep: flags.keep,
+        is_scheduled: flags.scheduled,
+    });
+    let working = async {
+        match job {
+            Some(job) if is_repository(&flags.to) => into_repository(flags, job, output).await,
+            job => into_directory(flags, job, output).await,
         }
     };
-    client.backup.finish_saving().await;
-    result
+    // A backup that follows the cluster succeeds at a signal, and so handles that itself.
+    if flags.follow {
+        return working.await;
+    }
+    rt::race(crate::program::stopped().map(|()| Err(interrupted())), working).await
 }
 
 /// Copies the log without the keys. It prints nothing, and the cluster records no backup.
@@ -109,331 +130,202 @@ pub(crate) async fn copy_log(cluster: &ClusterFlags, to: &Path) -> Result<(), Fa
     result
 }
 
-struct Client {
-    backup: Backup,
-    /// `None` for a copy without keys, which cannot be recovered.
-    reporter: Option<Reporter>,
-    kubeconfig: KubeconfigFiles,
-    connection: Option<Connection>,
-    /// Whether the cluster has ever been reached. Until then, the kubeconfig may be wrong.
-    has_connected: bool,
-    /// Selects the server: 0 is that of the kubeconfig, and the members' addresses follow.
-    turn: usize,
-    /// Requests that have timed out since the backup was last complete.
-    timeouts: u32,
-    /// Whether the backup has had all writes of the cluster at some moment of this run.
-    is_complete: bool,
+fn interrupted() -> Failure {
+    Failure::new("the backup is incomplete", "run the same command to continue it")
 }
 
-impl Client {
-    fn open(cluster: &ClusterFlags, to: &Path, passphrase: Option<&str>) -> Result<Self, Failure> {
-        let kubeconfig = cluster.files()?;
-        ApiClient::new(&kubeconfig::log_in(&kubeconfig)?)?;
-        let backup = Backup::open(to, passphrase).map_err(|error| failure(&error))?;
-        Ok(Self {
-            has_connected: !backup.is_empty(),
-            backup,
-            reporter: None,
-            kubeconfig,
-            connection: None,
-            turn: 0,
-            timeouts: 0,
-            is_complete: false,
-        })
-    }
-
-    async fn copy(
-        &mut self,
-        follow: bool,
-        mut printer: Option<&mut Printer>,
-    ) -> Result<(), Failure> {
-        // Since the last success: attempts, those that were refused in a row, and its time.
-        let mut attempts = 0;
-        let mut refusals = 0;
-        let mut succeeded = rt::now();
-        loop {
-            let asked = rt::now();
-            let setback = match self.step(follow).await {
-                Ok(complete) => {
-                    let behind = complete.then(|| rt::now().since(asked));
-                    if let Some(printer) = &mut printer {
-                        printer.print(self.backup.progress(), behind, follow);
-                    }
-                    self.is_complete |= complete;
-                    attempts = 0;
-                    refusals = 0;
-                    succeeded = rt::now();
-                    match (complete, follow) {
-                        (false, _) => {}
-                        (true, false) => return self.require_intact(),
-                        (true, true) => rt::sleep(FOLLOW_PAUSE).await,
-                    }
-                    continue;
-                }
-                Err(setback) => setback,
-            };
-
-            let servers = self.backup.apis().len() + 1;
-            self.connection = None;
-            self.turn = (self.turn + 1) % servers;
-            attempts += 1;
-            refusals = if matches!(setback, Setback::Refused(_)) { refusals + 1 } else { 0 };
-            let is_patient = follow && self.has_connected;
-            let failure = match setback {
-                Setback::Final(failure) => return Err(failure),
-                Setback::Refused(failure) if refusals >= servers => return Err(failure),
-                Setback::NoQuorum => {
-                    let what = "no member has a quorum, so the backup may lack the last writes";
-                    let failure = Failure::new(what, "see `rutter status`");
-                    if !follow && rt::now().since(succeeded) > QUORUM_WAIT_MAX {
-                        return Err(failure);
-                    }
-                    failure
-                }
-                Setback::Unavailable(failure) | Setback::Refused(failure) => {
-                    let has_waited =
-                        (servers == 1 && !follow) || rt::now().since(succeeded) > QUORUM_WAIT_MAX;
-                    if !is_patient && has_waited {
-                        return Err(failure);
-                    }
-                    failure
-                }
-            };
-            if attempts % servers == 0 {
-                tracing::warn!(
-                    error = failure.what,
-                    "the backup is falling behind, will retry; if the members run, its certificate \
-                     may be refused: copy admin.kubeconfig again"
-                );
-                if let Some(printer) = &mut printer {
-                    printer.last = None;
-                }
-                let round = u32::try_from(attempts / servers - 1).unwrap_or(u32::MAX);
-                rt::sleep(doubling(RETRY_PAUSES.0, round, RETRY_PAUSES.1)).await;
-            }
-        }
-    }
-
-    /// Stores the next entries. Returns whether the backup is then complete.
-    async fn step(&mut self, follow: bool) -> Result<bool, Setback> {
-        while self.backup.must_repair_first() {
-            self.verify_next().await?;
-        }
-        if self.backup.is_empty() {
-            let (header, base) =
-                self.fetch(&OperatorRequest::BackupBase.path(), BASE_TIMEOUT).await?;
-            self.backup.store_base(&header, &base)?;
-        }
-        let (header, complete) = self.copy_entries().await?;
-        if !complete {
-            return Ok(false);
-        }
-
-        self.timeouts = 0;
-        if follow {
-            // One file at a time, so that new entries do not wait for the whole backup to be read.
-            self.verify_next().await?;
-        } else {
-            self.backup.compress_all().await;
-            while self.verify_next().await? {}
-        }
-
-        // A failed repair has closed the connection, and its result must be reported.
-        if self.connection.is_none() {
-            return Ok(false);
-        }
-        let integrity =
-            self.backup.verifier().map_or(Integrity::Unknown, |verifier| verifier.integrity());
-        if let (Some(reporter), Some(connection)) = (&mut self.reporter, &self.connection)
-            && reporter.report(connection.target(), &self.kubeconfig, &header, integrity).await
-        {
-            // The report is an entry too, and the kubeconfig may have a new certificate.
-            self.connection = None;
-            self.backup.describe_next_copy();
-            return self.copy_entries().await.map(|(_, complete)| complete);
-        }
-        Ok(true)
-    }
-
-    /// Verifies the next file that is due, and repairs it if it is damaged. Returns whether a file
-    /// was due.
-    async fn verify_next(&mut self) -> Result<bool, Setback> {
-        let was_due = self.backup.verify_next()?;
-        while let Some(request) = self.backup.verifier().and_then(|verifier| verifier.wanted()) {
-            let answer = self.ask_each_member(request).await;
-            let verifier = self.backup.verifier().expect("the verifier has made the request");
-            match answer {
-                Ok(bytes) => verifier.receive(bytes),
-                Err(failure) => verifier.give_up(&failure.what),
-            }
-        }
-        Ok(was_due)
-    }
-
-    /// Returns the first answer, or the last failure. Members retain different parts of the
-    /// history.
-    async fn ask_each_member(&mut self, request: RepairRequest) -> Result<Bytes, Failure> {
-        let (path, limit) = match request {
-            RepairRequest::Base => (OperatorRequest::BackupBase.path(), BASE_TIMEOUT),
-            RepairRequest::Entries(end) => (self.backup.request_after(end), TIMEOUTS.1),
-        };
-        let servers = self.backup.apis().len() + 1;
-        let mut last = Failure::new("no member has the damaged part", "start a new backup");
-        for _ in 0..servers {
-            match self.fetch(&path, limit).await {
-                Ok((_, bytes)) if !bytes.is_empty() => return Ok(bytes),
-                // Another member may be further ahead.
-                Ok(_) | Err(Setback::NoQuorum) => {}
-                Err(
-                    Setback::Unavailable(failure)
-                    | Setback::Refused(failure)
-                    | Setback::Final(failure),
-                ) => last = failure,
-            }
-            self.connection = None;
-            self.turn = (self.turn + 1) % servers;
-        }
-        Err(last)
-    }
-
-    fn require_intact(&mut self) -> Result<(), Failure> {
-        let Some(damage) = self.backup.verifier().and_then(|verifier| verifier.damage()) else {
-            return Ok(());
-        };
-        Err(Failure::new(
-            format!("the newest entries were copied, but a repair has failed: {damage}"),
-            "keep this backup, and start a new one in another directory",
-        ))
-    }
-
-    /// The cluster learns `--max-age` only from the report of a complete backup.
-    fn require_max_age(&self, flags: &BackupFlags) -> Result<(), Failure> {
-        if flags.max_age.is_none() || self.reporter.as_ref().is_some_and(Reporter::is_recorded) {
-            return Ok(());
-        }
-        let what = "the backup is complete, but the cluster has not stored --max-age";
-        Err(Failure::incomplete(what, "see `rutter status`, and run it again"))
-    }
-
-    async fn copy_entries(&mut self) -> Result<(Header, bool), Setback> {
-        let (header, entries) = self.fetch(&self.backup.entries_request(), self.timeout()).await?;
-        let is_empty = entries.is_empty();
-        let complete = self.backup.store_entries(&header, entries)?;
-        if !header.current && is_empty {
-            return Err(Setback::NoQuorum);
-        }
-        Ok((header, complete))
-    }
-
-    fn timeout(&self) -> Duration {
-        doubling(TIMEOUTS.0, self.timeouts, TIMEOUTS.1)
-    }
-
-    /// Gets a part of the log, and then the keys if they have changed.
-    async fn fetch(&mut self, path: &str, limit: Duration) -> Result<(Header, Bytes), Setback> {
-        let response = self.get(path, limit).await?;
-        let (header, body) = self.backup.split(response)?;
-        if self.backup.needs_keys(&header) {
-            let keys = self.get(&OperatorRequest::BackupKeys.path(), self.timeout()).await?;
-            self.backup.receive_keys(&keys)?;
-        }
-        Ok((header, body))
-    }
-
-    async fn get(&mut self, path: &str, limit: Duration) -> Result<Bytes, Setback> {
-        let late = || Failure::new("a member does not answer in time", "see `rutter status`");
-        let mut connection = match self.connection.take() {
-            Some(connection) => connection,
-            None => {
-                let connected = rt::timeout(self.timeout(), self.target()?.connect()).await;
-                self.timeouts += u32::from(connected.is_none());
-                connected.unwrap_or_else(|| Err(late())).map_err(Setback::Unavailable)?
-            }
-        };
-        self.has_connected = true;
-        let response = rt::timeout(limit, connection.call(Method::GET, path, None)).await;
-        self.timeouts += u32::from(response.is_none());
-        let (code, body) = response.unwrap_or_else(|| Err(late())).map_err(Setback::Unavailable)?;
-        self.connection = Some(connection);
-        if code == 200 {
-            return Ok(body);
-        }
-
-        // A proxy may answer with something other than a Status. The code then stands for it.
-        let status: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let message = status["message"].as_str();
-        let what = message.map_or_else(|| format!("HTTP status {code}"), str::to_owned);
-        let anew = "keep this backup, and start a new one in another directory";
-        Err(match code {
-            409 => Setback::Final(Failure::new(
-                format!(
-                    "the cluster was recovered or restored without a part of this backup: \
-                     {what}"
-                ),
-                anew,
-            )),
-            410 => {
-                Setback::Refused(Failure::new(format!("the backup would have a gap: {what}"), anew))
-            }
-            401 if self.backup.is_empty() => {
-                Setback::Refused(Failure::new(what, "use a kubeconfig that is still valid"))
-            }
-            // After a rotation of the authority, the kubeconfig gets a new certificate.
-            401 => Setback::Unavailable(Failure::new(what, "use a kubeconfig that is still valid")),
-            403 => Setback::Refused(Failure::new(what, "use an administrator's kubeconfig")),
-            404 => Setback::Refused(Failure::new(what, "upgrade the members")),
-            _ => Setback::Unavailable(Failure::new(what, "see `rutter status`")),
-        })
-    }
-
-    /// Reads the kubeconfig each time, because its certificates are renewed.
-    fn target(&self) -> Result<ApiClient, Setback> {
-        let mut config = kubeconfig::log_in(&self.kubeconfig).map_err(Setback::Unavailable)?;
-        if let Some(api) = self.turn.checked_sub(1).and_then(|at| self.backup.apis().get(at)) {
-            config.server = format!("https://{api}");
-        }
-        // A new backup knows only the members of the kubeconfig.
-        let client =
-            if self.backup.apis().is_empty() { ApiClient::of_cluster } else { ApiClient::new };
-        client(&config).map_err(Setback::Unavailable)
-    }
-}
-
-struct Printer {
+/// `job` is `None` for a copy without keys.
+async fn into_directory(
+    flags: &BackupFlags,
+    job: Option<SnapshotJob>,
     output: Output,
-    /// What was printed last, when, and whether the backup was complete.
-    last: Option<(Progress, rt::Instant, bool)>,
+) -> Result<(), Failure> {
+    let passphrase = job.as_ref().map(|job| job.passphrase.as_str());
+    let mut client = Client::open(&flags.cluster, &flags.to, passphrase)?;
+    client.reporter = job.as_ref().map(|_| Reporter::new(flags.follow, flags.max_age));
+    let job = job.filter(|_| !flags.no_volumes);
+    let mut printer = Printer::new(output);
+    if flags.follow {
+        let stopped = rt::race(crate::program::stopped(), follow_volumes(flags, job));
+        let copying = client.copy(true, Some(&mut printer)).map(Some);
+        let result = match rt::race(stopped.map(|()| None), copying).await {
+            Some(result) => result,
+            None if client.is_complete => client.require_intact(),
+            None => Err(interrupted()),
+        };
+        client.backup.finish_saving().await;
+        return result;
+    }
+
+    // A cluster that cannot list its volumes, as without a quorum, still gives its log.
+    let listed = match &job {
+        Some(_) => Some(list_volumes(flags).await),
+        None => None,
+    };
+    let copied = client.copy(false, Some(&mut printer)).await;
+    client.backup.finish_saving().await;
+    let results = match job.zip(listed).filter(|_| client.is_complete) {
+        Some((job, Ok((target, list)))) => job.copy_volumes(target, list).await,
+        Some((_, Err(failure))) => Err(failure),
+        None => Ok(VolumeResults::default()),
+    };
+    if client.is_complete {
+        let none = VolumeResults::default();
+        print_result(client.backup.progress(), results.as_ref().unwrap_or(&none), output);
+    }
+    copied?;
+    results?.require_all()?;
+    flags.max_age.map_or(Ok(()), |_| client.require_max_age())
 }
 
-impl Printer {
-    /// `behind` bounds the age of the oldest write that a complete backup lacks. With --follow,
-    /// JSON has a line for each change.
-    fn print(&mut self, progress: Option<Progress>, behind: Option<Duration>, follow: bool) {
-        let (Some(progress), complete) = (progress, behind.is_some()) else { return };
-        let every = match (complete, self.output) {
-            (false, _) => PROGRESS_EVERY.0,
-            (true, Output::Text) => PROGRESS_EVERY.1,
-            (true, Output::Json | Output::Yaml) => Duration::ZERO,
-        };
-        if let Some((last, at, was_complete)) = &self.last
-            && (*was_complete || !complete)
-            && (*last == progress || rt::now().since(*at) < every)
-        {
-            return;
-        }
-
-        let megabytes = progress.bytes as f64 / 1e6;
-        let text = format!("up to revision {}, {megabytes:.1} MB", progress.revision);
-        let lag = match behind.map(|behind| behind.as_secs()) {
-            Some(0) if follow => "; less than a second behind".to_owned(),
-            Some(seconds) if follow => format!("; less than {} seconds behind", seconds + 1),
-            _ => String::new(),
-        };
-        match (complete, self.output) {
-            (true, _) => output::print(self.output, &json!(progress), |_| format!("{text}{lag}\n")),
-            (false, Output::Text) => eprintln!("{text}; catching up"),
-            (false, Output::Json | Output::Yaml) => {}
-        }
-        self.last = Some((progress, rt::now(), complete));
+async fn into_repository(
+    flags: &BackupFlags,
+    job: SnapshotJob,
+    output: Output,
+) -> Result<(), Failure> {
+    if flags.continued {
+        repository::require_mounted(&job.place)?;
     }
+    let began = rt::wall();
+    let (target, mut list) = list_volumes(flags).await?;
+    list.volumes.retain(|_| !flags.no_volumes);
+    let cluster = operator::status(&target).await?.cluster;
+
+    // The log comes first, because it is of use without the volumes, but not the reverse.
+    let repository = Repository::new(&job.place, &job.passphrase)?;
+    let log = snapshots::new_log_dir(&repository)?;
+    let mut client = Client::open(&flags.cluster, &log.0, Some(&job.passphrase))?;
+    client.copy(false, Some(&mut Printer::new(output))).await?;
+    client.backup.finish_saving().await;
+    let saved = client.backup.progress();
+    let has_volumes = !flags.no_volumes;
+    let saving = async move {
+        let snapshots = repository.prepare(&cluster)?;
+        snapshots::save_log(&repository, &cluster)?;
+        let results = list.copy(&target, (&repository, &snapshots), &cluster).await;
+        let results = results.unwrap_or_else(|failure| list.fail(&failure));
+        if has_volumes {
+            list.report(&target, &results, job.is_scheduled).await?;
+        }
+        // Without the volumes, their last snapshots would expire.
+        let expired =
+            if has_volumes { job.expire(&repository, (&list, &results), began) } else { Ok(()) };
+        Ok::<_, Failure>((results, expired, repository))
+    };
+    // The lock keeps other commands from the copy of the log until that is removed.
+    let (results, expired, _locked) = in_own_thread(saving).await?;
+
+    // Only now may the cluster count the log as saved.
+    client.reporter = Some(Reporter::new(false, flags.max_age));
+    let recorded = client.copy(false, None).await;
+    client.backup.finish_saving().await;
+    print_result(saved, &results, output);
+    drop(log);
+    results.require_all().and(recorded).and(expired)?;
+    flags.max_age.map_or(Ok(()), |_| client.require_max_age())
+}
+
+async fn list_volumes(flags: &BackupFlags) -> Result<(ApiClient, VolumeList), Failure> {
+    const WAIT: Duration = Duration::from_secs(20);
+    let target = flags.cluster.target()?;
+    let late = || Err(Failure::new("the members do not list the volumes", "see `rutter status`"));
+    let list = rt::timeout(WAIT, VolumeList::read(&target)).await.unwrap_or_else(late)?;
+    Ok((target, list))
+}
+
+/// Copies the volumes again and again. It never ends.
+async fn follow_volumes(flags: &BackupFlags, job: Option<SnapshotJob>) {
+    let Some(job) = job else { return std::future::pending().await };
+    // A directory that has anything else first would not be taken for a new backup.
+    while !control::backup::is_backup(&flags.to) {
+        rt::sleep(Duration::from_secs(1)).await;
+    }
+    loop {
+        let copying = async {
+            let (target, list) = list_volumes(flags).await?;
+            let results = job.clone().copy_volumes(target, list).await?;
+            results.require_all().map(|()| results.copied.len())
+        };
+        let pause = match copying.await {
+            Ok(0) => VOLUME_PAUSES.1,
+            Ok(volumes) => {
+                tracing::info!(volumes, "copied the files of the volumes");
+                VOLUME_PAUSES.0
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot copy all volumes, will retry");
+                VOLUME_PAUSES.1
+            }
+        };
+        rt::sleep(pause).await;
+    }
+}
+
+impl SnapshotJob {
+    /// Copies the volumes beside a log that is in a directory.
+    async fn copy_volumes(
+        self,
+        target: ApiClient,
+        list: VolumeList,
+    ) -> Result<VolumeResults, Failure> {
+        if list.volumes.is_empty() {
+            return Ok(VolumeResults::default());
+        }
+        in_own_thread(async move {
+            let began = rt::wall();
+            let copying = async {
+                let cluster = operator::status(&target).await?.cluster;
+                let repository = Repository::new(&self.place, &self.passphrase)?;
+                let snapshots = repository.prepare(&cluster)?;
+                let results = list.copy(&target, (&repository, &snapshots), &cluster).await?;
+                Ok::<_, Failure>((results, Some(repository)))
+            };
+            let (results, repository) = copying.await.unwrap_or_else(|it| (list.fail(&it), None));
+            let reported = list.report(&target, &results, self.is_scheduled).await;
+            if results.failures.is_empty() {
+                reported?;
+            }
+            if let Some(repository) = &repository {
+                self.expire(repository, (&list, &results), began)?;
+            }
+            Ok(results)
+        })
+        .await
+    }
+
+    /// Applies `--keep` to what is older than this backup, if that is complete.
+    fn expire(
+        &self,
+        repository: &Repository,
+        (list, results): (&VolumeList, &VolumeResults),
+        began: Millis,
+    ) -> Result<(), Failure> {
+        match self.keep.filter(|_| results.failures.is_empty()) {
+            Some(keep) => snapshots::forget_before(repository, began - keep, &list.all_names),
+            None => Ok(()),
+        }
+    }
+}
+
+async fn in_own_thread<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
+    rt::spawn_may_block("snapshots", work).await.expect("the task ends only with the process")
+}
+
+fn print_result(log: Option<control::backup::Progress>, results: &VolumeResults, output: Output) {
+    let Some(log) = log else { return };
+    let mut result = json!(log);
+    result["volumes"] = json!(results.copied);
+    let failures = results.failures.iter();
+    result["lacking"] =
+        Value::from_iter(failures.map(|(claim, it)| (claim.clone(), it.what.clone())));
+    output::print(output, &result, |_| {
+        let volumes = results.copied.iter().map(|volume| {
+            let [all, new] = [volume.bytes, volume.fetched_bytes].map(|bytes| bytes as f64 / 1e6);
+            format!(
+                "{}: {} files, {all:.1} MB, {new:.1} MB fetched, paused for {} ms\n",
+                volume.claim, volume.files, volume.pause_ms
+            )
+        });
+        format!("{}\n{}", log_copy::describe(&log), String::from_iter(volumes))
+    });
 }

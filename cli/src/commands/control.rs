@@ -1,5 +1,7 @@
 //! `rutter control`: runs one member until it is stopped or fails.
+mod backups;
 mod firewall;
+mod shared_settings;
 
 use crate::config_file::ConfigFlags;
 use crate::failure::{EXIT_DATA_LOST, EXIT_REMOVED, EXIT_USAGE, Failure, Output};
@@ -116,8 +118,11 @@ async fn serve(
     output: Output,
 ) -> Result<(), Failure> {
     let collector = flags.tasks.collector()?;
+    let schedule = flags.tasks.backups.schedule()?;
     let mut running =
         control::member::start(config).await.map_err(|error| failure(&error, &flags.name))?;
+    let shared = &running.operator().link_server.settings;
+    shared.get_or_init(|| shared_settings::of(config, schedule.as_ref()));
     if let Some(path) = &flags.tasks.manifests_dir {
         running.follow_manifests(path.clone(), config.parts.clone());
     }
@@ -143,6 +148,8 @@ async fn serve(
                 None => std::future::pending().await,
             }
         };
+        let following =
+            rt::race(following, backups::follow(schedule.as_ref(), &running, &flags.dir));
         let stopped = std::pin::pin!(rt::race(crate::program::stopped(), following));
         let failed = std::pin::pin!(running.failed());
         match futures::future::select(stopped, failed).await {

@@ -165,16 +165,22 @@ async fn replace(
 }
 
 /// The shell commands that join a new member.
-fn join_text(response: &Value, name: &str) -> String {
+pub(super) fn join_text(response: &Value, name: &str) -> String {
     let members: Vec<&str> =
         response["members"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     let members = shell::quote(&members.join(","));
     let token = shell::quote(&field(response, "token"));
     let name = shell::word(name);
+    let flags = response["settings"].as_object().into_iter().flatten();
+    let flags = Vec::from_iter(flags.map(|(flag, _)| format!("--{flag}"))).join(", ");
+    let shared = match flags.is_empty() {
+        true => String::new(),
+        false => format!("\nAdd these flags as the other members have them: {flags}.\n"),
+    };
     // `echo` is a shell built-in, so the token does not appear in the process list.
     format!(
         "  (umask 077; echo {token} >token)\n  \
          rutter control --name {name} --dir DIR --api ADDR:6443 --link ADDR:6543 \\\n    --join \
-         {members} --token-file token\n"
+         {members} --token-file token\n{shared}"
     )
 }

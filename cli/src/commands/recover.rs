@@ -2,8 +2,10 @@
 //! reads, says what is lost, asks, and only then changes a file.
 mod local_cluster;
 
+use crate::commands::backup::{refill, repository, snapshots, verification};
 use crate::commands::up::layout::is_member_of_up;
 use crate::failure::{Failure, Output};
+use crate::flags::cluster::ClusterFlags;
 use crate::flags::consent::ConsentFlags;
 use crate::flags::passphrase::PassphraseFlag;
 use crate::flags::when::When;
@@ -32,12 +34,13 @@ const UNKNOWN_LOSSES: [&str; 4] = [
 
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("source").required(true).args(["dir", "from"]))]
+#[command(group = clap::ArgGroup::new("target").args(["to", "volumes"]))]
 pub(crate) struct Recover {
     /// The directory of the surviving member, or of `rutter up`. It is changed in place.
     #[arg(long, conflicts_with_all = ["to", "at", "all_history", "passphrase_file"])]
     dir: Option<PathBuf>,
-    /// The directory of `rutter backup`.
-    #[arg(long, value_name = "BACKUP", requires = "to")]
+    /// The directory or the bucket of `rutter backup`.
+    #[arg(long, value_name = "BACKUP", requires = "target")]
     from: Option<PathBuf>,
     /// An empty directory for the member, or the directory of `rutter up`.
     #[arg(long, value_name = "DIR")]
@@ -58,6 +61,13 @@ pub(crate) struct Recover {
     /// newer writes are lost. Without this flag, the recovered member stops itself then.
     #[arg(long)]
     replace_running: bool,
+    /// In the running cluster, give each volume whose node has never had its directory the files of
+    /// the backup. Other volumes stay as they are.
+    #[arg(long, conflicts_with_all = ["dir", "at", "name", "all_history", "replace_running"])]
+    volumes: bool,
+    /// Kubeconfig of the cluster, for --volumes.
+    #[arg(long, value_name = "FILE", requires = "volumes")]
+    kubeconfig: Option<PathBuf>,
     #[command(flatten)]
     passphrase: PassphraseFlag,
     #[command(flatten)]
@@ -72,16 +82,17 @@ struct Target {
     local: Option<LocalCluster>,
 }
 
-impl From<RecoverError> for Failure {
-    fn from(error: RecoverError) -> Self {
-        Self::new(&error, error.next())
-    }
-}
-
 pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> {
+    if let Some(from) = flags.from.as_ref().filter(|_| flags.volumes) {
+        let cluster =
+            ClusterFlags { kubeconfig: flags.kubeconfig.clone(), ..ClusterFlags::default() };
+        let backup = (from.as_path(), &*flags.passphrase.read()?);
+        return refill::run(&cluster.target()?, backup, flags.consent.dry_run, output).await;
+    }
+    let mut download = None;
     let (prepared, target) = match (&flags.dir, flags.from.as_ref().zip(flags.to.as_ref())) {
         (Some(dir), _) => read_member(dir, flags.name.as_deref(), output)?,
-        (None, Some((from, to))) => read_backup(flags, from, to, output)?,
+        (None, Some((from, to))) => read_backup(flags, (from, to), &mut download, output)?,
         (None, None) => unreachable!("clap requires --dir, or --from and --to"),
     };
     let report = prepared.report(&target.name);
@@ -99,7 +110,7 @@ pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> 
     }
     if flags.consent.dry_run {
         output::print(output, &json!(report), |_| format!("{losses}Nothing was changed.\n"));
-        return verify_backup(&prepared, &report);
+        return verification::require_undamaged(&prepared, &report);
     }
 
     let standing = if flags.replace_running { Standing::Replaces } else { Standing::Copy };
@@ -128,23 +139,20 @@ pub(crate) async fn run(flags: &Recover, output: Output) -> Result<(), Failure> 
             shell::path(&target.dir)
         ),
     };
+    let refill = flags.from.iter().filter(|from| repository::may_have_volumes(from)).map(|from| {
+        let command = shell::Command::new("rutter recover --volumes --from").path(from);
+        format!(
+            "If nodes are lost too, join new ones with their names. `{command}` then gives them \
+             their volumes, and so does a member with --backup-to.\n"
+        )
+    });
+    let refill = String::from_iter(refill);
     let mut result = json!(report);
     result["dir"] = json!(target.dir);
     result["generation"] = plan.founder.id.into();
     result["floor"] = plan.floor.0.into();
-    output::print(output, &result, |_| format!("{start}.\nClients will list anew.\n"));
+    output::print(output, &result, |_| format!("{start}.\n{refill}Clients will list anew.\n"));
     Ok(())
-}
-
-/// A dry run is the test of a backup, so it must fail if any part of the backup is damaged.
-fn verify_backup(prepared: &Prepared, report: &Report) -> Result<(), Failure> {
-    let damage = prepared.find_backup_damage()?;
-    let lost_end = report.truncated_from.map(|reached| format!("it once had revision {reached}"));
-    let Some(first) = damage.first().map(ToString::to_string).or(lost_end) else { return Ok(()) };
-    Err(Failure::new(
-        format!("the backup can be recovered as reported, but it is not intact: {first}"),
-        "if the cluster still runs, start `rutter backup` again, which repairs it",
-    ))
 }
 
 fn progress(output: Output, dir: &Path) {
@@ -189,10 +197,11 @@ fn read_member(
     Ok((prepared, Target { name, dir, local }))
 }
 
+/// The caller keeps `download` for as long as it reads the log.
 fn read_backup(
     flags: &Recover,
-    from: &Path,
-    to: &Path,
+    (from, to): (&Path, &Path),
+    download: &mut Option<snapshots::PlainLog>,
     output: Output,
 ) -> Result<(Prepared, Target), Failure> {
     let until = flags.at.as_ref().map(When::without_mark).transpose()?.map(|at| match at {
@@ -210,10 +219,12 @@ fn read_backup(
         check_target(to)?;
     }
 
+    let log = snapshots::log_dir(from, || Ok(passphrase.clone()))?;
+    *download = snapshots::PlainLog::of_download(from, &log);
     progress(output, from);
     let extent = Extent { until, all_history: flags.all_history, ..Extent::default() };
     let access = if flags.consent.dry_run { Access::Concurrent } else { Access::Locked };
-    let prepared = Prepared::of_backup(from, &passphrase, extent, access)?;
+    let prepared = Prepared::of_backup(&log, &passphrase, extent, access)?;
     let members = prepared.members();
     let was_local = members.iter().all(|one| is_member_of_up(&one.name, &one.api, &one.link));
     if local.is_none() && was_local && flags.name.is_none() && !to.join("recovering").exists() {

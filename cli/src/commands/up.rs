@@ -185,6 +185,7 @@ async fn serve(up: &Up, dir: PathBuf, output: Output) -> Result<(), Failure> {
     }
     // A wrong URL is reported here, and not as the failure of a member.
     up.tasks.collector()?;
+    up.tasks.backups.schedule()?;
     let runtime = choose_runtime(up).await?;
     let _lock = lock(&dir)?;
     let _announcement = background::announce(&dir)?;

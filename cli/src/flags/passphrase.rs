@@ -9,7 +9,7 @@ const CHARACTERS_MIN: usize = 8;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PassphraseFlag {
-    /// File with the passphrase that protects the backup's keys. Default: the passphrase in
+    /// File with the passphrase that protects the backup. Default: the passphrase in
     /// $RUTTER_BACKUP_PASSPHRASE.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
@@ -21,7 +21,17 @@ pub(crate) fn from_environment() -> Option<String> {
     PassphraseFlag { passphrase_file: None }.read().ok()
 }
 
+/// As `from_environment`, for a backup that is encrypted as a whole.
+pub(crate) fn require_from_environment() -> Result<String, Failure> {
+    let next = format!("put its passphrase into ${VARIABLE}");
+    from_environment().ok_or_else(|| Failure::new("the whole backup is encrypted", next))
+}
+
 impl PassphraseFlag {
+    pub(crate) fn of(passphrase_file: Option<PathBuf>) -> Self {
+        Self { passphrase_file }
+    }
+
     /// Like `read`, for a command that can do without the keys.
     pub(crate) fn read_if_given(&self) -> Result<Option<String>, Failure> {
         if self.passphrase_file.is_some() { self.read().map(Some) } else { Ok(from_environment()) }

@@ -1,4 +1,4 @@
-//! The flags that give a member further tasks: applying manifests, and exporting traces.
+//! The flags that give a member further tasks: applying manifests, exporting traces, and backups.
 use crate::failure::{EXIT_USAGE, Failure};
 use control::member::traces::collector::{Collector, HEADERS_VARIABLE};
 use std::path::PathBuf;
@@ -13,6 +13,8 @@ pub struct TaskFlags {
     /// HTTP, which is usually at port 4318. Set it on all members.
     #[arg(long, value_name = "URL")]
     otlp_endpoint: Option<String>,
+    #[command(flatten)]
+    pub(crate) backups: super::backups::BackupScheduleFlags,
 }
 
 impl TaskFlags {
@@ -25,7 +27,7 @@ impl TaskFlags {
         let manifests =
             self.manifests_dir.iter().map(|dir| format!("--manifests-dir={}", dir.display()));
         let endpoint = self.otlp_endpoint.iter().map(|url| format!("--otlp-endpoint={url}"));
-        manifests.chain(endpoint).collect()
+        manifests.chain(endpoint).chain(self.backups.arguments()).collect()
     }
 }
 

@@ -2,7 +2,7 @@
 mod allocator;
 pub(crate) mod volume_files;
 
-use crate::commands::{cloud, control, fork, ingress, member, node, purge, recover, up};
+use crate::commands::{cloud, control, fork, ingress, member, node, purge, recover, retire, up};
 use crate::failure::{Failure, Output};
 
 #[derive(Debug, clap::Subcommand)]
@@ -24,6 +24,8 @@ pub(crate) enum LinuxCommand {
     /// Adds, removes, replaces or lists members.
     #[command(subcommand)]
     Member(member::MemberCommand),
+    /// Takes a dead machine out of the cluster, and prints the commands for its successor.
+    Retire(retire::Retire),
     /// Runs and operates the local cloud, which has zones, machines and load balancers.
     #[command(subcommand)]
     Cloud(cloud::CloudCommand),
@@ -41,6 +43,7 @@ impl LinuxCommand {
             Self::Recover(flags) => recover::run(flags, output).await,
             Self::Fork(flags) => fork::run(flags, output).await,
             Self::Member(command) => member::run(command, output).await,
+            Self::Retire(flags) => retire::run(flags, output).await,
             Self::Cloud(command) => cloud::run(command, output).await,
             Self::Purge(flags) => purge::run(flags, output).await,
         }

@@ -7,15 +7,12 @@ use consensus::Member;
 use model::cluster::{self};
 use model::command::Outcome;
 use model::revision::Millis;
-use rt::monitor::{Metric, Report};
+use rt::monitor::Report;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use store::view::View;
 
 pub(crate) const NAME: &str = "backup";
-const COMPLETED: Metric = Metric::gauge(
-    "rutter_backup_timestamp_seconds",
-    "When a backup was last known to be complete; 0 if there was none.",
-);
 
 /// What a complete backup reports to `/rutter/v1/backup/completed`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +36,20 @@ pub(crate) struct BackupRecord {
     /// The last `BackupCompletion::authority_step`, and its time.
     follower: Option<(u64, u64)>,
     is_damaged: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) volumes: Option<VolumeRecord>,
+}
+
+/// The times are milliseconds since the epoch, or 0 for never.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct VolumeRecord {
+    /// When the last backup has listed the volumes.
+    pub(super) tried: u64,
+    /// The same for the last one without a failure, and for the last such one of a member.
+    pub(super) complete: u64,
+    pub(super) scheduled: u64,
+    pub(super) failures: BTreeMap<String, String>,
 }
 
 impl BackupRecord {
@@ -55,26 +66,36 @@ impl BackupRecord {
     }
 }
 
-/// Records a complete backup.
+/// Records a complete copy of the log.
 pub(crate) async fn write(
     member: &Member,
     by: Actor<'_>,
     completion: &BackupCompletion,
 ) -> Result<(), Status> {
+    let change = |record: &mut BackupRecord, Millis(time)| {
+        record.time = time;
+        record.max_age_seconds = completion.max_age_seconds.unwrap_or(record.max_age_seconds);
+        record.follower = completion.authority_step.map(|step| (step, time)).or(record.follower);
+        record.is_damaged = completion.is_damaged.unwrap_or(record.is_damaged);
+    };
+    update(member, by, "a backup is complete", change).await
+}
+
+/// Writes the record after `change`, which gets the present time.
+pub(super) async fn update(
+    member: &Member,
+    by: Actor<'_>,
+    reason: &str,
+    change: impl Fn(&mut BackupRecord, Millis),
+) -> Result<(), Status> {
     for _ in 0..REPORT_RETRIES {
         let view = member.linearizable().await.map_err(|error| Status::unavailable(error.0))?;
-        let old = BackupRecord::read(&view).unwrap_or_default();
-        let time = member.now().0;
-        let record = BackupRecord {
-            time,
-            max_age_seconds: completion.max_age_seconds.unwrap_or(old.max_age_seconds),
-            follower: completion.authority_step.map(|step| (step, time)).or(old.follower),
-            is_damaged: completion.is_damaged.unwrap_or(old.is_damaged),
-        };
+        let mut record = BackupRecord::read(&view).unwrap_or_default();
+        change(&mut record, member.now());
 
         let write = cluster::write(NAME, serde_json::json!(record), view.cluster_object(NAME));
-        let writes = vec![write.expect("a few numbers are a valid object")];
-        let outcome = command(member, by, view.revision(), "a backup is complete", writes).await;
+        let writes = vec![write.expect("the body of a request is far smaller than an object")];
+        let outcome = command(member, by, view.revision(), reason, writes).await;
         if let Outcome::Done { .. } =
             outcome.map_err(|error| Status::unavailable(error.to_string()))?
         {
@@ -84,11 +105,10 @@ pub(crate) async fn write(
     Err(Status::unavailable("other backups are being recorded; try again"))
 }
 
-/// Reports the time of the last backup, and a problem if the backup is damaged or overdue.
+/// Reports a problem if the backup is damaged or overdue.
 pub(crate) fn report(view: &View, now: Millis, report: &mut Report) {
     let BackupRecord { time, max_age_seconds, is_damaged, .. } =
         BackupRecord::read(view).unwrap_or_default();
-    report.count(&COMPLETED, &[], time / 1_000);
     if is_damaged {
         report.problem(
             "backup-damaged",

@@ -76,19 +76,26 @@ impl apiserver::interfaces::nodes::Nodes for Nodes {
         let nodes = self.clone();
         let node = node.to_owned();
         let head = NodeStream::Metrics { path: path.to_owned() };
-        async move {
-            let (_sender, mut receiver, slot) = nodes.open_ready(&node, head).await?;
-            receiver.allow_large_frames();
-            let page = rt::timeout(REQUEST_TIMEOUT, slot.run(receiver.frame())).await.flatten();
-            let page = page.transpose().map_err(|error| unavailable(&node, &error))?;
-            let missing = || Status::unavailable(format!("node {node} did not send its metrics"));
-            page.flatten().ok_or_else(missing)
-        }
-        .boxed()
+        async move { nodes.page(&node, head, REQUEST_TIMEOUT).await }.boxed()
     }
 }
 
 impl Nodes {
+    /// Returns the one frame with which the node answers `head`. `wait` is the time for its bytes.
+    pub(crate) async fn page(
+        &self,
+        node: &str,
+        head: NodeStream,
+        wait: std::time::Duration,
+    ) -> Result<Bytes, Status> {
+        let (_sender, mut receiver, slot) = self.open_ready(node, head).await?;
+        receiver.allow_large_frames();
+        let page = rt::timeout(wait, slot.run(receiver.frame())).await.flatten();
+        let page = page.transpose().map_err(|error| unavailable(node, &error))?;
+        let missing = || Status::unavailable(format!("node {node} did not send its answer"));
+        page.flatten().ok_or_else(missing)
+    }
+
     /// Relays another member's stream to a node.
     pub(crate) async fn relay(
         &self,
@@ -342,7 +349,7 @@ async fn await_reply(
     head: &NodeStream,
 ) -> Result<OpenedStream, OpenError> {
     let wait = match head {
-        NodeStream::Pod(_) => POD_STREAM_START_MAX,
+        NodeStream::Pod(_) | NodeStream::VolumeCopy(_) => POD_STREAM_START_MAX,
         NodeStream::Check { .. } | NodeStream::Connect { .. } => SESSION_WAIT_MAX,
         NodeStream::Metrics { .. } => REQUEST_TIMEOUT,
     };

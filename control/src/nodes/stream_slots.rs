@@ -38,6 +38,7 @@ impl StreamSlots {
             NodeStream::Check { namespace } => namespace.as_deref().unwrap_or_default(),
             // No namespace has these names.
             NodeStream::Metrics { .. } => "/metrics",
+            NodeStream::VolumeCopy(_) => "/backup",
             NodeStream::Connect { .. } => "/connect",
         };
         let is_followed_log = matches!(

@@ -2,6 +2,10 @@
 use crate::error::Cause;
 use crate::member_protocol::{MemberHealth, MemberStatus, ProblemLine};
 use consensus::MembershipEntry;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Members may differ in this flag on purpose, because each can have a host name of its own.
+const OWN_NAMES: &str = "tls-san";
 
 /// A member's status, or the reason why it sent none.
 pub(super) type Answer<'a> = (&'a MembershipEntry, &'a Result<MemberStatus, Cause>);
@@ -49,6 +53,11 @@ pub(super) fn problems(answers: &[Answer<'_>]) -> Vec<ProblemLine> {
     }
     let is_unavailable = !problems.is_empty();
     problems.extend(answers.iter().filter_map(member_problem));
+    for (_, text) in differences(answers).into_iter().filter(|(flag, _)| *flag != OWN_NAMES) {
+        let remedy = "give all members the same flag and the same file, and restart those that \
+            you have changed";
+        problems.push(ProblemLine::new("members-differ", text, remedy));
+    }
 
     // A symptom is left out if its cause is listed above. For example, each member reports
     // `peer-down` while one of them is down.
@@ -85,12 +94,34 @@ pub(super) fn notices(answers: &[Answer<'_>]) -> Vec<String> {
                 .to_owned(),
         );
     }
+    let names = differences(answers).into_iter().filter(|(flag, _)| *flag == OWN_NAMES);
+    notices.extend(names.map(|(_, text)| format!("{text}; a shared name must be on all of them")));
     for notice in answers.iter().filter_map(healthy).flat_map(|status| &status.notices) {
         if !notices.contains(notice) {
             notices.push(notice.clone());
         }
     }
     notices
+}
+
+/// Returns each flag in which the members differ, with a text that says who has what.
+fn differences<'a>(answers: &[Answer<'a>]) -> Vec<(&'a str, String)> {
+    let members = answers.iter().filter_map(healthy);
+    let members =
+        Vec::from_iter(members.filter_map(|one| Some((&*one.name, one.settings.as_ref()?))));
+    let flags = BTreeSet::from_iter(members.iter().flat_map(|(_, settings)| settings.keys()));
+    let describe = |flag: &'a String| {
+        let mut holders: BTreeMap<Option<&String>, Vec<&str>> = BTreeMap::new();
+        for (name, settings) in &members {
+            holders.entry(settings.get(flag)).or_default().push(name);
+        }
+        let groups = holders.iter().rev().map(|(value, names)| {
+            format!("{} on {}", value.map_or("not set", String::as_str), names.join(" and "))
+        });
+        let text = format!("the members differ in --{flag}: {}", Vec::from_iter(groups).join(", "));
+        (holders.len() > 1).then_some((flag.as_str(), text))
+    };
+    flags.into_iter().filter_map(describe).collect()
 }
 
 fn healthy<'a>((_, status): &Answer<'a>) -> Option<&'a MemberStatus> {
@@ -142,6 +173,25 @@ mod tests {
         let answers: Vec<_> = members.iter().map(|(entry, status)| (entry, status)).collect();
         let names = problems(&answers).into_iter().map(|problem| problem.name);
         (leader(&answers).map(|status| status.id), names.collect())
+    }
+
+    #[test]
+    fn members_differ_only_in_settings_that_they_report() {
+        let member = |(id, settings): (u64, serde_json::Value)| {
+            let status = json!({
+                "id": id, "name": format!("m{id}"), "role": "follower", "term": 1, "leader": 1,
+                "lastIndex": 1, "appliedIndex": 1, "revision": 1, "health": "healthy",
+                "version": "", "formatMax": 2, "pid": 1, "nodes": 0, "settings": settings,
+            });
+            let info = MemberInfo { id, name: String::new(), link: String::new(), api: "".into() };
+            let status = serde_json::from_value(status).expect("a status");
+            (MembershipEntry { info, voter: true }, Ok(status))
+        };
+        let settings = [json!({"same": "a", "other": "b"}), json!({"same": "a"}), json!(null)];
+        let members: Vec<_> = (1..).zip(settings).map(member).collect();
+        let answers: Vec<_> = members.iter().map(|(entry, status)| (entry, status)).collect();
+        let text = "the members differ in --other: b on m1, not set on m2";
+        assert_eq!(differences(&answers), [("other", text.to_owned())]);
     }
 
     #[test]

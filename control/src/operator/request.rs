@@ -1,5 +1,6 @@
 //! The requests of the operator's API, which the member and the command line share.
 use crate::backup::record::BackupCompletion;
+use crate::backup::volumes::VolumeCompletion;
 use api::status::Status;
 use apiserver::interfaces::operator::Operation;
 use pki::token::Role;
@@ -81,6 +82,11 @@ pub enum OperatorRequest {
     },
     #[serde(rename = "POST backup/completed")]
     BackupCompleted(BackupCompletion),
+    #[serde(rename = "POST backup/volumes")]
+    VolumesCopied(VolumeCompletion),
+    /// `step` is a `messages::volume_copy::CopyStep`.
+    #[serde(rename = "POST backup/copy")]
+    CopyStep { node: String, step: Value },
     #[serde(rename = "POST backup/certificate")]
     BackupCertificate { public_key: String },
     #[serde(rename = "GET log")]

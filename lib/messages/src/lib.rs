@@ -7,6 +7,7 @@ pub mod frame;
 mod kubelet_port;
 pub mod limits;
 mod text_difference;
+pub mod volume_copy;
 
 pub use batch::pack;
 pub use features::Features;
@@ -261,6 +262,8 @@ pub enum NodeStream {
     Metrics {
         path: String,
     },
+    /// A step of `volume_copy`, which members pass on unread. Answered like `Metrics`.
+    VolumeCopy(serde_json::Value),
     /// Asks the node for a further connection, to the member at this link address. Answered by a
     /// `StreamReply` when that member has accepted it.
     ///

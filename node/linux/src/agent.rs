@@ -508,7 +508,7 @@ async fn open_runtime(
     rt::spawn_may_block("trial pods", async move {
         if is_new {
             let early = starts.clone();
-            let passed = move || drop(early.problem.send_replace(None));
+            let passed = move || early.problem.send_modify(|problem| *problem = None);
             starts.problem.send_replace(first_trial(&trial, passed).await);
         }
         trial.monitor(starts).await;

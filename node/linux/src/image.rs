@@ -1,7 +1,7 @@
 //! OCI images: manifests, configuration and digests. The submodules pull, load, unpack and store
 //! them.
 pub mod archive;
-mod attributes;
+pub(crate) mod attributes;
 mod budget;
 pub mod builtin;
 pub mod endpoint;

@@ -257,6 +257,17 @@ pub const PATHS_FIRST_WAIT: Duration = Duration::from_secs(20);
 /// How long a pod may take to pause before its volumes are copied, and the interval of the checks.
 pub const FREEZE_WAIT: Duration = Duration::from_secs(10);
 pub const FREEZE_POLL: Duration = Duration::from_millis(2);
+/// The coarsest clock of a file system. A write this soon after another may leave no trace.
+pub(crate) const FILE_CLOCK_STEP: Duration = Duration::from_secs(2);
+/// The longest path within a volume that a backup copies. The client puts its own before it.
+pub(crate) const VOLUME_PATH_BYTES_MAX: usize = 3_000;
+/// About the size of one page of a volume's list.
+pub(crate) const VOLUME_PAGE_BYTES: usize = 1 << 20;
+/// How long a node keeps the list of a backup that has fallen silent, and its captured files.
+pub(crate) const VOLUME_LIST_KEPT: Duration = Duration::from_hours(6);
+pub(crate) const CAPTURED_FILES_KEPT: Duration = Duration::from_mins(10);
+/// How long a backup may pause pods. A liveness probe with its defaults restarts them after 30 s.
+pub(crate) const VOLUME_PAUSE_MAX: Duration = Duration::from_secs(15);
 /// How often a volume is copied if its files change meanwhile.
 pub const VOLUME_COPY_ATTEMPTS: usize = 3;
 

@@ -208,7 +208,8 @@ impl Handle {
         Ok(self)
     }
 
-    fn path(&self) -> PathBuf {
+    /// A path of the open file, whatever happens to its name.
+    pub(crate) fn path(&self) -> PathBuf {
         format!("/proc/self/fd/{}", self.file.as_raw_fd()).into()
     }
 

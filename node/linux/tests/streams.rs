@@ -116,7 +116,13 @@ impl Runtime for FakeRuntime {
 /// Serves the runtime and returns the member's side of the session.
 fn member(runtime: Arc<dyn Runtime>) -> Session {
     let (member, node) = pair(Peer::Member("m".into()), Peer::Node("n".into()));
-    let services = StreamServices { runtime, host_ip: HOST_IP.into(), port: None, dialer: None };
+    let services = StreamServices {
+        runtime,
+        volumes: None,
+        host_ip: HOST_IP.into(),
+        port: None,
+        dialer: None,
+    };
     rt::spawn("serve", node::streams::serve(node, Arc::new(services)));
     member
 }

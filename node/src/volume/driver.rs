@@ -6,6 +6,7 @@ use crate::pod::storage::FileUsage;
 use api::kinds::core::persistent_volume::source_name;
 use api::typed::core_v1::PersistentVolume;
 use futures::future::BoxFuture;
+use messages::volume_copy::CopyStep;
 use model::revision::Millis;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,6 +59,11 @@ pub trait VolumeDriver: Send + Sync {
     /// is not one of the `restored`. Returns whether it has removed any. The call blocks.
     fn purge_oldest(&self, _purge: Purge, _restored: &BTreeSet<String>) -> bool {
         false
+    }
+    /// Carries out a step of a backup, and returns its answer or why it has failed. `None` if the
+    /// driver copies no files.
+    fn copy(&self, _step: CopyStep) -> Option<BoxFuture<'_, std::io::Result<Vec<u8>>>> {
+        None
     }
 }
 

@@ -142,7 +142,20 @@ class Network:
         number = len(self.hosts) + 2
         host = Host(self.directory / f"host{number}", f"198.51.100.{number}")
         self.hosts.append(host)
+        self.plug(host)
+        return host
 
+    def kill(self, host):
+        """Ends the host as a power cut does: its peers get no packet that says so."""
+        self.outside.run(f"ip link delete port{self.hosts.index(host) + 2}")
+        host.power_off()
+
+    def revive(self, host):
+        host.boot()
+        self.plug(host)
+
+    def plug(self, host):
+        number = self.hosts.index(host) + 2
         # Only the real machine's pid namespace can name the new host's process.
         link = f"link add port{number} up master switch type veth peer name eth0"
         in_switch = ["nsenter", f"--target={self.outside.unshare.pid}", "--net"]
@@ -155,7 +168,6 @@ class Network:
             ip link set eth0 up
             ip route add default via {GATEWAY}
             ip route add default via {GATEWAY6}""")
-        return host
 
 
 @contextlib.contextmanager

@@ -13,9 +13,12 @@ import sys
 # This import comes first, because it adds the other suites' modules to the path.
 from network import network, unpack_packages
 
+import disasters
 import tap
 from machine import NAMESPACES
 from scenarios import SCENARIOS, Abandoned
+
+ALL = SCENARIOS | disasters.SCENARIOS
 
 # A scenario mostly waits, so each core can serve several.
 SIDE_BY_SIDE = 3 * len(os.sched_getaffinity(0))
@@ -24,7 +27,7 @@ SIDE_BY_SIDE = 3 * len(os.sched_getaffinity(0))
 def run_here(name: str) -> None:
     with tap.step("the hosts start and shut down"), network() as created:
         with contextlib.suppress(Abandoned):
-            SCENARIOS[name](created)
+            ALL[name](created)
 
 
 def run_apart(name: str) -> subprocess.CompletedProcess:
@@ -45,9 +48,11 @@ def run_side_by_side(names: list[str]) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("names", nargs="*", metavar="SCENARIO", help=", ".join(SCENARIOS))
-    names = parser.parse_args().names or list(SCENARIOS)
-    if unknown := set(names) - set(SCENARIOS):
+    parser.add_argument("names", nargs="*", metavar="SCENARIO", help=", ".join(ALL))
+    parser.add_argument("--disasters", action="store_true", help="the suite of that name")
+    arguments = parser.parse_args()
+    names = arguments.names or list(disasters.SCENARIOS if arguments.disasters else SCENARIOS)
+    if unknown := set(names) - set(ALL):
         parser.error(f"no scenario {', '.join(sorted(unknown))}")
 
     trial = ["unshare", *NAMESPACES, "--fork", "ip", "link", "add", "type", "veth"]
@@ -56,6 +61,8 @@ def main() -> None:
         return
 
     unpack_packages()
+    if set(names) & set(disasters.SCENARIOS):
+        disasters.download()
     if len(names) == 1:
         run_here(names[0])
     else:

@@ -30,7 +30,8 @@ const RULES: [Rule; 5] = [
     },
     Rule {
         texts: &["from_raw_socket", "from_partially_read", "accept_async"],
-        places: &["apiserver/src/http/websocket.rs"],
+        // A backup reads from its own API server, within the library's limit.
+        places: &["apiserver/src/http/websocket.rs", "cli/src/commands/backup/hook.rs"],
         advice: "use open_socket, which limits the size of a message",
     },
     Rule {

@@ -9,7 +9,7 @@ const TOP_LEVEL: &str = "Cargo.lock Cargo.toml LICENSE Makefile README.md api ap
     consensus console control controllers debugger docs lib node scheduler simulation store tools";
 /// The manual stays short enough that a newcomer sees what matters. Generated lists do not count.
 const PAGES_MAX: usize = 62;
-const WORDS_MAX: usize = 94_000;
+const WORDS_MAX: usize = 95_000;
 
 #[test]
 fn the_manual_is_short() {

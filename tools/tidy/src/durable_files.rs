@@ -3,7 +3,8 @@ use crate::read;
 use crate::repository::{assert_none, code_of, crate_folders, production_sources, relative};
 
 /// The files that rename without `rt::durable`, and why they may.
-const ALLOWED: [(&str, &str); 10] = [
+const ALLOWED: [(&str, &str); 11] = [
+    ("cli/src/commands/backup/staging.rs", "only the restic that runs next reads the files"),
     ("control/src/member/audit.rs", "rotates a log"),
     ("lib/rt/src/durable.rs", "is the durable function"),
     ("node/ingress/src/external.rs", "writes its configuration at each start"),

@@ -94,6 +94,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("apiserver/src/streams/node_proxy.rs", "Pod", "`/pods` is a path of the kubelet API"),
     ("apiserver/src/streams/proxy.rs", "Pod Service", "finds the address to connect to"),
     ("cli/src/commands/simulate/search.rs", "Node", "the name of a flag"),
+    ("cli/src/commands/control/backups.rs", "Node PersistentVolume", "finds replaced machines"),
     ("cli/src/commands/log.rs", "IPAddress Namespace", "their changes deserve no hint"),
     ("apiserver/src/handlers/recording.rs", "Lease Node Pod Secret",
         "a forecast needs nodes and pods, and a recording has only a part of the others"),

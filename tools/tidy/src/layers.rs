@@ -48,7 +48,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     (
         "cli",
         "model api rt https client store link debugger console control node node-ingress \
-         node-linux simulation pki cloud recorder loopback testbed symptoms",
+         node-linux simulation pki messages cloud recorder loopback testbed symptoms",
     ),
     (
         "tools/bench",

@@ -6,9 +6,10 @@ use crate::repository::{assert_none, code_of, crate_folders, production_sources,
 const SIGNS: [&str; 4] = ["target_os", "is_linux()", "\"/proc", "\"/sys/"];
 
 /// The beginnings of the paths that may have such a sign, and what differs there.
-const ALLOWED: [(&str, &str); 16] = [
+const ALLOWED: [(&str, &str); 17] = [
     ("cli/src/commands.rs", "lists the commands that need Linux"),
     ("cli/src/commands/cloud/", "belongs to such a command"),
+    ("cli/src/commands/control/backups.rs", "belongs to such a command"),
     ("cli/src/commands/image.rs", "the images of nodes exist only on Linux"),
     ("cli/src/commands/up/ranges.rs", "belongs to a command that runs servers"),
     ("cli/src/flags.rs", "lists the flags of nodes"),

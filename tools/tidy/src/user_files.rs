@@ -8,8 +8,9 @@ const CRATES: [&str; 7] =
     ["cli", "cloud", "control", "lib/client", "lib/https", "lib/recorder", "lib/testbed"];
 
 /// The files that read only what Rutter, a child process or the system has written.
-const ALLOWED: [&str; 13] = [
+const ALLOWED: [&str; 14] = [
     "cli/src/child.rs",
+    "cli/src/commands/backup/staging.rs",
     "cli/src/commands/cloud/agents.rs",
     "cli/src/commands/clusters.rs",
     "cli/src/commands/console.rs",

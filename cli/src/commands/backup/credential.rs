@@ -23,8 +23,12 @@ pub(super) async fn renew(
         let what = format!("cannot renew {}: {error}", path.display());
         Failure::new(what, "make its directory writable, or copy admin.kubeconfig again")
     };
-    let path = &path.canonicalize().map_err(|error| failure(&error))?;
     let config = kubeconfig::log_in(files)?;
+    // A token has no certificate to renew, and in a pod it has no file either.
+    if config.certificate.is_none() {
+        return Ok(());
+    }
+    let path = &path.canonicalize().map_err(|error| failure(&error))?;
     let old = rt::input::read_text(path).map_err(|error| failure(&error))?;
     let embedded = |pem: Option<Vec<u8>>| {
         String::from_utf8(pem.filter(|pem| old.contains(&base64::encode(pem)))?).ok()

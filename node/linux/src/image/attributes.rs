@@ -115,7 +115,7 @@ impl Times {
     }
 }
 
-pub(super) fn set_extended(path: &Path, name: &CStr, value: &[u8]) -> Result<(), Errno> {
+pub(crate) fn set_extended(path: &Path, name: &CStr, value: &[u8]) -> Result<(), Errno> {
     let path = c_path(path)?;
     // SAFETY: both strings end in a zero byte, and the value has the given length.
     let result = unsafe {
@@ -125,7 +125,7 @@ pub(super) fn set_extended(path: &Path, name: &CStr, value: &[u8]) -> Result<(),
 }
 
 /// The value of an extended attribute, or `None` if the file lacks it.
-pub(super) fn extended_value(path: &Path, name: &CStr) -> io::Result<Option<Vec<u8>>> {
+pub(crate) fn extended_value(path: &Path, name: &CStr) -> io::Result<Option<Vec<u8>>> {
     let path = c_path(path)?;
     // SAFETY: both strings end in a zero byte, and the buffer has the given length.
     read_sized(|buffer| unsafe {
@@ -133,7 +133,7 @@ pub(super) fn extended_value(path: &Path, name: &CStr) -> io::Result<Option<Vec<
     })
 }
 
-fn extended_names(path: &Path) -> io::Result<Vec<CString>> {
+pub(crate) fn extended_names(path: &Path) -> io::Result<Vec<CString>> {
     let path = c_path(path)?;
     // SAFETY: the path ends in a zero byte, and the buffer has the given length.
     let list = read_sized(|buffer| unsafe {

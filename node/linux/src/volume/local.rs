@@ -6,6 +6,8 @@
 //!
 //! It recycles neither the node's own directory nor system directories such as `/etc` and
 //! `/var/lib`.
+mod backup;
+mod copies;
 mod deleted;
 mod mount_options;
 mod pod_mounts;
@@ -20,6 +22,8 @@ use api::kinds::core::persistent_volume::{restored_node, source_name};
 use api::typed::ReclaimPolicy;
 use api::typed::core_v1::PersistentVolume;
 use deleted::DeletedVolumes;
+use futures::future::BoxFuture;
+use messages::volume_copy::CopyStep;
 use nix::mount::MsFlags;
 use node::volume::{DriverError, ReclaimRefusal, VolumeError};
 
@@ -76,6 +80,7 @@ pub struct LocalDriver {
     layout: Option<Layout>,
     /// By volume name. A volume is never published while it is being reclaimed.
     locks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    copies: copies::Copies,
 }
 
 impl LocalDriver {
@@ -91,6 +96,7 @@ impl LocalDriver {
             deleted,
             layout: None,
             locks: Mutex::default(),
+            copies: copies::Copies::default(),
         }
     }
 
@@ -121,13 +127,7 @@ impl LocalDriver {
     }
 
     fn is_published(&self, name: &str) -> io::Result<bool> {
-        let mut found = false;
-        ignore_missing(fs::read_dir(self.agent_dir.join(PUBLISHED)).and_then(|mut pods| {
-            pods.try_for_each(|pod| {
-                pod?.path().join(name).try_exists().map(|exists| found |= exists)
-            })
-        }))?;
-        Ok(found)
+        Ok(!users(&self.agent_dir, name)?.is_empty())
     }
 
     /// Prepares a `local` volume for a pod that has not used it yet.
@@ -242,6 +242,21 @@ impl LocalDriver {
         trees.any(|tree| dir.starts_with(tree) || tree.starts_with(dir))
             || SYSTEM_DIRS.iter().any(|system| Path::new(system).starts_with(dir))
     }
+}
+
+/// The uids of the pods that have the volume.
+fn users(agent_dir: &Path, volume: &str) -> io::Result<Vec<String>> {
+    let mut uids = Vec::new();
+    let Some(pods) = tree::if_present(fs::read_dir(agent_dir.join(PUBLISHED)))? else {
+        return Ok(uids);
+    };
+    for pod in pods {
+        let pod = pod?;
+        if pod.path().join(volume).try_exists()? {
+            uids.push(pod.file_name().to_string_lossy().into_owned());
+        }
+    }
+    Ok(uids)
 }
 
 impl VolumeDriver for LocalDriver {
@@ -376,6 +391,10 @@ impl VolumeDriver for LocalDriver {
             tracing::warn!(%error, "removing the data of a deleted volume failed; will retry");
             false
         })
+    }
+
+    fn copy(&self, step: CopyStep) -> Option<BoxFuture<'_, io::Result<Vec<u8>>>> {
+        Some(Box::pin(self.serve(step)))
     }
 }
 

@@ -5,8 +5,8 @@
 //!
 //! A reset replaces a volume's directory while its pods run. Their mounts keep the old directory,
 //! which becomes the copy that takes the reset back. Only new pods see the restored files.
+use super::DIR;
 use super::deleted::DeletedVolumes;
-use super::{DIR, PUBLISHED};
 use crate::context::Context as _;
 use crate::limits::VOLUME_COPY_ATTEMPTS;
 use crate::runtime::cgroup::freezer::{Freezer, FrozenPods};
@@ -64,10 +64,7 @@ impl LocalVolume {
     /// # Errors
     /// If the node's directory cannot be read.
     pub fn pods(&self) -> Result<Vec<String>, SystemError> {
-        let published = self.node_dir.join(PUBLISHED);
-        let mut uids = tree::names(&published)?;
-        uids.retain(|uid| published.join(uid).join(&self.name).exists());
-        Ok(uids)
+        super::users(&self.node_dir, &self.name).at(&self.node_dir)
     }
 
     fn path(&self) -> PathBuf {
