@@ -225,11 +225,11 @@ def loss(network):
         new.run(f"rutter recover --from {BUCKET} --to member --name m1 --yes")
         cluster.start_member(new, "m1", SCHEDULE)
         new.at_shutdown.callback(cluster.purge, new, "node", "node")
-        token = f"RUTTER_TOKEN=$(rutter token --node {node})"
-        new.daemon(
-            "node", f"env {token} rutter node --name {node} --dir node --join {new.address}:6543"
-        )
-        wait("the node runs", lambda: "runs pods" in new.log("node"))
+        new.run(f"kubectl wait node/{node} --for=condition=Ready=Unknown --timeout=80s")
+        token = new.run(f"rutter token --dir member --node {node}").strip()
+        start = f"rutter node --name {node} --dir node --join {new.address}:6543"
+        new.daemon("node", f"env RUTTER_TOKEN={token} {start}")
+        wait("the node runs", lambda: new.run("grep 'runs pods' node.log || ! cat node.log"))
         load_database_image(new)
         assert rows(new) >= committed
         equal(sql(new, "select count(*) = max(id) from orders"), "t")
