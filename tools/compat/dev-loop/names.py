@@ -20,10 +20,10 @@ FRACTIONS = (0.02, 0.15, 0.35, 0.6, 0.85)
 
 
 def traces():
-    """All that a cluster could leave on the machine."""
+    """All that a cluster could leave on the machine. Other tests mount below `tools/debian`."""
     return run("""
         ip -brief link | cut -d ' ' -f 1; ip route; ip -brief address show lo
-        nft list tables; ss -Hltun; findmnt -rn
+        nft list tables; ss -Hltun; findmnt -rn | grep -v /tools/debian
         ps -eo stat=,args= | { grep '^[^Z]* [^ ]*rutter' || true; } | grep -v grep || true
         find "$XDG_STATE_HOME" /run/rutter -mindepth 1 ! -type d -o -path '*/clusters/*'
         kubectl config view""")
