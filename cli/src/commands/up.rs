@@ -249,6 +249,7 @@ async fn serve(up: &Up, dir: PathBuf, output: Output) -> Result<(), Failure> {
         nodes = 0;
     } else {
         for number in 1..=up.nodes {
+            process::await_former_agent(&dir, &format!("n{number}")).await;
             await_free_name(&dir, &target, &format!("n{number}")).await;
             let token =
                 operator::token(&target, pki::token::Role::Node, Some(format!("n{number}")))

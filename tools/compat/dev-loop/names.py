@@ -148,6 +148,11 @@ def killed(step):
             if directory.exists():
                 run(delete)
             equal(traces(), clean)
+    with step("a start waits for an agent that is still ending"):
+        run(f"{up} && {down}")
+        lock = directory / "nodes/n1/agent.lock"
+        run(f"test -e {lock}; flock {lock} sleep 4 & sleep 0.5; {up}")
+        run(delete)
     with step("a cluster whose own processes are killed at its start resumes"):
         for fraction in FRACTIONS:
             killed_after(fraction * seconds[up], up)

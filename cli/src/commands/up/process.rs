@@ -46,6 +46,17 @@ impl ProcessSpec {
     }
 }
 
+/// Waits while the agent of an earlier `rutter up` has the node's directory. After a kill, it may
+/// still be stopping, or be waiting for its disk.
+pub(super) async fn await_former_agent(dir: &Path, name: &str) {
+    const POLL: Duration = Duration::from_millis(50);
+    let home = dir.join("nodes").join(name);
+    let started = rt::now();
+    while node_linux::agent::is_running(&home) && rt::now().since(started) < STOP_WAIT {
+        rt::sleep(POLL).await;
+    }
+}
+
 /// A started child.
 pub struct ChildProcess {
     pub process: ProcessSpec,
